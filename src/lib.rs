@@ -1,7 +1,11 @@
 //! Stateful Functions on small boards: functions that keep a state for each id and message each other,
 //! exactly once, in one binary. Records arrive and results leave over MQTT, Kafka or HTTP.
 //!
-//! # An application
+//! Most applications are shortest as [`objects`]: a struct is a function, its fields are states, and its
+//! methods are messages. [The guide](guide) begins there. The rest of this page is about StateFun's model,
+//! on which objects build.
+//!
+//! # An application of handlers
 //!
 //! This program watches fridges. Each fridge counts its readings, and raises an alarm if it stays warm for
 //! ten minutes. The count, the timer and the alarm survive any crash, and no reading counts twice.
@@ -108,6 +112,7 @@
 //!
 //! | to | see |
 //! |---|---|
+//! | write a whole application as structs and methods | [`objects`] |
 //! | handle messages | [`Handlers`], [`Module::bind`] |
 //! | send messages and results, set timers, read the time | [`Context`] |
 //! | keep state | [`PersistedValue`], [`PersistedTable`], [`PersistedAppendingBuffer`], [`Expiration`] |
@@ -121,8 +126,9 @@
 //! | leave out Kafka, the live page or other parts | [the features](mod@reference#features) |
 //! | run a node inside a program with its own command line | [`Node`] |
 //!
-//! [The guide](guide) builds a first program, and [the reference](mod@reference) has the details. The kinds
-//! of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which links to their keys.
+//! [A guide](guide_to_handlers) builds a program of handlers, and [the reference](mod@reference) has the
+//! details. The kinds of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which links
+//! to their keys.
 
 // The demo includes the functions of an example, which refer to this crate by its name.
 extern crate self as fogfun;
@@ -142,6 +148,8 @@ pub use fogfun_flink as flink;
 #[cfg(feature = "kafka")]
 #[doc(hidden)]
 pub use fogfun_kafka as kafka;
+#[doc(inline)]
+pub use fogfun_objects as objects;
 pub use function::router::{Downstream, Router};
 pub use function::{
     Answer, Context, ErrorContext, Expiration, Failed, FunctionError, Handlers, IntoFunction,
@@ -184,6 +192,14 @@ pub mod guide {}
 #[doc = include_str!("../docs/reference/rust.md")]
 #[cfg(any(doc, doctest))]
 pub mod reference {}
+
+#[doc = include_str!("../docs/guide/rust-handlers.md")]
+#[cfg(any(doc, doctest))]
+pub mod guide_to_handlers {}
+
+#[doc = include_str!("../docs/reference/rust-objects.md")]
+#[cfg(any(doc, doctest))]
+pub mod reference_of_objects {}
 
 // Deprecated paths. `tests/released/6b05614` checks that programs which use them still compile.
 

@@ -8,10 +8,12 @@ use fogfun_core::remote::config::UrlTemplate;
 use fogfun_disk::base::is_of_first_version;
 use fogfun_host::node::embedded::Embedded;
 use fogfun_host::node::start::Start;
+use fogfun_host::operator::admin;
 use fogfun_module::{AUTO_BOARD, Module};
 
 use crate::loading;
 use crate::loading::module_file::ModuleFile;
+use crate::loading::review::{Review, keep_declarations};
 
 /// A node that runs on background threads of your program. Dropping it stops the node.
 ///
@@ -122,15 +124,22 @@ impl NodeBuilder {
         }
         let board = loading::board::fit_to_hardware(&board, profile, &data);
         let module = fogfun_host::panics::locate(module);
-        let ModuleFile { name, text, app } = ModuleFile::read(module.embedded(), module_file.as_deref())?;
+        let file = ModuleFile::read(&module.built_in(), module_file.as_deref())?;
+        let (name, text) = file.with("");
         let mut application = loading::link(module, &name, &text, &board, Some(&data))?;
         application.warnings.iter().for_each(|warning| log::warn!("{warning}"));
         // A program's shim is this binary with a hidden command, which only `run` understands.
-        if app.is_some()
+        if file.app.is_some()
             || application.endpoints.iter().any(|endpoint| matches!(endpoint.url, UrlTemplate::Program(_)))
         {
             let remedy = "use `urlPathTemplate`, or `fogfun::run`";
             return Err(format!("{name}: `fogfun::Node` cannot start a `program`; {remedy}"));
+        }
+        let review = file.complete(Review::default(), &data);
+        review.warnings().for_each(|warning| log::warn!("{warning}"));
+        // A locked directory runs other code.
+        if let Some(declarations) = review.declarations.filter(|_| !admin::is_locked(&data)) {
+            keep_declarations(&data, &declarations).map_err(|error| error.to_string())?;
         }
         if is_of_first_version(&data) {
             loading::keep_first_client_ids(&mut application);

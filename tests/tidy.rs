@@ -67,7 +67,9 @@ fn the_worker_depends_on_the_core_alone() {
 /// Without this line, a crate's tests would stay green although they no longer reach any limit.
 #[test]
 fn every_crate_tests_with_the_tiny_limits() {
-    for (path, code) in sources().filter(|(path, _)| path.ends_with("lib.rs")) {
+    // The macros run in the compiler, and have neither tests nor limits.
+    let has_limits = |path: &Path| path.ends_with("lib.rs") && !path.ends_with("macros/lib.rs");
+    for (path, code) in sources().filter(|(path, _)| has_limits(path)) {
         assert!(code.contains("tiny_limits_in_tests!();"), "{}", path.display());
     }
 }

@@ -68,7 +68,7 @@ pub(super) struct New {
     /// the directory to create; its name is also the namespace of the functions
     #[argh(positional)]
     pub(super) name: PathBuf,
-    /// write a Python class in app.py, as in the tutorial; it needs no module.yaml
+    /// write a Python class as in the tutorial, or with --rust an object; neither needs a module.yaml
     #[argh(switch)]
     pub(super) app: bool,
     /// write the function in Rust instead of Python

@@ -1,7 +1,7 @@
-//! Lets the kept declarations of a Python application follow `state rename` and `state delete --all-ids`.
+//! Lets the kept declarations of an application follow `state rename` and `state delete --all-ids`.
 //!
 //! `check` warns of a class or a field that the kept declarations have and the code lacks. After such a
-//! command, no state is left under that name. The Python module writes the declarations, by type and state.
+//! command, no state is left under that name. The declarations are by type and state.
 
 use std::error::Error;
 use std::path::Path;
@@ -10,7 +10,8 @@ use fogfun_core::admin::Migration;
 use fogfun_disk::files::become_owner;
 use serde_json::{Map, Value};
 
-use super::{print_error, wiring};
+use super::print_error;
+use crate::loading::review::{keep_declarations, kept_declarations};
 
 /// `migration` has left nothing under its name in `data`.
 pub(super) fn follow(data: &Path, migration: &Migration) {
@@ -20,12 +21,12 @@ pub(super) fn follow(data: &Path, migration: &Migration) {
 }
 
 fn rewrite(data: &Path, migration: &Migration) -> Result<(), Box<dyn Error>> {
-    // Only a Python application has declarations.
-    let Ok(text) = wiring::kept_declarations(data) else { return Ok(()) };
+    // Only classes and objects have declarations.
+    let Ok(text) = kept_declarations(data) else { return Ok(()) };
     let mut declarations = serde_json::from_str(&text)?;
     apply(migration, &mut declarations);
     become_owner(data)?;
-    Ok(wiring::keep_declarations(data, &format!("{declarations}\n"))?)
+    Ok(keep_declarations(data, &format!("{declarations}\n"))?)
 }
 
 fn apply(migration: &Migration, declarations: &mut Value) {
@@ -34,7 +35,7 @@ fn apply(migration: &Migration, declarations: &mut Value) {
         return move_entry(classes, &migration.function_type, migration);
     };
     let Some(class) = classes.get_mut(&migration.function_type) else { return };
-    for part in ["fields", "windows"] {
+    for part in ["fields", "windows", "window_types"] {
         if let Some(Value::Object(states)) = class.get_mut(part) {
             move_entry(states, name, migration);
         }

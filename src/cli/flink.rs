@@ -30,7 +30,7 @@ pub(super) fn serve(module: Module, arguments: &Serve) -> Result<Exit, Failure> 
     if arguments.request_mib == 0 {
         return Err(Failure::usage("--request-mib 0: expected at least 1".to_owned()));
     }
-    let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
+    let (name, text) = module_text(&module.built_in(), arguments.module.as_deref())?;
     let mut application = link_functions(module, &name, &text, &|name| std::env::var(name).ok())?;
     use_replicas(&mut application, arguments.replicas.as_deref(), arguments.replica_secret.as_deref())?;
     serve::serve(application, address, arguments.request_mib.saturating_mul(1 << 20))?;

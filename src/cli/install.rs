@@ -25,6 +25,7 @@ use super::arguments::{Install, Uninstall};
 use super::terminal::put;
 use super::{Exit, Failure, print, status};
 use crate::loading::module_file::{ModuleFile, has_application};
+use fogfun_module::BuiltIn;
 
 const UNIT: &str = include_str!("../../cross/systemd/fogfun.service");
 const HARDWARE: &str = include_str!("../../cross/systemd/hardware.conf");
@@ -65,14 +66,14 @@ const NOT_OF_PACKAGE: &str = "
 warning: the Debian package is installed, but the service gets a copy of this FogFun, which apt does not upgrade.
 To change to the package's: sudo /usr/bin/fogfun install FOLDER";
 
-pub(super) fn install(arguments: &Install) -> Result<Exit, Failure> {
+pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, Failure> {
     let root = Root::of(arguments.root.as_deref(), arguments.dry_run)?;
     let folder = arguments.folder.as_deref();
     let variables = arguments.variables.as_deref();
     if variables.is_some() && folder.is_none() {
         return Err(Failure::usage("--variables belong to a version: name the application's folder too"));
     }
-    folder.map(|folder| root.require_application(folder)).transpose()?;
+    folder.map(|folder| root.require_application(folder, built_in)).transpose()?;
     // The service must be able to read what pip and npm write.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let has_package = root.path.join(PACKAGE_UNIT_PATH).exists();
@@ -195,16 +196,17 @@ impl Root {
         Ok(Self { path: path.map_err(|error| format!("--root: {error}"))?, is_system, is_dry })
     }
 
-    fn require_application(&self, folder: &Path) -> Result<(), String> {
+    fn require_application(&self, folder: &Path, built_in: &BuiltIn) -> Result<(), String> {
         if let Err(error) = folder.join("module.yaml").metadata()
             && !has_application(folder)
+            && built_in.objects.is_none()
         {
             let remedy = "name the application's folder, as `fogfun new --app NAME` creates it";
             return Err(format!("{}: {error}; {remedy}", folder.join("module.yaml").display()));
         }
-        let file = ModuleFile::read(None, Some(&folder.join("module.yaml")))?;
+        let file = ModuleFile::read(built_in, Some(&folder.join("module.yaml")))?;
         // Root must not import a Python application, so only the service can check its module.
-        if file.app.is_none()
+        if !file.has_wiring()
             && let Some(errors) = certain_errors(&file.name, &file.text)
         {
             return Err(format!("{errors}\n\nNothing was changed."));

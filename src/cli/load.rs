@@ -20,7 +20,7 @@ use fogfun_host::operator::{PAGE_ADDRESS, admin};
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
-use fogfun_module::{Application, BoardProfile, Specification, parse_duration};
+use fogfun_module::{Application, BoardProfile, BuiltIn, OwnDocuments, Specification, parse_duration};
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::NoThread;
 use fogfun_process::clock::wall_ms;
@@ -37,10 +37,10 @@ use super::module_file::keep_declarations;
 use super::repair::needs_copy;
 use super::replica_options::use_replicas;
 use super::trial::try_programs;
-use super::wiring::Review;
 use super::{Exit, Failure, print, print_error, wiring};
 use crate::loading::board::fit_to_hardware;
-use crate::loading::module_file::ModuleFile;
+use crate::loading::module_file::{ModuleFile, OBJECTS_MARK};
+use crate::loading::review::Review;
 use crate::loading::{keep_first_client_ids, link, specification};
 use crate::{Module, loading};
 
@@ -48,7 +48,7 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let board = board_with(&arguments.board, arguments.workers)?;
     let metrics = arguments.metrics.as_deref().map(metrics_address).transpose()?;
     let page = page_address(&arguments.page)?;
-    let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
+    let file = ModuleFile::read(&module.built_in(), arguments.module.as_deref())?;
     let review = file.review_or_recall(&arguments.data)?;
     let (name, text) = file.with(&review.wiring);
     let reload = reload(&module, arguments, &board, text.clone());
@@ -70,8 +70,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     let data = arguments.data.clone();
     let kept = keep_snapshots(arguments)?;
     let board = fit_to_hardware(&arguments.board, board, &data);
-    if file.app.is_some()
-        && let Err(error) = wiring::keep(&data, &review.wiring)
+    if file.has_wiring()
+        && let Err(error) = wiring::keep(&data, &file.whole_wiring(&review.wiring))
     {
         log::warn!("cannot keep the wiring for a start at which the application fails: {error}");
     }
@@ -176,12 +176,12 @@ pub(super) fn is_this_machine(place: &str) -> bool {
 
 pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> {
     if arguments.translate {
-        let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
+        let (name, text) = module_text(&module.built_in(), arguments.module.as_deref())?;
         print(&fogfun_module::translate(&name, &text).map_err(|errors| errors.to_string())?);
         return Ok(Exit::Done);
     }
     let board = loading::board::load(&arguments.board)?;
-    let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
+    let file = ModuleFile::read(&module.built_in(), arguments.module.as_deref())?;
     let describes = arguments.describe || arguments.ticks.is_some();
     // Python's test harness has imported the application already.
     let review = match std::env::var("FOGFUN_WIRING") {
@@ -190,8 +190,11 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
         _ => accept(file.review(&arguments.data)?)?,
     };
     if arguments.wiring {
-        let app = file.app.ok_or_else(|| format!("{} names no Python application", file.name))?;
-        print(app.documents(&review.wiring).trim_end());
+        if !file.has_wiring() {
+            return Err(format!("{} names no Python application", file.name).into());
+        }
+        let wiring = file.whole_wiring(&review.wiring);
+        print(OwnDocuments::of(&file.text).documents(wiring.trim_start_matches(OBJECTS_MARK)).trim_end());
         return Ok(Exit::Done);
     }
     let (name, text) = file.with(&review.wiring);
@@ -318,7 +321,7 @@ fn address(text: &str) -> Option<SocketAddr> {
 
 /// Returns the SIGHUP handler, which reports files that changed since the start or would fail a restart.
 fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: String) -> Reload {
-    let embedded = module.embedded().map(str::to_owned);
+    let built_in = module.built_in();
     let path = arguments.module.clone();
     let name = arguments.board.clone();
     let workers = arguments.workers;
@@ -330,7 +333,7 @@ fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: Stri
             Ok(_) => words.push(format!("the board {name} has changed: restart needed")),
             Err(Failure(_, text)) => words.push(format!("a restart would fail: {text}")),
         }
-        let now = module_text(embedded.as_deref(), path.as_deref());
+        let now = module_text(&built_in, path.as_deref());
         match now {
             Err(Failure(_, text)) => words.push(format!("a restart would fail: {text}")),
             Ok((name, text)) => {
@@ -362,8 +365,8 @@ pub(super) fn run_of_node(data: &Path) -> Option<(Launch, Run)> {
 }
 
 /// Returns the name and text of the whole module, for which it imports a Python application.
-pub(super) fn module_text(embedded: Option<&str>, path: Option<&Path>) -> Result<(String, String), Failure> {
-    let file = ModuleFile::read(embedded, path)?;
+pub(super) fn module_text(built_in: &BuiltIn, path: Option<&Path>) -> Result<(String, String), Failure> {
+    let file = ModuleFile::read(built_in, path)?;
     Ok(file.with(&file.ask()?))
 }
 

@@ -156,6 +156,12 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         let failed = |error| format!("a helper process cannot start: {error}").into();
         return ended(helper::serve(module).map(|()| Exit::Done).map_err(failed));
     }
+    if rest == [cargo::OBJECTS_COMMAND] {
+        if let Some(objects) = module.built_in().objects {
+            print(&format!("{}{objects}", cargo::DESCRIPTION_MARK));
+        }
+        return Exit::Done;
+    }
     let name = std::path::Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or("fogfun");
     if let ["--version" | "-V"] = rest {
         print(concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX")));
@@ -227,7 +233,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         Command::Passwd(arguments) => passwd::passwd(&arguments),
         #[cfg(feature = "tools")]
         Command::Deploy(arguments) => deploy::deploy(&arguments),
-        Command::Install(install) => install::install(&install),
+        Command::Install(install) => install::install(&install, &module.built_in()),
         Command::Uninstall(uninstall) => install::uninstall(&uninstall),
         #[cfg(not(feature = "tools"))]
         Command::Replay(arguments) => excerpt::send(&arguments),

@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use super::wiring;
-use super::wiring::Review;
 use super::wiring::WiringError;
 use super::{Failure, print_error};
 use crate::loading::module_file::ModuleFile;
+use crate::loading::review::{self, Review};
 
 impl ModuleFile {
     /// Imports the application. The wiring of a module without one is empty.
     pub(super) fn ask(&self) -> Result<String, Failure> {
-        Ok(self.import(None, &[]).map_err(|error| self.explain(&error))?.wiring)
+        Ok(self.import(&[]).map_err(|error| self.explain(&error))?.wiring)
     }
 
     /// Imports the application, and compares it with the code that last ran on `data`.
@@ -21,13 +21,13 @@ impl ModuleFile {
 
     /// Like [`review`](Self::review), with further variables in the application's environment.
     pub(super) fn review_with(&self, data: &Path, variables: &[(String, String)]) -> Result<Review, Failure> {
-        self.import(Some(data), variables).map_err(|error| self.explain(&error).into())
+        Ok(self.complete(self.import(variables).map_err(|error| self.explain(&error))?, data))
     }
 
     /// Like [`review`](Self::review), but takes the last wiring on `data` if the application does not start.
     pub(super) fn review_or_recall(&self, data: &Path) -> Result<Review, Failure> {
-        let error = match self.import(Some(data), &[]) {
-            Ok(review) => return Ok(review),
+        let error = match self.import(&[]) {
+            Ok(review) => return Ok(self.complete(review, data)),
             Err(error) => error,
         };
         let why = self.explain(&error);
@@ -48,21 +48,9 @@ impl ModuleFile {
         Ok(if self.app.is_some() { wiring::kept(data)? } else { String::new() })
     }
 
-    /// Returns the name and the text of the whole module.
-    pub(super) fn with(&self, wiring: &str) -> (String, String) {
-        let text = self.app.as_ref().map_or_else(|| self.text.clone(), |app| app.join(&self.text, wiring));
-        (self.name.clone(), text)
-    }
-
-    fn import(&self, data: Option<&Path>, variables: &[(String, String)]) -> Result<Review, WiringError> {
+    fn import(&self, variables: &[(String, String)]) -> Result<Review, WiringError> {
         let Some(app) = &self.app else { return Ok(Review::default()) };
-        wiring::ask(
-            Path::new(&self.name).parent().unwrap_or(Path::new("")),
-            &app.file,
-            data,
-            &app.renames,
-            variables,
-        )
+        wiring::ask(Path::new(&self.name).parent().unwrap_or(Path::new("")), &app.file, variables)
     }
 
     fn explain(&self, error: &WiringError) -> String {
@@ -73,7 +61,7 @@ impl ModuleFile {
 /// Keeps the declarations of code that runs on `data`. A failure costs only the next comparison.
 pub(super) fn keep_declarations(data: &Path, review: &Review) {
     if let Some(declarations) = &review.declarations
-        && let Err(error) = wiring::keep_declarations(data, declarations)
+        && let Err(error) = review::keep_declarations(data, declarations)
     {
         print_error(&format!("warning: `check` will not see what the next edit changes: {error}"));
     }

@@ -40,6 +40,11 @@ const RUST: &[(&str, &str)] = &[
     ("src/main.rs", include_str!("templates/main.rs")),
     ("Cargo.toml", include_str!("templates/manifest.toml")),
 ];
+const RUST_APP: &[(&str, &str)] = &[
+    ("src/main.rs", include_str!("templates/objects.rs")),
+    ("Cargo.toml", include_str!("templates/manifest.toml")),
+];
+const CHECK_PATH: &str = "    # check the path to FogFun's sources in Cargo.toml\n";
 const IGNORED: &str = include_str!("templates/gitignore");
 const NOT_IN_IMAGE: &str =
     ".git\n.venv\ndata\ndeploy.env\nnode_modules\n**/__pycache__\n**/flink-module.yaml\n";
@@ -51,8 +56,9 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
     let name = name_of(directory)?;
     let (files, module, prepare, test) = match (arguments.rust, arguments.javascript) {
         (false, false) if arguments.app => (APP, None, "", format!("{} -m unittest", python())),
-        _ if arguments.app => {
-            return Err(Failure::usage("--app writes Python: leave out the other language"));
+        (true, false) if arguments.app => (RUST_APP, None, CHECK_PATH, "cargo test".to_owned()),
+        (_, true) if arguments.app => {
+            return Err(Failure::usage("--app writes Python or Rust: leave out --javascript"));
         }
         (false, false) => (PYTHON, Some(MODULE.to_owned()), "", format!("{} -m unittest", python())),
         (false, true) => {
@@ -64,12 +70,7 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
         }
         (true, false) => {
             let without_endpoint = MODULE.split_once("---\n").map_or(MODULE, |(_, rest)| rest);
-            (
-                RUST,
-                Some(without_endpoint.to_owned()),
-                "    # check the path to FogFun's sources in Cargo.toml\n",
-                "cargo test".to_owned(),
-            )
+            (RUST, Some(without_endpoint.to_owned()), CHECK_PATH, "cargo test".to_owned())
         }
         (true, true) => {
             return Err(Failure::usage("choose --rust or --javascript, not both"));

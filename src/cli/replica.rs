@@ -34,7 +34,7 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
              `fogfun cluster key FILE` creates such a file"
         )));
     }
-    let (name, text) = module_text(module.embedded(), arguments.module.as_deref())?;
+    let (name, text) = module_text(&module.built_in(), arguments.module.as_deref())?;
     let application = link_functions(module, &name, &text, &|name| std::env::var(name).ok())?;
     let credentials = credentials(&application, arguments.secret.as_deref())?;
     let inbox = Arc::default();

@@ -5,7 +5,6 @@
 //!
 //! The application runs under a shim, as a program does, so nothing that its import starts is left behind.
 
-use std::collections::BTreeMap;
 use std::io::{self, PipeWriter, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -16,78 +15,36 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use fogfun_core::limits::MODULE_BYTES_MAX;
-use fogfun_disk::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
-use fogfun_host::operator::declarations::FILE_NAME as DECLARATIONS_NAME;
+use fogfun_disk::files::{PathError, read_small_text};
 use fogfun_host::programs::interpreter;
 use fogfun_host::programs::shim::SHIM_COMMAND;
 use fogfun_process::spawn_thread;
-use serde::Deserialize;
-use serde_json::json;
+
+use crate::loading::module_file::OBJECTS_MARK;
+use crate::loading::review::{Review, keep_file};
 
 const KEPT_NAME: &str = "wiring";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
-/// Begins the line with the findings.
-const REVIEW_MARK: &str = "\n# review: ";
+/// An older Python module compares itself with the declarations at this path. So it gets none.
+const QUESTION: &str = r#"{"before": null, "renames": []}"#;
 /// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a pipe may stay open after the shim has ended, through a process that it could not kill.
 const PIPE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// What an application says about itself. Each finding is a finished message, with its line and its remedy.
-#[derive(Deserialize, Default, Debug)]
-#[serde(default)]
-pub(crate) struct Review {
-    /// The documents that the application adds to its module.
-    #[serde(skip)]
-    pub(crate) wiring: String,
-    /// Its classes, fields, methods and their types, as JSON that Python compares with the next edit.
-    pub(crate) declarations: Option<String>,
-    /// The methods that are marked for an input, but will never run.
-    pub(crate) unserved: Vec<String>,
-    /// What the edits since the kept declarations will do to the stored data.
-    pub(crate) changes: Vec<String>,
-    /// Unused values and durations without a unit. An earlier version has accepted them, so they only warn.
-    pub(crate) unused_values: Vec<String>,
-    /// The topics that keywords fill, each after the id of its egress. The wiring lacks them.
-    pub(crate) topics: Vec<(String, String)>,
-}
-
-impl Review {
-    /// The findings for which no command fails.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
-        self.changes.iter().chain(&self.unused_values)
-    }
-}
-
-/// Imports the application `file` in `directory`. With `data`, the application compares itself with the
-/// declarations that are kept there, and allows for the module's `renames`. It gets `variables` besides those
-/// of this process.
+/// Imports the application `file` in `directory`. It gets `variables` besides those of this process.
 pub(crate) fn ask(
     directory: &Path,
     file: &str,
-    data: Option<&Path>,
-    renames: &[BTreeMap<String, String>],
     variables: &[(String, String)],
 ) -> Result<Review, WiringError> {
-    let before = data.map(|data| std::path::absolute(data.join(DECLARATIONS_NAME))).transpose()?;
-    let question = json!({ "before": before.as_deref().map(Path::to_string_lossy), "renames": renames });
-    let output = import(directory, file, &question.to_string(), variables)?;
-    let Some((wiring, findings)) = output.rsplit_once(REVIEW_MARK) else {
-        return Ok(Review { wiring: output, ..Review::default() });
-    };
-    let review = serde_json::from_str(findings).map_err(WiringError::Review)?;
-    Ok(Review { wiring: format!("{wiring}\n"), ..review })
+    Review::parse(&import(directory, file, variables)?).map_err(WiringError::Review)
 }
 
 /// Returns what the application prints.
-fn import(
-    directory: &Path,
-    file: &str,
-    question: &str,
-    variables: &[(String, String)],
-) -> Result<String, WiringError> {
+fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Result<String, WiringError> {
     if rustix::process::geteuid().is_root() && std::env::var_os("SUDO_UID").is_some() {
         return Err(WiringError::UnderSudo);
     }
@@ -101,9 +58,9 @@ fn import(
         .envs(variables.iter().cloned())
         .envs(interpreter::search_path().map(|path| ("PATH", path)))
         .env("PYTHONBREAKPOINT", "0")
-        .env(REVIEW_VARIABLE, question)
+        .env(REVIEW_VARIABLE, QUESTION)
         .env_remove("NOTIFY_SOCKET")
-        // The review reads the kept declarations, which are no file of the application.
+        // Only the program that serves the application reports the files that it opens.
         .env_remove(OPENED_FILES_VARIABLE)
         .stdin(OwnedFd::from(of_shim))
         .stdout(stdout)
@@ -127,36 +84,16 @@ fn import(
     Err(WiringError::Failed { cause, advice })
 }
 
-/// Returns the wiring with which a node last started on `data`.
+/// Returns the wiring of Python with which a node last started on `data`.
 pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     let path = data.join(KEPT_NAME);
-    read_small_text(&path).map_err(PathError::at(&path))
-}
-
-/// Returns the declarations of the code that last ran on `data`.
-pub(crate) fn kept_declarations(data: &Path) -> io::Result<String> {
-    read_small_text(&data.join(DECLARATIONS_NAME))
+    let whole = read_small_text(&path).map_err(PathError::at(&path))?;
+    Ok(whole.split(OBJECTS_MARK).next().unwrap_or_default().to_owned())
 }
 
 /// Stores `wiring` durably, so that a later start cannot fall back behind the node's subscriptions.
 pub(crate) fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
     keep_file(data, KEPT_NAME, wiring)
-}
-
-/// Stores the declarations of the code that runs on `data`, for a comparison with the next edit.
-pub(crate) fn keep_declarations(data: &Path, declarations: &str) -> Result<(), PathError> {
-    keep_file(data, DECLARATIONS_NAME, declarations)
-}
-
-fn keep_file(data: &Path, name: &str, text: &str) -> Result<(), PathError> {
-    let path = data.join(name);
-    if read_small_text(&path).is_ok_and(|before| before == text) {
-        return Ok(());
-    }
-    create_directory(data)
-        .and_then(|()| replace_file(&path, text))
-        .and_then(|()| sync_directory(data))
-        .map_err(PathError::at(data))
 }
 
 /// A pipe that a thread reads. Its text is cut at a length that no module and its review may have.

@@ -26,8 +26,8 @@ pub trait Wiring: Provider + Send + Sync {
     /// Returns whether a program that the node starts serves this function type.
     fn is_in_program(&self, function_type: &TypeName) -> bool;
 
-    /// Returns whether the module has a Python application of classes.
-    fn has_app(&self) -> bool;
+    /// Returns whether this function type may be a class in Python, or is an object in Rust.
+    fn is_class(&self, function_type: &TypeName) -> bool;
 
     /// Creates the routers of an ingress for the calling thread, in the order of binding.
     fn make_routers(&self, ingress: &TypeName) -> Vec<Box<dyn Router>>;

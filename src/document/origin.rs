@@ -1,4 +1,4 @@
-//! Finds the line of Python that a line of an application's wiring comes from.
+//! Finds the line of Python or Rust that a line of an application's wiring comes from.
 //!
 //! A comment such as `  # app.py:12` names the origin of its own line, and of the next lines without one.
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod board;
 pub(crate) mod module_file;
+pub(crate) mod review;
 
 use std::path::Path;
 use std::sync::Arc;

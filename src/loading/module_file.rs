@@ -1,18 +1,28 @@
 //! Finds an application's module: `module.yaml`, `app.py`, or a `module.yaml` that names a Python file.
+//!
+//! A program with objects in Rust needs none of them, and adds the objects' wiring to what it finds.
 
 use std::path::Path;
 
 use fogfun_disk::files::read_small_text;
-use fogfun_module::App;
+use fogfun_module::{App, BuiltIn, OwnDocuments};
+
+use super::review::Review;
 
 const MODULE: &str = "module.yaml";
 const APP: &str = "app.py";
+/// Stands for the missing `module.yaml` of objects in messages.
+const OBJECTS: &str = "App";
+/// Separates the wiring of a Python application from that of objects in Rust.
+pub(crate) const OBJECTS_MARK: &str = "--- # The objects in Rust have declared the rest.\n";
 
 /// A module without the wiring of its Python application. Reading it runs none of the user's code.
 pub(crate) struct ModuleFile {
     pub(crate) name: String,
     pub(crate) text: String,
     pub(crate) app: Option<App>,
+    /// What the objects in Rust say about themselves.
+    pub(crate) objects: Option<Review>,
 }
 
 /// Whether `directory` has an application under one of the default names.
@@ -23,19 +33,55 @@ pub(crate) fn has_application(directory: &Path) -> bool {
 impl ModuleFile {
     /// Reads `path` if given, else the embedded module, else `module.yaml`. A missing `module.yaml` stands
     /// for the `app.py` beside it, so that services and images need only one command line.
-    pub(crate) fn read(embedded: Option<&str>, path: Option<&Path>) -> Result<Self, String> {
-        if let (None, Some(embedded)) = (path, embedded) {
-            return Ok(Self::new(Path::new(MODULE), embedded.to_owned()));
+    pub(crate) fn read(built_in: &BuiltIn, path: Option<&Path>) -> Result<Self, String> {
+        let objects = built_in.objects.as_deref().map(Review::parse).transpose();
+        let objects =
+            objects.map_err(|error| format!("the description of the objects is damaged: {error}"))?;
+        if let (None, Some(embedded)) = (path, built_in.specification) {
+            return Ok(Self { objects, ..Self::new(Path::new(MODULE), embedded.to_owned()) });
         }
         let path = path.unwrap_or(Path::new(MODULE));
         let app = path.with_file_name(APP);
-        if path.extension().is_some_and(|extension| extension == "py") {
-            Self::of_python(path)
-        } else if path.ends_with(MODULE) && is_absent(path) && app.exists() {
-            Self::of_python(&app)
+        let is_missing = path.ends_with(MODULE) && is_absent(path);
+        let file = if path.extension().is_some_and(|extension| extension == "py") {
+            Self::of_python(path)?
+        } else if is_missing && app.exists() {
+            Self::of_python(&app)?
+        } else if is_missing && objects.is_some() {
+            Self::new(&path.with_file_name(OBJECTS), String::new())
         } else {
-            Self::of_yaml(path)
+            Self::of_yaml(path)?
+        };
+        Ok(Self { objects, ..file })
+    }
+
+    /// Whether a Python application or objects in Rust add documents.
+    pub(crate) fn has_wiring(&self) -> bool {
+        self.app.is_some() || self.objects.is_some()
+    }
+
+    /// Adds the wiring of the objects to that of the Python application.
+    pub(crate) fn whole_wiring(&self, of_python: &str) -> String {
+        match &self.objects {
+            Some(objects) => format!("{of_python}{OBJECTS_MARK}{}", objects.wiring),
+            None => of_python.to_owned(),
         }
+    }
+
+    /// Returns the name and the text of the whole module.
+    pub(crate) fn with(&self, of_python: &str) -> (String, String) {
+        if !self.has_wiring() {
+            return (self.name.clone(), self.text.clone());
+        }
+        (self.name.clone(), OwnDocuments::of(&self.text).join(&self.text, &self.whole_wiring(of_python)))
+    }
+
+    /// Adds the objects to the review of the Python application, and compares both with the code that last
+    /// ran on `data`.
+    pub(crate) fn complete(&self, mut review: Review, data: &Path) -> Review {
+        review.add(self.objects.clone().unwrap_or_default());
+        review.compare(data, &OwnDocuments::of(&self.text).renames);
+        review
     }
 
     /// Takes the `module.yaml` beside the file if that names it, because it has the broker and the login.
@@ -68,7 +114,7 @@ impl ModuleFile {
     }
 
     fn new(path: &Path, text: String) -> Self {
-        Self { name: path.display().to_string(), app: App::named_in(&text), text }
+        Self { name: path.display().to_string(), app: App::named_in(&text), text, objects: None }
     }
 }
 

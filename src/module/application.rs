@@ -27,8 +27,11 @@ mod dry_run;
 #[cfg(feature = "flink")]
 mod flink;
 mod handlers;
+mod objects;
 mod obstacles;
 mod wiring;
+
+pub use objects::{BuiltIn, Objects};
 
 /// The Rust part of an application: functions, routers and operations. Its `module.yaml` declares the
 /// ingresses and egresses.
@@ -44,6 +47,7 @@ pub struct Module {
     routers: Vec<(SmolStr, RouterProvider)>,
     operations: Vec<(SmolStr, Arc<dyn AsyncOperation>)>,
     specification: Option<&'static str>,
+    objects: Option<Objects>,
 }
 
 type FunctionProvider = Box<dyn Fn(&TypeName) -> Box<dyn StatefulFunction> + Send + Sync>;
@@ -115,11 +119,6 @@ impl Module {
         self.specification = Some(yaml);
         self
     }
-
-    #[doc(hidden)]
-    pub fn embedded(&self) -> Option<&'static str> {
-        self.specification
-    }
 }
 
 impl fmt::Debug for Module {
@@ -142,6 +141,8 @@ pub struct Application {
     pub specification: Specification,
     functions: BTreeMap<TypeName, Bound>,
     namespaces: BTreeMap<String, Bound>,
+    /// Those of the functions that are objects in Rust.
+    object_types: Vec<TypeName>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
     /// Each egress with its index. They are few, so a scan is faster than a map.
     egresses: Vec<(TypeName, usize)>,
@@ -175,6 +176,10 @@ impl Application {
     pub fn link(module: Module, specification: Specification) -> Result<Self, LoadErrors> {
         let mut report = Report::new(Arc::clone(&specification.source));
         let mut application = Self { specification, ..Self::default() };
+        if let Some(objects) = module.objects {
+            objects.mistakes.into_iter().for_each(|mistake| report.add(Span::NOWHERE, mistake, None));
+            application.object_types = objects.function_types;
+        }
         application.bind_functions(module.functions, &mut report);
         application.bind_namespaces(module.namespaces, &mut report);
         application.bind_endpoints(&mut report);
@@ -199,6 +204,14 @@ impl Application {
     /// Returns the namespaces that are bound as a whole, embedded or remote, sorted by name.
     pub fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.namespaces.keys().map(String::as_str)
+    }
+
+    /// Whether an HTTP ingress has a path for this method.
+    pub fn serves_method(&self, function_type: &TypeName, method: &str) -> bool {
+        let mut configs = self.others.iter().filter_map(|other| other.downcast::<HttpConfig>());
+        configs.any(|http| {
+            matches!(&http.role, HttpRole::Ingress(it) if it.methods_of(function_type.as_str()).contains(&method))
+        })
     }
 
     fn bound(&self, function_type: &TypeName) -> Option<&Bound> {

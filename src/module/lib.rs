@@ -31,7 +31,7 @@ mod specification;
 mod translate;
 pub mod users;
 
-pub use application::{Application, Module};
+pub use application::{Application, BuiltIn, Module, Objects};
 pub use board::{AUTO_BOARD, BOARD_NAMES, BoardProfile};
 pub use declared::Declared;
 pub use endpoint::EndpointSecrets;

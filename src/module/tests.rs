@@ -357,7 +357,7 @@ fn the_reference_shows_what_loads() {
     .concat();
     let pages = [
         reference.as_str(),
-        include_str!("../../docs/guide/rust.md"),
+        include_str!("../../docs/guide/rust-handlers.md"),
         include_str!("../../docs/guide/recipes.md"),
     ];
     let examples: Vec<&str> = pages

@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
@@ -38,6 +39,7 @@ use super::device::{Device, Habits};
 use super::simulation::sabotage::Sabotage;
 use super::simulation::{Plan, Recorder, Simulation};
 use super::swarm::{self, Trouble};
+use super::web_server::Service;
 
 type Check = Box<dyn Fn(&mut Outcome<'_>) -> Result<(), String>>;
 
@@ -80,6 +82,7 @@ pub struct Run {
     application: Arc<Application>,
     steps: Vec<Step>,
     checks: Vec<Check>,
+    services: Vec<(String, Service)>,
     allows_dead_letters: bool,
     without: BTreeSet<Trouble>,
     sabotage: Sabotage,
@@ -94,12 +97,13 @@ enum Step {
 impl Run {
     /// Creates a run of this module. Endpoints are not available: bind their functions in the module instead.
     /// Environment variables in `module.yaml` take their defaults, and every broker is the simulated one.
-    /// A record goes to the listener if an ingress there takes its topic, and results are heard at both.
+    /// A record goes to the listener if an ingress there takes its topic, and results are heard at both. For
+    /// an `App` without a `module.yaml`, the text is empty.
     ///
     /// # Errors
     /// Returns the errors that `fogfun check` would report.
     pub fn new(module: Module, yaml: &str) -> Result<Self, LoadErrors> {
-        let specification = Specification::parse("module.yaml", yaml, &|_| None)?;
+        let specification = Specification::parse("module.yaml", &module.with_wiring(yaml), &|_| None)?;
         let journal = Journal::default();
         let observer = journal.clone();
         let module = module.map_functions(move |function| observer.observe(function));
@@ -108,6 +112,7 @@ impl Run {
             application,
             steps: Vec::new(),
             checks: Vec::new(),
+            services: Vec::new(),
             allows_dead_letters: false,
             without: BTreeSet::new(),
             sabotage: Sabotage::None,
@@ -133,6 +138,15 @@ impl Run {
     #[must_use]
     pub fn wait(mut self, time: std::time::Duration) -> Self {
         self.steps.push(Step::Wait(time));
+        self
+    }
+
+    /// Plays the web service at the URLs that begin with `url`. `service` gets the URL and the body of each
+    /// request, and returns the status and the body. A repeat with the same `Idempotency-Key` gets the first
+    /// answer again. Faults still delay and lose requests, so a question may time out.
+    #[must_use]
+    pub fn answer(mut self, url: &str, service: impl Fn(&str, &str) -> (u16, String) + 'static) -> Self {
+        self.services.push((url.to_owned(), Rc::new(service)));
         self
     }
 
@@ -272,6 +286,7 @@ impl Run {
         let simulation = Simulation::new(self.plan(seed), Arc::clone(&self.application), clients);
         let mut simulation = simulation.with_endpoint(Endpoint::new(|_| None, Vec::new()));
         simulation.set_recorder(recorder);
+        simulation.web_server().services = self.services.clone();
         if self.application.listener.is_some() {
             simulation.add_device(Device::new("fogfun-sim-publisher", Habits::GOOD));
             let subscriber = Device::new("fogfun-sim-subscriber", Habits::GOOD);

@@ -4,6 +4,7 @@
 //! of a request.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use fogfun_http::egress::Request;
 
@@ -13,11 +14,18 @@ pub(crate) struct WebServer {
     pub(crate) refuses: Option<&'static str>,
     /// The server answers 500 to each request for this URL.
     pub(crate) fails_for: Option<String>,
+    /// What a test has scripted for the URLs that begin with each text.
+    pub(crate) services: Vec<(String, Service)>,
+    /// The scripted answer for each key, which a repeat gets again.
+    answers: BTreeMap<String, (u16, String)>,
     /// For each URL, the bodies or the lines that were new, in the order of their arrival.
     taken: BTreeMap<String, Vec<Vec<u8>>>,
     keys: BTreeSet<String>,
     lines: BTreeSet<(String, Vec<u8>)>,
 }
+
+/// Returns the status and the body for the URL and the body of a request.
+pub(crate) type Service = Rc<dyn Fn(&str, &str) -> (u16, String)>;
 
 /// A planted mistake of an HTTP egress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +61,16 @@ impl WebServer {
             }
         }
         if is_bad(&request.body) { (400, "bad value") } else { (204, "") }
+    }
+
+    /// Returns the scripted answer to a request, if its URL has a service.
+    pub(super) fn scripted(&mut self, url: &str, request: &Request) -> Option<(u16, String)> {
+        let (_, service) = self.services.iter().find(|(beginning, _)| url.starts_with(beginning))?;
+        let ask = || service(url, &String::from_utf8_lossy(&request.body));
+        Some(match &request.key {
+            Some(key) => self.answers.entry(key.clone()).or_insert_with(ask).clone(),
+            None => ask(),
+        })
     }
 
     pub(crate) fn taken(&self, url: &str) -> &[Vec<u8>] {

@@ -57,8 +57,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub(super) fn fire(&mut self, now: Instant, timer: &TimerKey, mut delayed: Delayed) {
         if let Some(token) = &delayed.token
-            && self.config.application.has_app()
-            && self.config.application.is_in_program(delayed.target.function_type())
+            && self.config.application.is_class(delayed.target.function_type())
         {
             pass_token(&mut delayed.envelope, token);
         }

@@ -8,18 +8,19 @@ use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
+use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::backoff::Backoff;
-use fogfun_core::connector::{REPLY_TYPE, Reason};
+use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE, Reason};
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, OperationEffect};
 use fogfun_core::function::{
-    CallClock, Context, FunctionError, StatefulFunction, panicked, too_many_effects,
+    CallClock, Context, FunctionError, Remark, StatefulFunction, panicked, too_many_effects,
 };
-use fogfun_core::remote::extension::Unread;
+use fogfun_core::remote::extension::{Skip, Unread};
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::{DeadLetter, Envelope, TimerMark};
 use fogfun_core::value::message::{EgressRecord, METHOD, QUEUED};
+use fogfun_core::value::question::ANSWER_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::call_context::Unapplied;
@@ -29,7 +30,7 @@ use super::connectors::stand_in;
 use super::delayed::{Delayed, TimerKey};
 use super::functions::Bound;
 use super::instances::{Instance, InstanceIndex, Status};
-use super::io::{ConnectorIndex, FAILURE_TYPENAME};
+use super::io::ConnectorIndex;
 use super::mailbox::{Waiting, key_of};
 use super::operations::{Operation, OperationKey};
 use super::states::Deletes;
@@ -163,7 +164,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let context = Context::new(address, caller, headers, now_ms, effects, &mut view, application);
         let mut context = context.with_clock(clock).with_sizes(sizes);
         let result = catch_unwind(AssertUnwindSafe(|| function.invoke(&mut context, argument)));
-        let unread = context.take_unread().zip(caller);
+        let remark = context.take_remark();
+        let is_answer = || argument.typename == ANSWER_TYPENAME;
         notes.end();
         if let Some(begun_us) = begun_us {
             let took_us = notes.clock_us().map(|ended_us| ended_us.saturating_sub(begun_us));
@@ -176,9 +178,22 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if let Err(error) = self.timers.check_tokens(storage.base(), address, effects) {
                     return Called::Failed(error);
                 }
-                if let Some((reason, egress)) = unread {
-                    let asked = egress.id().to_owned();
-                    journal.next_call().unread = vec![Unread { position: 0, asked, reason }];
+                match remark {
+                    None => {}
+                    Some(Remark::Unread { asked, reason }) => {
+                        journal.next_call().unread = vec![Unread { position: 0, asked, reason }];
+                    }
+                    Some(Remark::Skipped(reason)) => {
+                        self.outputs.count(if is_answer() {
+                            Counter::AnswersLate
+                        } else {
+                            Counter::RecordsSkipped
+                        });
+                        if journal.is_recording(now) {
+                            journal.next_call().skips =
+                                vec![Some(Skip { reason: reason.into(), ..Skip::default() })];
+                        }
+                    }
                 }
                 Called::Succeeded
             }

@@ -19,9 +19,6 @@ use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use smol_str::SmolStr;
 
-/// The type name of the reply that tells a waiting client that its request has become a dead letter.
-pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
-
 /// Identifies an operation among those that its worker has begun since the start.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OperationNumber(pub u64);

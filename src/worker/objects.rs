@@ -76,7 +76,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let application = &self.config.application;
         if self.lifecycle.is_at_rest() {
             Some("the node is stopped")
-        } else if !application.has_app() || !application.is_in_program(function_type) {
+        } else if !application.is_class(function_type) {
             Some("no class serves this function type")
         } else if !self.connectors.features().has(Feature::Objects) {
             Some(OLDER_BOARD)

@@ -22,6 +22,7 @@ mod renamed;
 mod replay;
 mod replicas;
 mod rollout;
+mod rust;
 mod schedules;
 mod sdks;
 mod stage;

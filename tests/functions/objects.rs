@@ -41,13 +41,13 @@ fn wait_serving(node: &Node) {
 }
 
 /// Returns the exit code, and both outputs in one text.
-fn run(node: &Node, command: &str) -> (Option<i32>, String) {
+pub(super) fn run(node: &Node, command: &str) -> (Option<i32>, String) {
     let output = node.command(&command.split(' ').collect::<Vec<_>>());
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 #[track_caller]
-fn expect(node: &Node, command: &str, code: i32, words: &str) {
+pub(super) fn expect(node: &Node, command: &str, code: i32, words: &str) {
     let (exit, text) = run(node, command);
     assert!(exit == Some(code) && text.contains(words), "{command}: {exit:?}\n{text}\n{}", node.log_tail());
 }
@@ -60,12 +60,12 @@ fn export(node: &Node, options: &str) -> Vec<String> {
     lines
 }
 
-fn import_of(node: &Node, table: &str) -> String {
+pub(super) fn import_of(node: &Node, table: &str) -> String {
     format!("state import city/meter {}", node.write_file("table", table).display())
 }
 
 /// The last payload of each topic, unless that is empty.
-fn topics(subscriber: &Subscriber) -> BTreeMap<String, String> {
+pub(super) fn topics(subscriber: &Subscriber) -> BTreeMap<String, String> {
     let records = subscriber.records();
     let mut last: BTreeMap<_, _> =
         records.iter().map(|it| (it.topic.clone(), it.text().to_owned())).collect();
@@ -73,7 +73,7 @@ fn topics(subscriber: &Subscriber) -> BTreeMap<String, String> {
     last
 }
 
-fn wait_topic(subscriber: &Subscriber, topic: &str, payload: &str) {
+pub(super) fn wait_topic(subscriber: &Subscriber, topic: &str, payload: &str) {
     let has_it = || topics(subscriber).get(topic).is_some_and(|last| last == payload);
     wait_until(&format!("{topic} has {payload}"), PATIENCE, has_it);
 }

@@ -89,6 +89,11 @@ impl Node {
         node
     }
 
+    /// Replaces the program for the next start and the next commands.
+    pub fn set_binary(&mut self, binary: &Path) {
+        self.binary = binary.to_owned();
+    }
+
     /// Replaces module.yaml; read at the next start.
     pub fn set_module(&self, module_yaml: &str) {
         std::fs::write(self.module_path(), module_yaml).unwrap();

@@ -7,8 +7,8 @@ use std::path::{Component, Path, PathBuf};
 use fogfun_core::remote::config::Served;
 use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
-use fogfun_module::Specification;
 use fogfun_module::users::Users;
+use fogfun_module::{OwnDocuments, Specification};
 
 use super::difference::{Difference, Effect};
 use super::env_file::{VARIABLES_FILE, Variables, is_portable};
@@ -21,11 +21,11 @@ use super::sdk::{PROTOBUF, Sdk};
 use super::settings::{Mode, Settings, name_from};
 use super::users::{UserList, UserLists};
 use super::values::{REMOVED_BROKER, Values};
-use crate::cli::Failure;
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
-use crate::cli::wiring::{Review, keep_declarations};
+use crate::cli::{Failure, cargo};
 use crate::loading::module_file::ModuleFile;
+use crate::loading::review::{Review, keep_declarations};
 
 /// The node's login at the Mosquitto of the stack.
 const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
@@ -103,7 +103,7 @@ impl Application {
             has_replicas: settings.has_replicas || kept.has_replicas,
             ..Self::default()
         };
-        let source = ModuleFile::read(None, None)?;
+        let source = ModuleFile::read(&cargo::built_in(Path::new(""))?, None)?;
         let review = application.import(&source, boards)?;
         let (file, text) = source.with(&review.wiring);
         let may_bring_broker =
@@ -172,7 +172,7 @@ impl Application {
         }
     }
 
-    /// Imports `app.py`, and notes what it changes for the data that the boards have.
+    /// Imports `app.py`, and notes what it and the objects in Rust change for the data that the boards have.
     fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<Review, Failure> {
         let data = TemporaryDirectory::guarded()?;
         if let Some(declarations) = newest(boards).and_then(|board| board.deployed.declarations.as_ref()) {
@@ -249,8 +249,9 @@ impl Application {
                           and write a new password into that file";
             return Err(format!("{file}: the stack's Mosquitto needs a login: {remedy}.").into());
         }
-        // The boards ask a Python application for its wiring, so only its default broker is written out.
-        let broker = source.app.as_ref().map(|app| format!("\n---\n{}", app.documents("")));
+        // The boards ask classes and objects for their wiring, so only the default broker is written out.
+        let broker =
+            source.has_wiring().then(|| format!("\n---\n{}", OwnDocuments::of(&source.text).documents("")));
         let own = source.text.clone() + &broker.unwrap_or_default();
         self.module = Some(with_login(own.trim_end_matches("---\n")));
         Ok(())

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use fogfun_module::{App, Specification};
+use fogfun_module::{App, OwnDocuments, Specification};
 
 use super::facts::Facts;
 use super::settings::Mode;
 use super::values;
+use crate::loading::module_file::OBJECTS_MARK;
 
 /// The directory in which systemd offers the service its credentials.
 pub(super) const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "/run/credentials/fogfun.service");
@@ -46,11 +47,10 @@ impl Outline {
     /// Returns the outline of the version that a board runs. It is empty if that module cannot be read here.
     pub(super) fn running(mode: Mode, board: &Facts) -> Self {
         let deployed = &board.deployed;
+        let wiring = deployed.wiring.as_deref().unwrap_or_default();
         let text = deployed.module.clone().unwrap_or_else(|| App::document("app.py"));
-        let text = match App::named_in(&text) {
-            Some(app) => app.join(&text, deployed.wiring.as_deref().unwrap_or_default()),
-            None => text,
-        };
+        let has_wiring = App::named_in(&text).is_some() || wiring.contains(OBJECTS_MARK);
+        let text = if has_wiring { OwnDocuments::of(&text).join(&text, wiring) } else { text };
         let own = values::decode(deployed.variables.as_deref().unwrap_or_default(), mode).unwrap_or_default();
         let mut variables = vec![(CREDENTIALS.0.to_owned(), CREDENTIALS.1.to_owned())];
         variables.extend(board.variables.iter().cloned().chain(own));

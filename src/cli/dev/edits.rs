@@ -1,4 +1,4 @@
-//! Shows what a Python application finds in itself at each reload, and keeps its declarations.
+//! Shows what an application finds in itself at each reload, and keeps its declarations.
 //!
 //! An edit that endangers stored data does not replace the kept declarations before `dev` ends. So its
 //! warning returns at each save and in `check`, and goes away as soon as the edit has its remedy.
@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::cli::module_file::keep_declarations;
 use crate::cli::print_error;
-use crate::cli::wiring::Review;
+use crate::loading::review::Review;
 
 #[derive(Default)]
 pub(super) struct Edits {

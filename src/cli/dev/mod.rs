@@ -9,7 +9,7 @@
 //! |---|---|
 //! | a source or data file | the node reloads its programs, and stays connected to its brokers |
 //! | a source file of a Cargo package | `cargo build`, then the node restarts |
-//! | the module file, or the wiring of `app.py` | the node restarts |
+//! | the module file, or the wiring of classes or objects | the node restarts |
 //!
 //! A module that does not parse, or a build that fails, leaves the previous node running. A temporary broker
 //! lives in this process, so it keeps the node's sessions across restarts.
@@ -44,31 +44,33 @@ use self::mode::Mode;
 use self::node::NodeProcess;
 use self::records::Records;
 use super::arguments::Dev;
-use super::{Exit, Failure, load, print, print_error};
-use crate::cli::wiring::Review;
+use super::{Exit, Failure, cargo, load, print, print_error};
 use crate::loading;
 use crate::loading::module_file::ModuleFile;
+use crate::loading::review::Review;
 
 pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let mode = Mode::of(arguments)?;
     load::page_address(&arguments.page)?;
     let board = loading::board::load(&arguments.board)?;
+    let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());
+    let directory = directory.unwrap_or(Path::new("."));
+    let manifest = Some(directory.join("Cargo.toml"))
+        .filter(|path| module.built_in().specification.is_none() && path.exists());
     let read = || -> Result<(String, Specification, Review), Failure> {
-        let file = ModuleFile::read(module.embedded(), arguments.module.as_deref())?;
+        // The objects of this binary may be outdated.
+        let built_in = if manifest.is_some() { cargo::built_in(directory)? } else { module.built_in() };
+        let file = ModuleFile::read(&built_in, arguments.module.as_deref())?;
         let review = file.review(&arguments.data)?;
         let (name, text) = file.with(&review.wiring);
         let mut specification = loading::specification(&name, &text, &board)?;
         specification.use_own_client_ids();
         Ok((without_origins(&text), specification, review))
     };
-    let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());
-    let directory = directory.unwrap_or(Path::new("."));
-    let manifest =
-        Some(directory.join("Cargo.toml")).filter(|path| module.embedded().is_none() && path.exists());
     let mut runner = Runner {
         mode,
         keyboard: Keyboard::new()?,
-        node: NodeProcess::new(arguments, manifest),
+        node: NodeProcess::new(arguments, manifest.clone()),
         records: Records::default(),
         edits: Edits::default(),
         specification: Specification::default(),

@@ -20,7 +20,7 @@ use fogfun_host::connections::{broker_probe, probe, tls};
 use fogfun_host::drivers::DRIVERS;
 use fogfun_host::node::start;
 use fogfun_host::sensors;
-use fogfun_module::{BoardProfile, Specification};
+use fogfun_module::{BoardProfile, BuiltIn, Specification};
 use fogfun_process::platform::platform;
 use fogfun_process::{clock, cores};
 use fogfun_store::io::WITHOUT_LOG;
@@ -133,11 +133,11 @@ fn examine_module(
     arguments: &Doctor,
     board: &BoardProfile,
 ) -> (Option<Specification>, Finding) {
-    let of_node =
-        if arguments.module.is_some() { None } else { module_of_node(module.embedded(), &arguments.data) };
-    let is_given = arguments.module.is_some() || of_node.is_none() && module.embedded().is_some();
+    let built_in = module.built_in();
+    let of_node = if arguments.module.is_some() { None } else { module_of_node(&built_in, &arguments.data) };
+    let is_given = arguments.module.is_some() || of_node.is_none() && built_in.specification.is_some();
     let specification = of_node.unwrap_or_else(|| {
-        let (name, text) = load::module_text(module.embedded(), arguments.module.as_deref())?;
+        let (name, text) = load::module_text(&built_in, arguments.module.as_deref())?;
         Ok((loading::specification(&name, &text, board)?, name))
     });
     match specification {
@@ -213,22 +213,29 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Findin
 }
 
 /// Loads the running node's module with its variables and board, and also returns the file's name.
-fn module_of_node(embedded: Option<&str>, data: &Path) -> Option<Result<(Specification, String), Failure>> {
+fn module_of_node(built_in: &BuiltIn, data: &Path) -> Option<Result<(Specification, String), Failure>> {
     let (launch, run) = load::run_of_node(data)?;
-    let default = embedded.is_none().then_some(Path::new("module.yaml"));
+    let default = built_in.specification.is_none().then_some(Path::new("module.yaml"));
     let path = run.module.as_deref().or(default).map(|path| launch.path(path));
     // The node may run another program, which has its module built in.
-    if run.module.is_none() && path.as_deref().and_then(Path::parent).is_some_and(|it| !has_application(it)) {
+    let lacks_file = path.as_deref().and_then(Path::parent).is_some_and(|it| !has_application(it));
+    let is_named_as_default =
+        run.module.as_deref().is_none_or(|path| path.ends_with("module.yaml") && has_objects(data));
+    if lacks_file && is_named_as_default && built_in.objects.is_none() {
         return None;
     }
     as_node(data, || {
         let file = launch.path(run.board.as_ref());
         let existing = if file.is_file() { file.to_str() } else { None };
         let board = loading::board::load(existing.unwrap_or(&run.board))?;
-        let file = ModuleFile::read(embedded, path.as_deref())?;
+        let file = ModuleFile::read(built_in, path.as_deref())?;
         let (name, text) = file.with(&file.recall(data)?);
         Ok((loading::specification_in(&|name| launch.variable(name), &name, &text, &board)?, name))
     })
+}
+
+fn has_objects(data: &Path) -> bool {
+    !fogfun_host::operator::declarations::read(data).objects.is_empty()
 }
 
 const NONE_RUNS: &str = "not running on this data directory";

@@ -79,7 +79,7 @@ impl<'a> Source<'a> {
     /// Takes the module that is named, else that of a running node which has the document for Flink.
     fn find(module: &Module, arguments: &'a FlinkFiles) -> Self {
         let data = &arguments.data;
-        let default = module.embedded().is_none().then(|| PathBuf::from("module.yaml"));
+        let default = module.built_in().specification.is_none().then(|| PathBuf::from("module.yaml"));
         let is_of_node = arguments.module.is_none() && active(data).is_ok_and(|it| it.flink().is_some());
         let node = if is_of_node { run_of_node(data) } else { None };
         let Some((launch, run)) = node else {
@@ -108,7 +108,7 @@ impl<'a> Source<'a> {
             Some(launch) => launch.variable(name),
             None => std::env::var(name).ok(),
         };
-        let file = ModuleFile::read(module.embedded(), self.path.as_deref())?;
+        let file = ModuleFile::read(&module.built_in(), self.path.as_deref())?;
         let wiring = if self.launch.is_some() { file.recall(self.data)? } else { file.ask()? };
         let (name, text) = file.with(&wiring);
         Ok(link_functions(module, &name, &text, &variable)?.deployment()?)

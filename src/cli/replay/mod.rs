@@ -87,7 +87,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
 
 /// Reads no password file, since a replay logs in nowhere.
 fn link(module: Module, arguments: &Replay) -> Result<Application, Failure> {
-    let (name, text) = load::module_text(module.embedded(), arguments.module.as_deref())?;
+    let (name, text) = load::module_text(&module.built_in(), arguments.module.as_deref())?;
     let specification = Specification::parse(&name, &text, &|name| std::env::var(name).ok());
     let linked = specification.and_then(|it| Application::link(module, it.with_zone_file(&read_small)));
     Ok(linked.map_err(|errors| errors.to_string())?)

@@ -84,7 +84,7 @@ pub struct Declarations {
     pub functions: Vec<String>,
 }
 
-#[derive(Deserialize, Debug, Default, Clone)]
+#[derive(Serialize, Deserialize, Debug, Default, Clone)]
 #[serde(default)]
 pub struct Class {
     /// The id that the class's topics and schedules have by default.
@@ -95,7 +95,7 @@ pub struct Class {
     pub other_topics: Vec<String>,
 }
 
-#[derive(Deserialize, Debug, Default, Clone)]
+#[derive(Serialize, Deserialize, Debug, Default, Clone)]
 #[serde(default)]
 pub struct Field {
     pub name: String,

@@ -8,8 +8,8 @@ use crate::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAn
 use crate::value::request::{HttpRequest, REQUEST_TYPENAME};
 
 pub const STATE_TYPENAME: &str = "fogfun.types/questions";
-const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
-const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
+pub const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
+pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The tokens of the questions' timers begin with this.
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
 
@@ -92,7 +92,7 @@ fn answer(bytes: &[u8]) -> Option<String> {
 /// Reads an answer that was cut within its last field.
 fn beginning_of_answer(bytes: &[u8]) -> Option<RawAnswer> {
     let text = std::str::from_utf8(bytes).ok()?;
-    let splits = [r#""body":""#, r#""base64":""#, r#""value": "#].map(|key| text.split_once(key));
+    let splits = [r#""body":""#, r#""base64":""#, r#""value":"#].map(|key| text.split_once(key));
     let (head, rest) = splits.into_iter().flatten().min_by_key(|(head, _)| head.len())?;
     let answer = serde_json::from_str(&format!("{}}}", head.trim_end_matches([',', ' ']))).ok()?;
     Some(RawAnswer { body: Some(rest.replace("\\\"", "\"")), ..answer })

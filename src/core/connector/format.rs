@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use itoa::Buffer;
 use serde::de::IgnoredAny;
-use smol_str::{SmolStr, SmolStrBuilder};
+use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr, format_smolstr};
 
 use crate::admin::DeadLetterKind;
 use crate::value::device_json::{self, NoNumbers};
@@ -127,21 +127,23 @@ fn number(text: &str, typename: &str) -> Result<TypedValue, DecodeError> {
             _ => Err(out_of(f32::TYPENAME)),
         },
         _ if !real.is_finite() => Err(out_of(f64::TYPENAME)),
-        JSON_TYPENAME => Ok(TypedValue::new(JSON_TYPENAME, json_number(text, real).into_bytes())),
+        JSON_TYPENAME => {
+            Ok(TypedValue::new(SmolStr::new_static(JSON_TYPENAME), json_number(text, real).as_bytes()))
+        }
         _ => Ok(real.into()),
     }
 }
 
 /// Keeps all digits of an integer. JSON allows neither a plus sign nor leading zeros.
-fn json_number(text: &str, real: f64) -> String {
+fn json_number(text: &str, real: f64) -> SmolStr {
     let digits = text.trim_start_matches(['+', '-']).trim_start_matches('0');
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return serde_json::Value::from(real).to_string();
+        return serde_json::Value::from(real).to_smolstr();
     }
     match digits {
-        "" => "0".to_owned(),
-        _ if real < 0.0 => format!("-{digits}"),
-        _ => digits.to_owned(),
+        "" => "0".into(),
+        _ if real < 0.0 => format_smolstr!("-{digits}"),
+        _ => digits.into(),
     }
 }
 

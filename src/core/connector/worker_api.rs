@@ -251,6 +251,9 @@ pub struct RefusedTopic<'a> {
 /// The function type of clients that wait for a reply. The id names the client; only the shell knows whether
 /// it still waits.
 pub const REPLY_TYPE: TypeName = TypeName::from_static("fogfun/http");
+
+/// The type name of the reply that tells a waiting client that its request has become a dead letter.
+pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
 /// The type name of an undecoded payload.
 pub const UNDECODED_TYPENAME: &str = "fogfun.types/payload";
 /// What is remembered and used, but not changed, is rewritten once in this time, to postpone its expiry.

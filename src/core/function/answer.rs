@@ -3,6 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::function::FunctionError;
 use crate::value::TypedValue;
 use crate::value::device_json::{self, NoNumbers};
 use crate::value::question::RawAnswer;
@@ -30,6 +31,8 @@ pub struct Failed {
     pub reason: String,
     /// Whether the question is known to have had no effect. After a timeout that is unknown.
     pub is_rejected: bool,
+    /// The HTTP status, if a web service has answered.
+    pub status: Option<u16>,
     /// What the service has said; empty if it has not answered.
     pub body: Vec<u8>,
 }
@@ -39,12 +42,12 @@ impl<T: DeserializeOwned> Answer<T> {
     /// answer.
     #[must_use]
     pub fn of(message: &TypedValue) -> Option<Self> {
-        Self::read(message, |_| ())
+        Some(Self::of_raw(RawAnswer::of(message)?, |_| ()))
     }
 
     /// `on_unread` gets the reason if the body of a success does not fit the type.
-    pub(super) fn read(message: &TypedValue, on_unread: impl FnOnce(&str)) -> Option<Self> {
-        let answer = RawAnswer::of(message)?;
+    #[doc(hidden)]
+    pub fn of_raw(answer: RawAnswer, on_unread: impl FnOnce(&str)) -> Self {
         let body = answer.body_bytes();
         let read = match answer.failure {
             Some(reason) => Err(reason),
@@ -54,8 +57,16 @@ impl<T: DeserializeOwned> Answer<T> {
                 reason
             }),
         };
-        let result = read.map_err(|reason| Failed { reason, is_rejected: answer.rejected, body });
-        Some(Self { ticket: answer.ticket, status: answer.status, result })
+        let status = answer.status;
+        let result = read.map_err(|reason| Failed { reason, is_rejected: answer.rejected, status, body });
+        Self { ticket: answer.ticket, status, result }
+    }
+}
+
+/// Lets `?` pass a failure on. The error is terminal, because another attempt would get the same answer.
+impl From<Failed> for FunctionError {
+    fn from(failed: Failed) -> Self {
+        Self::terminal(failed.reason)
     }
 }
 

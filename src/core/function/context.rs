@@ -81,8 +81,16 @@ pub struct Context<'a> {
     directory: &'a dyn Directory,
     /// Lent by the function object, because a list for each invocation would allocate.
     pub(super) kinds: Option<StateKinds>,
-    /// Why the function could not read the answer that it has got.
-    pub(super) unread: Option<String>,
+    remark: Option<Remark>,
+}
+
+/// What a function says about its message, for the journal and `status`. It changes no effect.
+#[doc(hidden)]
+pub enum Remark {
+    /// The function could not read the answer of this egress or function type.
+    Unread { asked: String, reason: String },
+    /// The function has had no use for the message, for this reason.
+    Skipped(String),
 }
 
 impl<'a> Context<'a> {
@@ -112,7 +120,7 @@ impl<'a> Context<'a> {
             state,
             directory,
             kinds: None,
-            unread: None,
+            remark: None,
         }
     }
 
@@ -122,10 +130,26 @@ impl<'a> Context<'a> {
         Self { clock: Some(clock), ..self }
     }
 
-    /// Returns why the function could not read its message, if that is an answer.
     #[doc(hidden)]
-    pub fn take_unread(&mut self) -> Option<String> {
-        self.unread.take()
+    pub fn note_unread(&mut self, asked: &str, reason: &str) {
+        self.remark = Some(Remark::Unread { asked: asked.to_owned(), reason: reason.to_owned() });
+    }
+
+    #[doc(hidden)]
+    pub fn note_skipped(&mut self, reason: String) {
+        self.remark = Some(Remark::Skipped(reason));
+    }
+
+    #[doc(hidden)]
+    pub fn take_remark(&mut self) -> Option<Remark> {
+        self.remark.take()
+    }
+
+    /// The most bytes of one value, with its type name.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn value_bytes_max(&self) -> usize {
+        self.sizes.value_bytes
     }
 
     /// Replaces the default limits by those of the node.
@@ -390,6 +414,31 @@ impl<'a> Context<'a> {
 
 /// State, for the persisted types of this module.
 impl Context<'_> {
+    /// Passes a persisted value of any type to `read`, if there is one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn stored<T>(
+        &mut self,
+        name: &SmolStr,
+        read: impl FnOnce(&StateValue) -> T,
+    ) -> Result<Option<T>, FunctionError> {
+        self.note_kind(name, StateKind::Value)?;
+        self.read(name, &Payload::EMPTY, Expiration::None, |value| Ok(read(value)))
+    }
+
+    /// Sets a persisted value of any type, or removes it.
+    #[doc(hidden)]
+    pub fn store(&mut self, name: &SmolStr, value: Option<TypedValue>) -> Result<(), FunctionError> {
+        let Some(TypedValue { typename, value: Some(value), unknown_fields }) = value else {
+            return self.stage(name, Change::Delete { subkey: Payload::EMPTY });
+        };
+        self.put_value(
+            name,
+            Payload::EMPTY,
+            StateValue { typename, value, expires_at_ms: None, unknown_fields },
+        )
+    }
+
     /// Reads one entry, including this invocation's writes.
     pub(crate) fn read<T>(
         &mut self,
@@ -509,7 +558,8 @@ impl Context<'_> {
     }
 
     /// Discards all effects of a failed invocation.
-    pub(crate) fn forget_effects(&mut self) {
+    #[doc(hidden)]
+    pub fn forget_effects(&mut self) {
         self.effects.clear();
         self.effects_bytes = 0;
     }

@@ -13,7 +13,7 @@ use crate::function::windows::{self, Window, Windows};
 use crate::function::{Answer, Context, FunctionError, StatefulFunction};
 use crate::state::key::SESSION_TYPE;
 use crate::value::json::is_plain;
-use crate::value::question::ANSWER_TYPENAME;
+use crate::value::question::{ANSWER_TYPENAME, RawAnswer};
 use crate::value::{TypeName, TypedValue, Value, ValueError};
 
 type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> + Send + Sync;
@@ -171,9 +171,11 @@ impl Handlers {
                 format!("the function has two handlers for the answers of `{egress}`"),
             )
         } else {
+            let egress = egress.clone();
             Arc::new(move |context, message| {
-                let answer = Answer::read(message, |reason| context.unread = Some(reason.to_owned()));
-                handler(context, answer.ok_or("the answer is malformed")?)
+                let raw = RawAnswer::of(message).ok_or("the answer is malformed")?;
+                let answer = Answer::of_raw(raw, |reason| context.note_unread(egress.as_str(), reason));
+                handler(context, answer)
             })
         };
         self.answers.insert(egress.as_str().to_owned(), call);

@@ -37,7 +37,7 @@ pub use answer::{Answer, Failed};
 pub use buffer::PersistedAppendingBuffer;
 pub use context::Context;
 #[doc(hidden)]
-pub use context::{CallClock, Directory, check_size, too_many_effects};
+pub use context::{CallClock, Directory, Remark, check_size, too_many_effects};
 pub use error::{ErrorContext, FunctionError};
 #[doc(hidden)]
 pub use error::{panic_text, panicked};
@@ -50,6 +50,8 @@ pub use provider::WithKinds;
 pub use table::{PersistedTable, Subkey, TableKey};
 pub use tick::Tick;
 pub use value::PersistedValue;
+#[doc(hidden)]
+pub use windows::{MESSAGE_TYPENAME as WINDOWS_TYPENAME, sender_of as windows_of};
 pub use windows::{Summary, Window, WindowError, Windows};
 
 use crate::value::TypedValue;

@@ -13,7 +13,7 @@ use smol_str::SmolStr;
 
 use crate::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess, StateValue};
 use crate::function::{
-    CallClock, Context, Directory, FunctionError, IntoFunction, StatefulFunction, TableKey, WithKinds, tick,
+    CallClock, Context, Directory, FunctionError, IntoFunction, StatefulFunction, TableKey, Tick, WithKinds,
     windows,
 };
 use crate::state::base::BaseError;
@@ -87,7 +87,7 @@ impl<F: StatefulFunction> Harness<F> {
     /// If the function fails; state is then unchanged.
     pub fn tick(&mut self, target: &Address, schedule: &str) -> Result<&Effects, FunctionError> {
         let time = Timestamp::from_millisecond(i64::try_from(self.unix_ms)?)?;
-        self.deliver(&tick::message(target.clone(), schedule, &time.to_zoned_datetime(self.zone.clone()))?)
+        self.deliver(&Tick::message(target.clone(), schedule, &time.to_zoned_datetime(self.zone.clone()))?)
     }
 
     /// Invokes the function at `target` with the answer of an egress to the question with this ticket.
@@ -103,14 +103,7 @@ impl<F: StatefulFunction> Harness<F> {
         ticket: &str,
         response: Option<(u16, &str)>,
     ) -> Result<&Effects, FunctionError> {
-        let answer = RawAnswer { ticket: ticket.to_owned(), ..RawAnswer::default() };
-        let answer = match response {
-            Some((status @ 200..=299, body)) => answer.with_response(status, body.as_bytes()),
-            Some((status, body)) => answer
-                .rejected(&format!("the server answers {status}"))
-                .with_response(status, body.as_bytes()),
-            None => answer.unknown("the timeout has passed"),
-        };
+        let answer = RawAnswer { ticket: ticket.to_owned(), ..RawAnswer::default() }.of_test(response);
         let caller = Some(Address::new(SESSION_TYPE, egress.as_str())?);
         self.deliver(&Message { target: target.clone(), caller, argument: answer.to_value(), headers: None })
     }
@@ -259,7 +252,7 @@ impl<F: StatefulFunction> Harness<F> {
 }
 
 /// 2026-01-01T00:00:00Z.
-const FIRST_UNIX_MS: u64 = 1_767_225_600_000;
+pub const FIRST_UNIX_MS: u64 = 1_767_225_600_000;
 
 fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -319,18 +312,22 @@ fn is_of_windows(message: &Message) -> bool {
 
 /// The state of one address in memory.
 #[derive(Debug, Default, Clone, PartialEq)]
-pub(crate) struct MemoryState(BTreeMap<SmolStr, BTreeMap<Payload, StateValue>>);
+pub struct MemoryState(BTreeMap<SmolStr, BTreeMap<Payload, StateValue>>);
 
 impl MemoryState {
+    pub fn is_empty(&self) -> bool {
+        self.0.values().all(BTreeMap::is_empty)
+    }
+
     /// Removes what has expired by `now_ms`.
-    pub(crate) fn expire(&mut self, now_ms: u64) {
+    pub fn expire(&mut self, now_ms: u64) {
         for entries in self.0.values_mut() {
             entries.retain(|_, value| value.expires_at_ms.is_none_or(|end| now_ms < end));
         }
     }
 
     /// Applies changes in order.
-    pub(crate) fn apply(&mut self, mutations: &[Mutation]) {
+    pub fn apply(&mut self, mutations: &[Mutation]) {
         for Mutation { name, change } in mutations {
             let entries = self.0.entry(name.clone()).or_default();
             match change {
@@ -361,8 +358,8 @@ impl StateAccess for MemoryState {
 }
 
 /// A directory in which every function type and egress exists.
-pub(crate) struct AnyDirectory {
-    pub(crate) has_operations: bool,
+pub struct AnyDirectory {
+    pub has_operations: bool,
 }
 
 impl Directory for AnyDirectory {

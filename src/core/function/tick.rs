@@ -35,10 +35,22 @@ struct Json {
 }
 
 impl Tick {
-    pub(super) fn read(message: &TypedValue) -> Result<Self, FunctionError> {
+    #[doc(hidden)]
+    pub fn read(message: &TypedValue) -> Result<Self, FunctionError> {
         let Json { schedule, time, missed } = serde_json::from_slice(message.bytes())?;
         let time = zoned(&time).ok_or_else(|| format!("the time `{time}` of a tick is malformed"))?;
         Ok(Self { schedule, time, missed })
+    }
+
+    /// The message that a schedule would send at `time`, for tests.
+    #[doc(hidden)]
+    pub fn message(target: Address, schedule: &str, time: &ZonedDateTime) -> Result<Message, FunctionError> {
+        let time = time.timestamp().display_with_offset(time.offset()).to_string();
+        let json = serde_json::to_vec(&Json { schedule: schedule.to_owned(), time, missed: 0 })?;
+        let mut headers = Headers::new();
+        headers.push(SCHEDULE, schedule.as_bytes());
+        let argument = TypedValue::new(JSON_TYPENAME, json);
+        Ok(Message { target, caller: None, argument, headers: Some(headers.into()) })
     }
 }
 
@@ -52,18 +64,4 @@ fn zoned(text: &str) -> Option<ZonedDateTime> {
 pub(super) fn schedule_of<'a>(context: &Context<'a>, message: &TypedValue) -> Option<&'a str> {
     let schedule = context.headers()?.text(SCHEDULE)?;
     is_plain(&message.typename).then_some(schedule)
-}
-
-/// The message that a schedule would send at `time`, for tests.
-pub(super) fn message(
-    target: Address,
-    schedule: &str,
-    time: &ZonedDateTime,
-) -> Result<Message, FunctionError> {
-    let time = time.timestamp().display_with_offset(time.offset()).to_string();
-    let json = serde_json::to_vec(&Json { schedule: schedule.to_owned(), time, missed: 0 })?;
-    let mut headers = Headers::new();
-    headers.push(SCHEDULE, schedule.as_bytes());
-    let argument = TypedValue::new(JSON_TYPENAME, json);
-    Ok(Message { target, caller: None, argument, headers: Some(headers.into()) })
 }

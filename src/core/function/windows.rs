@@ -43,7 +43,7 @@ use crate::value::time_text::TimeText;
 use crate::value::{TypedValue, json};
 
 /// The type name of the timers and closed windows that an id sends to itself.
-pub(super) const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
+pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 
 /// The longest size, step and lateness. Chosen.
 const DURATION_MS_MAX: i64 = 366 * DAY_MS;
@@ -193,7 +193,8 @@ impl<A> Windows<A> {
         Self { calendar: self.calendar.shifted(milliseconds(offset)), ..self }
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    #[doc(hidden)]
+    pub fn name(&self) -> &'static str {
         self.name
     }
 }
@@ -343,7 +344,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
     }
 
     /// Handles a message that these windows have sent. Returns the window, unless the message is a timer.
-    pub(super) fn handle(
+    #[doc(hidden)]
+    pub fn handle(
         &self,
         context: &mut Context<'_>,
         message: &TypedValue,
@@ -427,7 +429,7 @@ impl From<WindowError> for FunctionError {
 }
 
 /// Returns the name of the windows that have sent a message of the type [`MESSAGE_TYPENAME`].
-pub(super) fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
+pub fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
     Ok(serde_json::from_slice::<Message<serde::de::IgnoredAny>>(message.bytes())?.windows)
 }
 

@@ -42,7 +42,7 @@ pub struct Question {
     /// serde cannot read raw JSON in a flattened field, so [`parse`](Self::parse) reads this apart.
     #[serde(flatten, skip_deserializing)]
     pub request: HttpRequest,
-    /// Only a question for a Python class has this.
+    /// Only a question for an object has this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     call: Option<Box<RawValue>>,
 }
@@ -150,7 +150,13 @@ pub struct RawAnswer {
     /// Stands for a `body` that is no text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
-    /// What a method of a Python class has returned.
+    /// The egress that has answered. Only an answer in the state of an object has this key and the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub egress: Option<String>,
+    /// The size of an answer for which that state had no room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<usize>,
+    /// What the method of an object has returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<Box<RawValue>>,
 }
@@ -196,6 +202,19 @@ impl RawAnswer {
             _ => self.base64 = Some(BASE64_STANDARD.encode(body)),
         }
         self
+    }
+
+    /// Completes the answer for a test harness. `response` has the status and the body, or is `None` for a
+    /// timeout.
+    #[must_use]
+    pub fn of_test(self, response: Option<(u16, &str)>) -> Self {
+        match response {
+            Some((status @ 200..=299, body)) => self.with_response(status, body.as_bytes()),
+            Some((status, body)) => {
+                self.rejected(&format!("the server answers {status}")).with_response(status, body.as_bytes())
+            }
+            None => self.unknown("the timeout has passed"),
+        }
     }
 
     pub fn body_bytes(&self) -> Vec<u8> {

@@ -210,7 +210,7 @@ fn endpoints_that_do_not_fit_are_reported() {
 #[test]
 fn a_module_shows_its_names_and_carries_its_file() {
     let module = fitting().specification_embedded(YAML);
-    assert_eq!(module.embedded(), Some(YAML));
+    assert_eq!(module.built_in().specification, Some(YAML));
     assert_eq!(
         format!("{module:?}"),
         "Module { functions: [\"example/fridge\"], namespaces: [], routers: [\"example/in\", \"example/in\"], .. }"

@@ -48,8 +48,9 @@ impl Wiring for Application {
             && matches!(self.bound(function_type), Some(Bound::Remote(at)) if self.endpoints[at.0].is_program())
     }
 
-    fn has_app(&self) -> bool {
-        self.specification.app_place.is_some()
+    fn is_class(&self, function_type: &TypeName) -> bool {
+        self.object_types.contains(function_type)
+            || self.specification.app_place.is_some() && self.is_in_program(function_type)
     }
 
     fn make_routers(&self, ingress: &TypeName) -> Vec<Box<dyn Router>> {

@@ -1,7 +1,8 @@
 //! `fogfun.python.v1/app`: a Python file that prints further documents, its *wiring*.
 //!
-//! The caller asks the file, and [`App::join`] appends the answer to the module's text. So all later steps
-//! read one ordinary module, and errors find their [`origin`] in that text.
+//! The caller asks the file, and [`OwnDocuments::join`] appends the answer to the module's text. So all later
+//! steps read one ordinary module, and errors find their [`origin`] in that text. The wiring of objects in
+//! Rust takes the same way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +15,8 @@ use crate::origin;
 use crate::yaml::{self, Entry, Value, Yaml};
 
 pub(super) const KIND: &str = "fogfun.python.v1/app";
+/// Begins the line of JSON that follows an application's wiring.
+pub const REVIEW_MARK: &str = "\n# review: ";
 const RENAME: &str = "fogfun.state.v1/rename";
 /// The keys that tell documents of one kind apart.
 const NAMING_KEYS: [&str; 5] = ["id", "functions", "function", "formerly", "name"];
@@ -22,7 +25,11 @@ const NAMING_KEYS: [&str; 5] = ["id", "functions", "function", "formerly", "name
 pub struct App {
     /// The name of a file beside the module.
     pub file: String,
-    /// The `spec` of each rename in the module, as written. The application compares its edits with them.
+}
+
+/// What a module's own documents mean for the wiring that joins them.
+pub struct OwnDocuments {
+    /// The `spec` of each rename, as written. An edit that a rename covers needs no warning.
     pub renames: Vec<BTreeMap<String, String>>,
     /// `None` if the module has a broker document without a name.
     default_broker: Option<&'static str>,
@@ -40,18 +47,9 @@ impl App {
         if origin::separator_line(text).is_some() {
             return None;
         }
-        let unheard = &mut Report::new(Arc::new(Source::default()));
-        let documents = yaml::read(text, None, unheard);
-        let find = |kind: &str| documents.iter().find(|document| kind_of(document) == kind);
-        let file = find(KIND)?.find("spec")?.find("file")?.text()?.to_owned();
-        let default_broker = match (mqtt_broker::find(&documents, None), find("fogfun.mqtt.v1/listener")) {
-            (Some(_), _) => None,
-            (None, Some(_)) => Some("listener"),
-            (None, None) => Some("mqtt://${BROKER:-localhost}"),
-        };
-        let renames = documents.iter().filter(|document| kind_of(document) == RENAME);
-        let renames = renames.filter_map(|document| document.find("spec")).map(texts_of).collect();
-        Some(Self { file, renames, default_broker })
+        let documents = documents_of(text);
+        let document = documents.iter().find(|document| kind_of(document) == KIND)?;
+        Some(Self { file: document.find("spec")?.find("file")?.text()?.to_owned() })
     }
 
     pub fn is_mentioned_in(text: &str) -> bool {
@@ -61,6 +59,21 @@ impl App {
     /// Whether a module's text mentions neither an application nor an endpoint.
     pub fn is_missing_in(text: &str) -> bool {
         ![KIND, ENDPOINT_V1, ENDPOINT_V2].iter().any(|kind| text.contains(kind))
+    }
+}
+
+impl OwnDocuments {
+    pub fn of(text: &str) -> Self {
+        let documents = documents_of(text);
+        let of_kind = |kind| documents.iter().filter(move |document| kind_of(document) == kind);
+        let default_broker =
+            match (mqtt_broker::find(&documents, None), of_kind("fogfun.mqtt.v1/listener").next()) {
+                (Some(_), _) => None,
+                (None, Some(_)) => Some("listener"),
+                (None, None) => Some("mqtt://${BROKER:-localhost}"),
+            };
+        let renames = of_kind(RENAME).filter_map(|document| document.find("spec")).map(texts_of).collect();
+        Self { renames, default_broker }
     }
 
     /// Returns all documents that the application adds to its module.
@@ -76,6 +89,11 @@ impl App {
     pub fn join(&self, module: &str, wiring: &str) -> String {
         format!("{module}\n{}\n{}", origin::SEPARATOR, self.documents(wiring))
     }
+}
+
+/// [`Specification::parse`] reports the mistakes of the text.
+fn documents_of(text: &str) -> Vec<Yaml> {
+    yaml::read(text, None, &mut Report::new(Arc::new(Source::default())))
 }
 
 fn texts_of(spec: &Yaml) -> BTreeMap<String, String> {

@@ -48,8 +48,8 @@ mod schedule_place;
 mod time;
 mod transport;
 
-pub use app::App;
 pub(super) use app::merge_wiring;
+pub use app::{App, OwnDocuments, REVIEW_MARK};
 use endpoint::Version;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use program::EACH_CORE;

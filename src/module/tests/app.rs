@@ -1,7 +1,7 @@
 //! How the wiring of a Python application joins its module.
 
 use super::parse;
-use crate::{App, Specification};
+use crate::{App, OwnDocuments, Specification};
 
 const WIRING: &str = "\
 kind: fogfun.mqtt.v1/ingress  # app.py:3
@@ -14,7 +14,7 @@ spec:
 
 fn joined(own: &str, wiring: &str) -> Result<Specification, String> {
     let module = format!("{own}\n---\n{}", App::document("app.py"));
-    let whole = App::named_in(&module).unwrap().join(&module, wiring);
+    let whole = OwnDocuments::of(&module).join(&module, wiring);
     assert!(App::named_in(&whole).is_none());
     parse(&whole)
 }

@@ -61,7 +61,7 @@ def _print_wiring(file: str) -> NoReturn:
         app = _load(file)
         documents.write(wiring(app, file, has_exact_numbers=question is not None))
         if question is not None:
-            documents.write(review(app, question))
+            documents.write(review(app))
     _exit(0)
 
 

@@ -90,10 +90,13 @@ impl Simulation {
 
     pub(super) fn handle_web_request(&mut self, WebRequest { url, request, asker }: WebRequest) {
         let (status, body) = self.web.server.handle(&url, &request);
+        let scripted = self.web.server.scripted(&url, &request);
+        let status = scripted.as_ref().map_or(status, |(status, _)| *status);
         if let Some(asker) = asker {
             let at = self.now + Duration::from_ticks(self.random.u64(0..=self.plan.delay_max.as_ticks()));
             let receipt = || Bytes::from([b"receipt for ", &request.body[..]].concat());
-            let reply = request.is_question().then(|| Reply::of(&response(status, receipt())));
+            let content = || scripted.map_or_else(receipt, |(_, body)| body.into());
+            let reply = request.is_question().then(|| Reply::of(&response(status, content())));
             self.answer_with(at, asker, judged(status, None, body.into()), reply);
         }
     }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fogfun_core::connector::FAILURE_TYPENAME;
 use fogfun_core::connector::Taken;
 use fogfun_core::connector::io::Parcel;
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
@@ -14,7 +15,6 @@ use fogfun_http::connector::{Take, TakenRecord};
 use fogfun_http::server::body::Partial;
 use fogfun_http::server::request::{self, Refusal, RequestHead};
 use fogfun_http::server::{REQUESTS_MAX, answer};
-use fogfun_worker::io::FAILURE_TYPENAME;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use smol::channel::{Receiver, Sender};

@@ -1,7 +1,7 @@
 """Answers the node's question for what is wrong with an application, beside its wiring.
 
-The question is JSON in the variable `FOGFUN_REVIEW`: the path of the declarations that last ran (`before`),
-and the module's `renames`. The answer is one line, which src/cli/wiring.rs reads.
+The node asks by setting the variable `FOGFUN_REVIEW`. The answer is one line, which src/loading/review.rs
+reads.
 """
 
 from __future__ import annotations
@@ -14,13 +14,12 @@ from .._application.app import App, classes_of, settings_of
 from .._classes.declarations import lacking_unit
 from .lost_inputs import lost_inputs
 from .mistakes import mistakes
-from .schema import changes, declarations
+from .schema import declarations
 
 REVIEW_VARIABLE = "FOGFUN_REVIEW"
 
 
-def review(app: App, question: str) -> str:
-    asked = json.loads(question)
+def review(app: App) -> str:
     findings: dict[str, Any] = {}
     try:
         findings["unserved"] = unserved(app)
@@ -30,11 +29,9 @@ def review(app: App, question: str) -> str:
         unused = filter(None, (it.unused_value() for it in outputs))
         findings["unused_values"] = [*dict.fromkeys(unused), *lacking_units(app)]
         findings["declarations"] = json.dumps(declarations(app)) + "\n"
-        if before := _read(asked["before"]):
-            findings["changes"] = changes(before, app, asked["renames"])
     except Exception as error:
-        # Neither a damaged file nor code that defies the review may keep the application from starting.
-        what = f"cannot compare the code with {asked['before']}"
+        # Code that defies the review must not keep the application from starting.
+        what = "cannot compare the code with the code that last ran"
         findings["changes"] = [f"{what}, so check your edits of stored fields yourself: {error!r}"]
     return f"# review: {json.dumps(findings)}\n"
 
@@ -56,14 +53,3 @@ def warn_of_unserved(app: App) -> None:
     """For the harness, whose process may have other applications. Their methods are not lost."""
     for mistake in [*lost_inputs(app, among_others=True), *mistakes(app), *lacking_units(app)]:
         warnings.warn(mistake, stacklevel=4)
-
-
-def _read(path: str | None) -> Any:
-    """Returns `None` if no code has run yet."""
-    if path is None:
-        return None
-    try:
-        with open(path, encoding="utf-8") as file:
-            return json.load(file)
-    except (FileNotFoundError, NotADirectoryError):
-        return None

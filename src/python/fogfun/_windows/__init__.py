@@ -360,7 +360,8 @@ class Windows(ValueSpec):
         if self.name not in context.state_names:
             raise TypeError(f"add the windows `{self.name}` to the `specs` of {context.address.typename}")
         is_reduced = self._reduce is not None
-        state = _State(**(getattr(context.storage, self.name) or {"is_reduced": is_reduced}))
+        # Rust stores no `is_reduced`, since its types tell that.
+        state = _State(**{"is_reduced": is_reduced, **(getattr(context.storage, self.name) or {})})
         if state.open and state.is_reduced != is_reduced:
             how = "with" if state.is_reduced else "without"
             raise TypeError(

@@ -88,7 +88,7 @@ class UnusedValues(unittest.TestCase):
 
     def test_check_warns_of_a_get_with_a_type_unless_it_has_the_value(self) -> None:
         def warnings(*edits: tuple[str, str]) -> list[str]:
-            answer = review(load(APP, *edits), json.dumps({"before": None}))
+            answer = review(load(APP, *edits))
             return json.loads(answer.removeprefix("# review: "))["unused_values"]
 
         self.assertRegex(*warnings(self.TYPED), ":8: a GET has no body, so the value of `plug` goes nowhere")

@@ -1,0 +1,109 @@
+//! What an application of classes or objects says about itself, and the declarations that a node keeps.
+//!
+//! The application prints its wiring, and then its findings as a last line of JSON. Python does that in a
+//! process of its own, and a program in Rust has the same text built in.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use fogfun_disk::files::{PathError, create_directory, read_small_text, replace_file, sync_directory};
+use fogfun_host::operator::declarations::FILE_NAME as DECLARATIONS_NAME;
+use fogfun_module::REVIEW_MARK;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Each finding is a finished message, with its line and its remedy.
+#[derive(Deserialize, Default, Debug, Clone)]
+#[serde(default)]
+pub(crate) struct Review {
+    /// The documents that the application adds to its module.
+    #[serde(skip)]
+    pub(crate) wiring: String,
+    /// Its classes, fields, methods and their types, as JSON for the comparison with the next edit.
+    pub(crate) declarations: Option<String>,
+    /// The methods that are marked for an input, but will never run.
+    pub(crate) unserved: Vec<String>,
+    /// What the edits since the kept declarations will do to the stored data.
+    pub(crate) changes: Vec<String>,
+    /// Further findings, which only warn.
+    pub(crate) unused_values: Vec<String>,
+    /// The topics that keywords fill, each after the id of its egress. The wiring lacks them.
+    pub(crate) topics: Vec<(String, String)>,
+}
+
+impl Review {
+    /// An older Python module prints only its wiring.
+    pub(crate) fn parse(printed: &str) -> Result<Self, serde_json::Error> {
+        let Some((wiring, findings)) = printed.rsplit_once(REVIEW_MARK) else {
+            return Ok(Self { wiring: printed.to_owned(), ..Self::default() });
+        };
+        Ok(Self { wiring: format!("{wiring}\n"), ..serde_json::from_str(findings)? })
+    }
+
+    /// The findings for which no command fails.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.changes.iter().chain(&self.unused_values)
+    }
+
+    /// Adds the findings and the declarations of objects in Rust to those of Python. The wiring stays.
+    pub(crate) fn add(&mut self, objects: Self) {
+        self.declarations = match (self.declarations.take(), objects.declarations) {
+            (Some(python), Some(rust)) => Some(joined_declarations(&python, &rust)),
+            (python, rust) => python.or(rust),
+        };
+        self.unserved.extend(objects.unserved);
+        self.unused_values.extend(objects.unused_values);
+        self.topics.extend(objects.topics);
+    }
+
+    /// Compares the code with the declarations that are kept in `data`, and allows for the module's renames.
+    pub(crate) fn compare(&mut self, data: &Path, renames: &[BTreeMap<String, String>]) {
+        let Some(now) = &self.declarations else { return };
+        let compared = match kept_declarations(data) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return,
+            before => before.and_then(|before| Ok(fogfun_objects::edits::warnings(&before, now, renames)?)),
+        };
+        // A damaged file must not keep the application from starting.
+        self.changes.extend(compared.unwrap_or_else(|error| {
+            let path = data.join(DECLARATIONS_NAME);
+            let what = format!("cannot compare the code with {}", path.display());
+            vec![format!("{what}, so check your edits of stored fields yourself: {error}")]
+        }));
+    }
+}
+
+/// An object in Rust replaces the class of its name, which only lets Python call it.
+fn joined_declarations(python: &str, rust: &str) -> String {
+    let [mut joined, rust] =
+        [python, rust].map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());
+    for (key, of_rust) in rust.as_object().into_iter().flatten() {
+        match (joined.get_mut(key), of_rust.clone()) {
+            (Some(Value::Object(entries)), Value::Object(more)) => entries.extend(more),
+            (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
+            _ => {}
+        }
+    }
+    format!("{joined}\n")
+}
+
+/// Returns the declarations of the code that last ran on `data`.
+pub(crate) fn kept_declarations(data: &Path) -> io::Result<String> {
+    read_small_text(&data.join(DECLARATIONS_NAME))
+}
+
+/// Stores the declarations of the code that runs on `data`, for a comparison with the next edit.
+pub(crate) fn keep_declarations(data: &Path, declarations: &str) -> Result<(), PathError> {
+    keep_file(data, DECLARATIONS_NAME, declarations)
+}
+
+pub(crate) fn keep_file(data: &Path, name: &str, text: &str) -> Result<(), PathError> {
+    let path = data.join(name);
+    if read_small_text(&path).is_ok_and(|before| before == text) {
+        return Ok(());
+    }
+    create_directory(data)
+        .and_then(|()| replace_file(&path, text))
+        .and_then(|()| sync_directory(data))
+        .map_err(PathError::at(data))
+}

@@ -1,0 +1,67 @@
+//! What a program has built in beside its functions: a module's text, or the description of its objects.
+
+use fogfun_core::value::TypeName;
+use serde_json::{Value, json};
+
+use super::Module;
+use crate::kinds::{OwnDocuments, REVIEW_MARK};
+
+/// What objects in Rust say about themselves.
+#[doc(hidden)]
+pub struct Objects {
+    pub function_types: Vec<TypeName>,
+    /// The documents that they add to the module.
+    pub wiring: String,
+    pub declarations: Value,
+    /// Each of these texts, and of the warnings, begins with a file and a line.
+    pub mistakes: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The topics with placeholders, each after the id of its egress. The wiring lacks them.
+    pub topics: Vec<(String, String)>,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Default)]
+pub struct BuiltIn {
+    pub specification: Option<&'static str>,
+    /// The wiring and the review of the objects, as a Python application prints its own.
+    pub objects: Option<String>,
+}
+
+impl Module {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_objects(self, objects: Objects) -> Self {
+        Self { objects: Some(objects), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn built_in(&self) -> BuiltIn {
+        BuiltIn {
+            specification: self.specification,
+            objects: self.objects.as_ref().map(|it| self.printed(it)),
+        }
+    }
+
+    /// Appends the wiring of the objects to a module's text.
+    #[doc(hidden)]
+    pub fn with_wiring(&self, text: &str) -> String {
+        self.objects
+            .as_ref()
+            .map_or_else(|| text.to_owned(), |it| OwnDocuments::of(text).join(text, &it.wiring))
+    }
+
+    fn printed(&self, objects: &Objects) -> String {
+        let is_object = |name: &str| objects.function_types.iter().any(|object| object.as_str() == name);
+        let functions = self.functions.iter().map(|(name, _)| name.as_str());
+        let mut declarations = objects.declarations.clone();
+        declarations["functions"] = functions.filter(|name| !is_object(name)).collect();
+        let review = json!({
+            "declarations": format!("{declarations}\n"),
+            "unserved": objects.mistakes,
+            "unused_values": objects.warnings,
+            "topics": objects.topics,
+        });
+        format!("{}{REVIEW_MARK}{review}\n", objects.wiring)
+    }
+}

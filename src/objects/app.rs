@@ -1,0 +1,131 @@
+//! [`App`] collects objects, and makes a `Module` of them that has its wiring and its declarations.
+
+use std::panic::Location;
+use std::sync::Arc;
+
+use fogfun_core::value::json::JSON_TYPENAME;
+use fogfun_core::{TypeName, TypedValue};
+use fogfun_module::{Module, Objects};
+
+use crate::class::{Compiled, Work};
+use crate::describe::declarations;
+use crate::dispatch::{Dispatcher, Run, run};
+use crate::egress::Egresses;
+use crate::encoding::json_value;
+use crate::object::Object;
+use crate::questions::TaskCall;
+use crate::served::Served;
+use crate::shape::Tracer;
+use crate::wiring::{Settings, Wiring};
+
+/// The objects of a program. `into()` makes the `Module` that `fogfun::run` takes.
+///
+/// It needs no `module.yaml`. Without one, it uses the broker of the variable `BROKER`, or else that of this
+/// machine. A `module.yaml` can name another broker or a listener, and add keys to what the objects declare.
+#[must_use]
+pub struct App {
+    settings: Settings,
+    tracer: Tracer,
+    objects: Vec<(Served, Run)>,
+}
+
+impl App {
+    /// Begins an application. `name` is the namespace of its ingresses, such as `home/mqtt`, so the sessions
+    /// at the broker depend on it.
+    #[track_caller]
+    pub fn new(name: &str) -> Self {
+        let caller = Location::caller();
+        let place = format!("{}:{}", caller.file(), caller.line());
+        let settings = Settings { name: name.to_owned(), place, zone: None, position: None, port: 8090 };
+        Self { settings, tracer: Tracer::default(), objects: Vec::new() }
+    }
+
+    /// Adds a type of object.
+    pub fn with<F: Object>(mut self) -> Self {
+        let served = Served::new(F::class(), F::fields(), || Box::new(F::default()), &mut self.tracer);
+        self.objects.push((served, run::<F>));
+        self
+    }
+
+    /// Sets the time zone of `cx.now()`, schedules and windows, such as `"Europe/Berlin"`. The default is the
+    /// system's.
+    pub fn zone(mut self, zone: &str) -> Self {
+        self.settings.zone = Some(zone.to_owned());
+        self
+    }
+
+    /// Sets the position for schedules by the sun, in degrees.
+    pub fn position(mut self, latitude: f64, longitude: f64) -> Self {
+        self.settings.position = Some((latitude, longitude));
+        self
+    }
+
+    /// Sets the port of the methods with `#[on_request]`. The default is 8090.
+    pub fn port(mut self, port: u16) -> Self {
+        self.settings.port = port;
+        self
+    }
+
+    fn describe(&mut self) -> Objects {
+        let all: Vec<&Served> = self.objects.iter().map(|(served, _)| served).collect();
+        let mut wiring = Wiring::default();
+        all.iter().for_each(|served| wiring.add(served));
+        let function_types: Vec<TypeName> =
+            all.iter().map(|served| served.class.function_type.clone()).collect();
+        let egresses = all.iter().flat_map(|served| &served.class.egresses);
+        let filled = egresses.filter(|egress| !egress.levels.is_empty());
+        Objects {
+            wiring: wiring.text(&self.settings),
+            declarations: declarations(&self.settings, &all, std::mem::take(&mut self.tracer.structs)),
+            mistakes: all
+                .iter()
+                .flat_map(|served| served.class.mistakes.clone())
+                .chain(wiring.mistakes)
+                .collect(),
+            warnings: left_out(&function_types),
+            topics: filled
+                .filter_map(|egress| Some((egress.id.to_string(), egress.topic()?.to_owned())))
+                .collect(),
+            function_types,
+        }
+    }
+}
+
+impl From<App> for Module {
+    fn from(mut app: App) -> Self {
+        let mut module = Self::new().with_objects(app.describe());
+        let egresses = app.objects.iter().flat_map(|(served, _)| served.class.egresses.clone());
+        let egresses = Arc::new(Egresses(egresses.collect()));
+        for (mut served, run) in app.objects {
+            for (name, work) in std::mem::take(&mut served.class.tasks) {
+                module = module.operation(name, move |request: &TypedValue| run_task(&work, request));
+            }
+            let function_type = served.class.function_type.clone();
+            let served = Arc::new(served);
+            let egresses = Arc::clone(&egresses);
+            module = module.bind(function_type, move || {
+                Dispatcher::new(Arc::clone(&served), Arc::clone(&egresses), run)
+            });
+        }
+        module
+    }
+}
+
+fn run_task(work: &Work, request: &TypedValue) -> crate::Result<TypedValue> {
+    let call: TaskCall = serde_json::from_slice(request.bytes())?;
+    work.run(&json_value(JSON_TYPENAME, call.value.get().as_bytes()))
+}
+
+/// Warns of each object of the program that the application lacks. The compiler cannot find those.
+fn left_out(function_types: &[TypeName]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for Compiled { name, title, place } in inventory::iter::<Compiled> {
+        if function_types.iter().all(|bound| bound.as_str() != *name) {
+            warnings.push(format!(
+                "{place}: {title} never runs, because the `App` lacks it: add `.with::<{title}>()`"
+            ));
+        }
+    }
+    warnings.sort();
+    warnings
+}

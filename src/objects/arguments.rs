@@ -1,0 +1,200 @@
+//! Fills the parameters of a method from a record, a request, a call, a tick or a window.
+
+use fogfun_core::value::json::is_plain;
+use fogfun_core::value::question::RawAnswer;
+use fogfun_core::{Context, FunctionError, Headers, Tick, TypedValue, Value as _, Window, Windows};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Map, Value};
+
+use crate::call::{Reply, StoredCall};
+use crate::class::{Argument, Method, Parameter};
+use crate::encoding::{decode_payload, decode_text};
+use crate::questions::Answers;
+
+/// What a method has returned as JSON, if its caller waits for that and gets it now.
+pub type Called = Result<Option<Box<RawValue>>, Stop>;
+
+/// Why a call has no result.
+pub enum Stop {
+    /// The method has returned this error.
+    Error(FunctionError),
+    /// The method could not run, or one of its effects has failed. That is never a rejection by the method.
+    Fault(FunctionError),
+    /// The record has no value, for this reason.
+    Skipped(String),
+    /// The message was the timer of windows, which have handled it.
+    NoCall,
+}
+
+pub struct Arguments<'a> {
+    /// The name of the struct.
+    title: &'static str,
+    method: &'a Method,
+    source: Source<'a>,
+    /// How many parameters are filled.
+    filled: usize,
+    is_awaited: bool,
+}
+
+pub(crate) enum Source<'a> {
+    Record(&'a TypedValue, Option<&'a Headers>),
+    Request(&'a TypedValue),
+    /// A call, and the answers if it is a continuation.
+    Call(&'a StoredCall, Option<Vec<RawAnswer>>),
+    Tick(&'a TypedValue),
+    Window(&'a TypedValue),
+}
+
+impl<'a> Arguments<'a> {
+    pub(crate) fn new(title: &'static str, method: &'a Method, source: Source<'a>, is_awaited: bool) -> Self {
+        Self { title, method, source, filled: 0, is_awaited }
+    }
+
+    pub fn next<T: Argument>(&mut self) -> Result<T, Stop> {
+        let parameter = &self.method.parameters[self.filled];
+        self.filled += 1;
+        match self.read::<T::Read>(parameter) {
+            Ok(value) => Ok(value.into()),
+            Err(error) => Err(self.unfit(parameter, &error)),
+        }
+    }
+
+    fn read<T: DeserializeOwned>(&self, parameter: &Parameter) -> serde_json::Result<T> {
+        let absent = || T::deserialize(Value::Null).or(Err(serde::de::Error::custom("it is missing")));
+        match (&self.source, &parameter.capture) {
+            (Source::Record(payload, _), None) => decode_payload(payload, &parameter.shape),
+            (Source::Record(_, headers), Some(header)) => match headers.and_then(|it| it.text(header)) {
+                Some(text) => decode_text(text, &parameter.shape),
+                None => absent(),
+            },
+            (Source::Request(body), _) => self.read_request(body, parameter)?.map_or_else(absent, Ok),
+            (Source::Call(call, answers), _) => {
+                let position = self.filled - 1 - usize::from(answers.is_some());
+                let argument = call.args.get(position).or_else(|| call.kwargs.get(parameter.name));
+                argument.map_or_else(absent, |json| serde_json::from_str(json.get()))
+            }
+            (Source::Tick(_) | Source::Window(_), _) => absent(),
+        }
+    }
+
+    /// The only parameter takes the whole body if that fits. Otherwise each takes the field of its name.
+    fn read_request<T: DeserializeOwned>(
+        &self,
+        body: &TypedValue,
+        parameter: &Parameter,
+    ) -> serde_json::Result<Option<T>> {
+        let whole = (self.method.parameters.len() == 1).then(|| decode_payload(body, &parameter.shape));
+        if let Some(Ok(value)) = whole {
+            return Ok(Some(value));
+        }
+        let fields: Option<Map<String, Value>> = serde_json::from_slice(body.bytes()).ok();
+        let is_whole_meant = fields.is_none() || parameter.shape.kind() == "dataclass";
+        match fields.and_then(|mut fields| fields.remove(parameter.name)) {
+            // The fields of a form or a query string are all texts.
+            Some(Value::String(text)) => decode_text(&text, &parameter.shape).map(Some),
+            Some(field) => T::deserialize(field).map(Some),
+            None if is_whole_meant => whole.transpose(),
+            None => Ok(None),
+        }
+    }
+
+    #[cold]
+    fn unfit(&self, parameter: &Parameter, error: &serde_json::Error) -> Stop {
+        let method = format!("{}::{}", self.title, self.method.name);
+        let name = parameter.name;
+        let remedy = match self.source {
+            Source::Record(payload, Some(headers))
+                if is_empty(payload)
+                    && parameter.capture.is_none()
+                    && let Some(topic) = headers.text("topic") =>
+            {
+                return Stop::Skipped(format!(
+                    "{topic}: {method} needs `{name}`, but the payload has no value"
+                ));
+            }
+            Source::Record(..) if error.to_string().starts_with("missing field") => {
+                ". If only some records have that field, make it an `Option`"
+            }
+            Source::Call(..) => {
+                ". If the method has changed, make a new parameter an `Option`, and run `fogfun dlq retry`"
+            }
+            _ => "",
+        };
+        Stop::Fault(FunctionError::terminal(format!("{method} cannot read `{name}`: {error}{remedy}")))
+    }
+
+    pub fn answer<A: Answers>(&mut self, context: &mut Context<'_>) -> Result<A, Stop> {
+        self.filled += 1;
+        let Source::Call(_, Some(answers)) = &mut self.source else { return Err(self.only_for("an answer")) };
+        let mut answers = std::mem::take(answers).into_iter();
+        let error = match A::read(&mut answers, context) {
+            Ok(answer) if answers.len() == 0 => return Ok(answer),
+            Ok(_) => "more were asked".into(),
+            Err(error) => error,
+        };
+        Err(Stop::Fault(FunctionError::terminal(format!(
+            "the answer does not fit {}::{}: {error}. Correct its type, and run `fogfun dlq retry`",
+            self.title, self.method.name
+        ))))
+    }
+
+    pub fn tick(&mut self) -> Result<Tick, Stop> {
+        self.filled += 1;
+        let Source::Tick(message) = self.source else { return Err(self.only_for("a tick")) };
+        Tick::read(message).map_err(Stop::Fault)
+    }
+
+    pub fn window<A: Serialize + DeserializeOwned>(
+        &mut self,
+        context: &mut Context<'_>,
+        windows: &Windows<A>,
+    ) -> Result<Window<A>, Stop> {
+        self.filled += 1;
+        let Source::Window(message) = self.source else { return Err(self.only_for("a window")) };
+        windows.handle(context, message).map_err(Stop::Fault)?.ok_or(Stop::NoCall)
+    }
+
+    fn only_for(&self, what: &str) -> Stop {
+        let text = format!("{}::{} takes {what}, and this message is none", self.title, self.method.name);
+        Stop::Fault(FunctionError::terminal(text))
+    }
+
+    pub fn value<T: Returnable>(&self, returned: T) -> Called {
+        if !self.is_awaited {
+            return Ok(None);
+        }
+        returned.to_json().map(Some).map_err(|error| Stop::Fault(error.into()))
+    }
+
+    pub fn reply<T: Returnable>(&self, Reply(returned): Reply<T>) -> Called {
+        returned.map_or(Ok(None), |returned| self.value(returned))
+    }
+}
+
+#[diagnostic::on_unimplemented(
+    message = "a message cannot return `{Self}`",
+    note = "derive `serde::Serialize` for a type of your own",
+    note = "each method of a `#[function]` is a message, so move a helper into a second `impl`"
+)]
+pub trait Returnable {
+    fn to_json(&self) -> serde_json::Result<Box<RawValue>>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize> Returnable for T {
+    fn to_json(&self) -> serde_json::Result<Box<RawValue>> {
+        to_raw_value(self)
+    }
+}
+
+pub fn succeeded<T>(returned: Result<T, impl Into<FunctionError>>) -> Result<T, Stop> {
+    returned.map_err(|error| Stop::Error(error.into()))
+}
+
+/// Devices send an empty payload or `null` for "no reading".
+fn is_empty(payload: &TypedValue) -> bool {
+    let is_null = is_plain(&payload.typename) && payload.bytes().trim_ascii() == b"null";
+    is_null || payload.typename == String::TYPENAME && payload.bytes().is_empty()
+}

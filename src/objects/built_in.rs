@@ -1,0 +1,152 @@
+//! The built-in messages, by which an operator corrects, checks, refreshes and removes an object.
+//!
+//! docs/internals/protocols/objects.md is the protocol. Each message gets one answer. One that fails changes
+//! nothing, and none runs a method. None reads another field, so one that no longer fits can be corrected.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnswer, ObjectRequest};
+use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::value::json::JSON_TYPENAME;
+use fogfun_core::{Address, Context, TypedValue};
+
+use crate::Result;
+use crate::encoding::json_value;
+use crate::fields::{State, StoredField};
+use crate::served::Served;
+
+struct BuiltInCall<'a, 'c> {
+    context: &'a mut Context<'c>,
+    served: &'a Served,
+    object: Box<dyn State>,
+    answer: ObjectAnswer,
+}
+
+/// `ticket` is the value of the header that marks the message.
+pub(crate) fn handle(
+    context: &mut Context<'_>,
+    served: &Served,
+    ticket: &str,
+    message: &TypedValue,
+) -> Result {
+    let answer =
+        ObjectAnswer { ticket: ticket.parse()?, is_new: !served.exists(context)?, ..ObjectAnswer::default() };
+    let mut call = BuiltInCall { context, served, object: (served.make)(), answer };
+    let outcome = call.run(serde_json::from_slice(message.bytes())?);
+    let mut answer = call.answer;
+    if let Err(error) = outcome {
+        context.forget_effects();
+        answer.error = Some(error.to_string());
+    }
+    let operator = Address::new(REPLY_TYPE, context.self_address().id())?;
+    context.send(operator, json_value(OBJECT_ANSWER_TYPENAME, &serde_json::to_vec(&answer)?))
+}
+
+impl<'a> BuiltInCall<'a, '_> {
+    fn run(&mut self, request: ObjectRequest) -> Result {
+        match request {
+            ObjectRequest::Correct { state, text, expected } => {
+                self.correct(&state, &text, expected.as_deref())
+            }
+            ObjectRequest::Import { values } => self.import(&values),
+            ObjectRequest::Check { rows } => self.check(&rows),
+            ObjectRequest::Refresh { .. } if self.answer.is_new => Ok(()),
+            ObjectRequest::Refresh { states } => states.iter().try_for_each(|state| self.refresh(state)),
+            ObjectRequest::Remove {} => self.served.forget(self.context),
+        }
+    }
+
+    fn correct(&mut self, state: &str, text: &str, expected: Option<&str>) -> Result {
+        let (index, field) = self.field(state)?;
+        if let Some(expected) = expected {
+            let stored = self.context.stored(&field.state, |stored| stored.value.clone())?;
+            let held = stored.or_else(|| field.default.clone()?.value);
+            if held.is_none_or(|held| BASE64_STANDARD.encode(held) != expected) {
+                self.answer.is_conflict = true;
+                return Err(format!("`{}` has changed since it was read", field.declared.name).into());
+            }
+        }
+        let json = self.assign(index, Some(text))?;
+        self.store(index, &json)
+    }
+
+    fn import(&mut self, values: &FieldTexts) -> Result {
+        for (state, text) in values {
+            let (index, field) = self.field(state)?;
+            let is_stored = field.load(self.context, self.object.slot(index));
+            let before = self.json(index)?;
+            let json = self.assign(index, text.as_deref())?;
+            let has_changed = is_stored.is_err() || !is_same_json(&json, &before);
+            if has_changed {
+                self.answer.changed.push(state.clone());
+            }
+            // An export has the defaults too, and a field without a state should go on following the code.
+            if has_changed || self.answer.is_new && !field.is_none_absent {
+                self.store(index, &json)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, rows: &[FieldTexts]) -> Result {
+        for (row, values) in rows.iter().enumerate() {
+            self.answer.row = row;
+            for (state, text) in values {
+                let (index, field) = self.field(state)?;
+                let json = self.assign(index, text.as_deref())?;
+                field.stored_form(self.object.slot(index), &json)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn refresh(&mut self, state: &str) -> Result {
+        let (index, field) = self.field(state)?;
+        field.load(self.context, self.object.slot(index))?;
+        let json = self.json(index)?;
+        field.publish(self.context, &json)
+    }
+
+    /// An error from here on is about this field.
+    fn field(&mut self, state: &str) -> Result<(usize, &'a StoredField)> {
+        self.answer.state = Some(state.to_owned());
+        let found = self.served.fields.iter().enumerate().find(|(_, field)| field.state == state);
+        found.ok_or_else(|| {
+            format!("{} has no field that is stored as `{state}`", self.served.class.title).into()
+        })
+    }
+
+    /// Reads a text as `fogfun state export` writes it, and returns the field's new JSON.
+    fn assign(&mut self, index: usize, text: Option<&str>) -> Result<Vec<u8>> {
+        let field = &self.served.fields[index];
+        let slot = self.object.slot(index);
+        let assigned = match text {
+            None => slot.load(JSON_TYPENAME, b"null"),
+            Some(json) if field.is_json && slot.load(JSON_TYPENAME, json.as_bytes()).is_ok() => Ok(()),
+            // An export has the infinity that a field may hold.
+            Some(text @ ("inf" | "-inf" | "NaN")) if field.shape.kind() == "float" => {
+                slot.assign_payload(&text.parse::<f64>()?.into(), &field.shape)
+            }
+            Some(text) => slot.assign_payload(&text.into(), &field.shape),
+        };
+        assigned.map_err(|error| format!("`{}` cannot take this value: {error}", field.declared.name))?;
+        self.json(index)
+    }
+
+    fn json(&mut self, index: usize) -> Result<Vec<u8>> {
+        let mut json = Vec::new();
+        self.served.fields[index].write(self.object.slot(index), &mut json)?;
+        Ok(json)
+    }
+
+    fn store(&mut self, index: usize, json: &[u8]) -> Result {
+        let field = &self.served.fields[index];
+        self.context.store(&field.state, field.stored_form(self.object.slot(index), json)?)?;
+        field.publish(self.context, json)
+    }
+}
+
+/// Two hash maps with the same entries write them in different orders.
+fn is_same_json(one: &[u8], other: &[u8]) -> bool {
+    let parsed = |json| serde_json::from_slice::<serde_json::Value>(json).ok();
+    one == other || parsed(one).is_some_and(|one| Some(one) == parsed(other))
+}

@@ -1,0 +1,258 @@
+//! What the macros say about an object: its fields, methods and constants, as they are written.
+
+use std::any::TypeId;
+
+use fogfun_core::function::AsyncOperation;
+use fogfun_core::{Summary, TypeName, TypedValue, Windows};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::Result;
+use crate::egress::{Egress, ValueKind, placeholders_in};
+use crate::encoding::json_value;
+use crate::outputs::{Destination, Output, Service, Task, To};
+use crate::shape::{Shape, Tracer};
+
+/// Each `#[function]` of the program, so that `check` can name those that its application lacks.
+pub struct Compiled {
+    pub name: &'static str,
+    pub title: &'static str,
+    pub place: &'static str,
+}
+
+inventory::collect!(Compiled);
+
+pub struct Class {
+    pub(crate) function_type: TypeName,
+    /// The name of the struct.
+    pub(crate) title: &'static str,
+    /// The file and the line, here and below.
+    pub(crate) place: &'static str,
+    /// The id of a class with only one object.
+    pub(crate) id: Option<String>,
+    pub(crate) methods: Vec<Method>,
+    pub(crate) egresses: Vec<Egress>,
+    pub(crate) tasks: Vec<(&'static str, Work)>,
+    pub(crate) windows: Vec<WindowsConstant>,
+    /// Each begins with its place.
+    pub(crate) mistakes: Vec<String>,
+}
+
+/// A task of any types. Its argument is JSON.
+pub(crate) type Work = Box<dyn AsyncOperation>;
+
+pub(crate) struct WindowsConstant {
+    pub(crate) state: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) place: &'static str,
+}
+
+pub struct Field {
+    pub name: &'static str,
+    pub state: &'static str,
+    pub place: &'static str,
+    /// The topic of `#[publish]`, and its further keys.
+    pub topic: Option<(&'static str, Value)>,
+    pub entities: Vec<Value>,
+}
+
+pub struct Method {
+    pub name: &'static str,
+    pub stored: &'static str,
+    pub place: &'static str,
+    /// Whether it takes `&mut self`.
+    pub is_mutating: bool,
+    pub inputs: Vec<Input>,
+    pub parameters: Vec<Parameter>,
+}
+
+pub struct Input {
+    pub kind: InputKind,
+    pub place: &'static str,
+}
+
+/// An attribute that calls a method. The JSON has its keys.
+pub enum InputKind {
+    Topic(&'static str, Value),
+    Schedule(Value),
+    Request,
+    Message,
+}
+
+pub struct Parameter {
+    pub(crate) name: &'static str,
+    pub(crate) role: Role,
+    /// The application traces it.
+    pub(crate) shape: Shape,
+    /// The header with its value, if a topic of the method captures this name.
+    pub(crate) capture: Option<String>,
+}
+
+type Trace = fn(&mut Tracer) -> Shape;
+
+pub enum Role {
+    Value(Trace),
+    Answer,
+    Tick,
+    /// The state of the windows, and the type of their results unless those are summaries.
+    Window(&'static str, Option<Trace>),
+}
+
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be the argument of a message",
+    note = "derive `serde::Deserialize` for a type of your own",
+    note = "a method that takes an `Answer` needs `#[then]`, and one that takes a `Window` needs `#[on_window(…)]`",
+    note = "each method of a `#[function]` is a message, so move a helper into a second `impl`"
+)]
+pub trait Argument: Sized {
+    /// Is `Self`. A supertrait would hide the message above.
+    type Read: DeserializeOwned + Into<Self>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: DeserializeOwned> Argument for T {
+    type Read = T;
+}
+
+/// An [`Output`] or a [`Service`].
+pub trait EgressConstant {
+    const HAS_ANSWERS: bool;
+    fn describe(&self) -> (Destination, ValueKind);
+}
+
+impl<T: 'static> EgressConstant for Output<T> {
+    const HAS_ANSWERS: bool = false;
+
+    fn describe(&self) -> (Destination, ValueKind) {
+        (self.destination, ValueKind::of::<T>())
+    }
+}
+
+impl<Q: 'static, R> EgressConstant for Service<Q, R> {
+    const HAS_ANSWERS: bool = true;
+
+    fn describe(&self) -> (Destination, ValueKind) {
+        (self.destination, ValueKind::of::<Q>())
+    }
+}
+
+impl Class {
+    pub fn new(function_type: TypeName, title: &'static str, place: &'static str, keys: Value) -> Self {
+        let id = keys["id"].as_str().map(str::to_owned);
+        let mut mistakes = Vec::new();
+        if keys.as_object().is_some_and(|keys| keys.len() > usize::from(id.is_some())) {
+            mistakes.push(format!("{place}: the only key of `#[function]` is `id = \"…\"`"));
+        }
+        Self {
+            function_type,
+            title,
+            place,
+            id,
+            methods: Vec::new(),
+            egresses: Vec::new(),
+            tasks: Vec::new(),
+            windows: Vec::new(),
+            mistakes,
+        }
+    }
+
+    pub fn add_method(&mut self, method: Method) {
+        self.methods.push(method);
+    }
+
+    pub fn add_egress<C: EgressConstant>(
+        &mut self,
+        constant: C,
+        name: &'static str,
+        place: &'static str,
+        keys: Value,
+        entities: Vec<Value>,
+    ) {
+        let (destination, takes) = constant.describe();
+        let id = match Egress::id_of(self.function_type.namespace(), destination.to, &keys) {
+            Ok(id) => id,
+            Err(error) => {
+                return self
+                    .mistakes
+                    .push(format!("{place}: the egress of `{name}` has no valid id: {error}"));
+            }
+        };
+        let mut levels =
+            if let To::Topic(topic) = destination.to { placeholders_in(topic) } else { Vec::new() };
+        levels.retain(|level| *level != "id");
+        let has_answers = C::HAS_ANSWERS;
+        self.egresses.push(Egress {
+            id,
+            destination,
+            name,
+            place,
+            takes,
+            has_answers,
+            keys,
+            entities,
+            levels,
+        });
+    }
+
+    pub fn add_task<Q: DeserializeOwned + 'static, R: Serialize + 'static>(&mut self, task: Task<Q, R>) {
+        let work = task.work;
+        let run = move |argument: &TypedValue| -> Result<TypedValue> {
+            let result = work(serde_json::from_slice(argument.bytes())?)?;
+            Ok(json_value(fogfun_core::value::json::JSON_TYPENAME, &serde_json::to_vec(&result)?))
+        };
+        self.tasks.push((task.name, Box::new(run)));
+    }
+
+    pub fn add_windows<A>(&mut self, windows: &Windows<A>, name: &'static str, place: &'static str) {
+        self.windows.push(WindowsConstant { state: windows.name(), name, place });
+    }
+}
+
+impl Method {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &'static str> {
+        self.inputs.iter().filter_map(|input| match input.kind {
+            InputKind::Topic(topic, _) => Some(topic),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn is_request(&self) -> bool {
+        self.inputs.iter().any(|input| matches!(input.kind, InputKind::Request))
+    }
+
+    pub(crate) fn takes_any_message(&self) -> bool {
+        self.inputs.iter().any(|input| matches!(input.kind, InputKind::Message))
+    }
+
+    /// The state of the windows that the method takes.
+    pub(crate) fn windows(&self) -> Option<&'static str> {
+        match self.parameters.first()?.role {
+            Role::Window(state, _) => Some(state),
+            _ => None,
+        }
+    }
+
+    /// The parameters that are neither captures, nor filled by a schedule, windows or a question.
+    pub(crate) fn payloads(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|it| matches!(it.role, Role::Value(_)) && it.capture.is_none())
+    }
+}
+
+impl Parameter {
+    /// An underscore before the name only tells the compiler that the parameter is unused.
+    pub fn new(name: &'static str, role: Role) -> Self {
+        Self { name: name.strip_prefix('_').unwrap_or(name), role, shape: Shape::Any, capture: None }
+    }
+}
+
+impl Role {
+    pub fn value<T: Argument>() -> Self {
+        Self::Value(Tracer::shape_of::<T::Read>)
+    }
+
+    pub fn window<A: DeserializeOwned + 'static>(windows: &Windows<A>) -> Self {
+        let is_reduced = TypeId::of::<A>() != TypeId::of::<Summary>();
+        Self::Window(windows.name(), is_reduced.then_some(Tracer::shape_of::<A>))
+    }
+}

@@ -1,0 +1,185 @@
+//! [`Cx`]: what a method can do beside changing its fields.
+
+use std::marker::PhantomData;
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::{Context, FunctionError, TypedValue};
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::Result;
+use crate::call::{Call, Message, Reply, StoredCall, Then};
+use crate::egress::Egresses;
+use crate::encoding::json_value;
+use crate::outputs::FilledOutput;
+use crate::questions::{self, Ask, Part, Question, ReplyTo};
+
+/// The context of a method of the object `F`.
+///
+/// Its effects take place together with the changes of the fields, exactly once. If an effect is impossible,
+/// such as a value that is too large, the call fails when the method has returned. So none needs a `?`.
+///
+/// It dereferences to the [`Context`], so `cx.now()` and `cx.headers()` work, and windows and tables take
+/// `cx` as their context.
+pub struct Cx<'a, 'c, F> {
+    pub(crate) effects: Effects<'a, 'c>,
+    object: PhantomData<fn() -> F>,
+}
+
+/// The part of a [`Cx`] that is compiled only once.
+pub(crate) struct Effects<'a, 'c> {
+    pub(crate) context: &'a mut Context<'c>,
+    pub(crate) egresses: &'a Egresses,
+    pub(crate) message: &'a TypedValue,
+    /// Holds the JSON of one value at a time.
+    pub(crate) buffer: &'a mut Vec<u8>,
+    /// It is `None` once a question has taken the reply over.
+    pub(crate) reply: Option<ReplyTo>,
+    /// The error of the first effect that has failed.
+    pub(crate) fault: Option<FunctionError>,
+    pub(crate) is_forgotten: bool,
+}
+
+impl<'a, 'c, F> Cx<'a, 'c, F> {
+    pub(crate) fn new(effects: Effects<'a, 'c>) -> Self {
+        Self { effects, object: PhantomData }
+    }
+
+    /// The id of this object.
+    #[must_use]
+    pub fn id(&self) -> &'c str {
+        self.effects.context.self_address().id()
+    }
+
+    /// The bytes of the record, for a method with `#[on]` that has no parameter for the payload.
+    #[must_use]
+    pub fn payload(&self) -> &'a [u8] {
+        self.effects.message.bytes()
+    }
+
+    /// Sends a message, and drops what its method returns. Messages to one object keep their order.
+    pub fn send<R>(&mut self, call: Call<R>) {
+        let sent = call.into_message().and_then(|message| self.effects.send(message));
+        self.effects.note(sent);
+    }
+
+    /// Sets a timer. It replaces this object's timer with the same target, method and [key](Call::key).
+    pub fn after<R>(&mut self, delay: Duration, call: Call<R>) {
+        let set = call.into_message().and_then(|message| self.effects.set_timer(delay, message));
+        self.effects.note(set);
+    }
+
+    /// Sets a timer for `time`, as [`after`](Self::after) does. If that has passed, it fires at once.
+    pub fn at<R>(&mut self, time: impl Into<Timestamp>, call: Call<R>) {
+        let delay = self.now().timestamp().duration_until(time.into());
+        self.after(delay.try_into().unwrap_or(Duration::ZERO), call);
+    }
+
+    /// Cancels this object's timer with the same target, method and [key](Call::key), if it has one. The
+    /// arguments play no part.
+    pub fn cancel<R>(&mut self, call: Call<R>) {
+        let context = &mut *self.effects.context;
+        let cancelled =
+            call.into_message().and_then(|message| context.cancel(&message.token(context.self_address())));
+        self.effects.note(cancelled);
+    }
+
+    /// Sends a value to an [`Output`](crate::Output), once this call is committed.
+    pub fn publish<T: Serialize>(&mut self, output: impl Into<FilledOutput<T>>, value: impl Into<T>) {
+        let FilledOutput { destination, placeholders, .. } = output.into();
+        let Effects { context, egresses, buffer, .. } = &mut self.effects;
+        buffer.clear();
+        let published =
+            serde_json::to_writer(&mut **buffer, &value.into()).map_err(Into::into).and_then(|()| {
+                let egress = egresses.find(&destination)?;
+                context.egress(&egress.id, egress.value(context.self_address().id(), buffer, &placeholders)?)
+            });
+        self.effects.note(published);
+    }
+
+    /// Asks objects, web services or tasks. The continuation `then` runs exactly once, with the answers or
+    /// with why they have not come within `timeout`. Meanwhile the object handles other messages.
+    pub fn ask<Q: Ask, R>(&mut self, question: Q, timeout: Duration, then: Then<F, Q::Answer, R>) {
+        let asked = self.effects.ask(question.into_parts(), Q::IS_LIST, timeout, then.into_message(), None);
+        self.effects.note(asked);
+    }
+
+    /// Does what [`ask`](Self::ask) does. The object or the HTTP client that waits for this method then gets
+    /// what the continuation returns.
+    pub fn ask_and_reply<Q: Ask, R>(
+        &mut self,
+        question: Q,
+        timeout: Duration,
+        then: Then<F, Q::Answer, R>,
+    ) -> Reply<R> {
+        let reply = self.effects.reply.take();
+        let asked = self.effects.ask(question.into_parts(), Q::IS_LIST, timeout, then.into_message(), reply);
+        self.effects.note(asked);
+        Reply(None)
+    }
+
+    /// Removes this object when the method has returned: its fields, windows, own timers and open questions.
+    /// Its retained topics are cleared, and its entities leave Home Assistant. A new record begins anew.
+    pub fn forget(&mut self) {
+        self.effects.is_forgotten = true;
+    }
+}
+
+impl Effects<'_, '_> {
+    fn note(&mut self, outcome: Result) {
+        if let Err(error) = outcome {
+            self.fault.get_or_insert(error);
+        }
+    }
+
+    fn send(&mut self, message: Message) -> Result {
+        let call = self.encode(&message.call)?;
+        self.context.send(message.to, call)
+    }
+
+    fn set_timer(&mut self, delay: Duration, message: Message) -> Result {
+        let token = message.token(self.context.self_address());
+        let call = self.encode(&message.call)?;
+        self.context.send_after_with_token(delay, message.to, call, &token)
+    }
+
+    fn encode(&mut self, call: &StoredCall) -> Result<TypedValue> {
+        self.buffer.clear();
+        serde_json::to_writer(&mut *self.buffer, call)?;
+        Ok(json_value(CALL_TYPENAME, self.buffer))
+    }
+
+    fn ask(
+        &mut self,
+        parts: Result<Vec<Part>>,
+        is_list: bool,
+        timeout: Duration,
+        then: Result<Message>,
+        reply: Option<ReplyTo>,
+    ) -> Result {
+        let then = then?;
+        if then.to != *self.context.self_address() {
+            return Err(FunctionError::terminal(
+                "a continuation runs in the object that asks: begin it with `cx.me()`",
+            ));
+        }
+        let question = Question { parts: parts?, is_list, timeout, then: then.call, reply };
+        questions::ask(self.context, self.egresses, question)
+    }
+}
+
+impl<'c, F> Deref for Cx<'_, 'c, F> {
+    type Target = Context<'c>;
+
+    fn deref(&self) -> &Context<'c> {
+        self.effects.context
+    }
+}
+
+impl<'c, F> DerefMut for Cx<'_, 'c, F> {
+    fn deref_mut(&mut self) -> &mut Context<'c> {
+        self.effects.context
+    }
+}

@@ -1,0 +1,95 @@
+//! What an application declares of its stored data, in Python or in Rust.
+//!
+//! The node keeps the declarations that last ran, as JSON. `src/python/fogfun/_checks/schema.py` writes those
+//! of Python. The same JSON has the key `objects` for the commands and the page, which
+//! `src/core/admin/objects.rs` reads.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::shape::{Shape, Structs};
+
+pub(crate) const VERSION: u32 = 1;
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default)]
+pub(crate) struct Declarations {
+    pub(crate) version: u32,
+    /// The name of the application.
+    pub(crate) name: String,
+    pub(crate) language: Language,
+    /// The file and the line, here and below. Earlier versions have not written it.
+    pub(crate) place: String,
+    /// By function type.
+    pub(crate) classes: BTreeMap<String, DeclaredClass>,
+    pub(crate) dataclasses: Structs,
+    /// The function types that are not classes.
+    pub(crate) functions: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, Default, Clone, Copy, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Language {
+    #[default]
+    Python,
+    Rust,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default)]
+pub(crate) struct DeclaredClass {
+    pub(crate) name: String,
+    pub(crate) language: Language,
+    pub(crate) place: String,
+    /// The id of a class with only one object.
+    pub(crate) id: Option<String>,
+    /// By state.
+    pub(crate) fields: BTreeMap<String, DeclaredField>,
+    /// Whether each state of windows holds results of the user's own, and not summaries.
+    pub(crate) windows: BTreeMap<String, bool>,
+    /// The type of those results, which only Rust knows.
+    pub(crate) window_types: BTreeMap<String, Shape>,
+    /// By stored name.
+    pub(crate) methods: BTreeMap<String, DeclaredMethod>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DeclaredField {
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) place: String,
+    /// It lacks the `None` of a field whose default that is, which is never stored.
+    #[serde(rename = "type")]
+    pub(crate) shape: Shape,
+    /// In milliseconds. Zero means never.
+    pub(crate) expires: f64,
+    pub(crate) topic: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DeclaredMethod {
+    pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) place: String,
+    /// Whether records or ticks may wait for it.
+    pub(crate) is_input: bool,
+    /// Whether messages or timers may wait for it.
+    pub(crate) is_sent: bool,
+    /// Whether its timers have a key. It has both values or none if that is unknown.
+    pub(crate) timer_keys: Vec<bool>,
+    pub(crate) parameters: Vec<DeclaredParameter>,
+}
+
+#[derive(Serialize, Deserialize, PartialEq)]
+pub(crate) struct DeclaredParameter {
+    pub(crate) name: String,
+    /// The name under which a call stores it.
+    pub(crate) key: String,
+    #[serde(rename = "type")]
+    pub(crate) shape: Shape,
+    pub(crate) is_required: bool,
+    pub(crate) is_positional: bool,
+    /// Whether a call passes it by name.
+    pub(crate) is_named: bool,
+}

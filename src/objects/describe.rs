@@ -1,0 +1,136 @@
+//! Writes the declarations of objects: for the comparison with the next edit, and for the commands.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_core::Value as _;
+use fogfun_core::admin::objects as for_operator;
+use fogfun_core::value::json::JSON_TYPENAME;
+use serde_json::{Map, Value, json};
+
+use crate::class::{Method, Parameter, Role};
+use crate::declarations::{
+    Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, Language, VERSION,
+};
+use crate::fields::StoredField;
+use crate::served::Served;
+use crate::shape::{Shape, Structs};
+use crate::wiring::Settings;
+
+pub(crate) fn declarations(settings: &Settings, all: &[&Served], structs: Structs) -> Value {
+    let name_of = |served: &Served| served.class.function_type.to_string();
+    let mut declarations = json!(Declarations {
+        version: VERSION,
+        name: settings.name.clone(),
+        language: Language::Rust,
+        place: settings.place.clone(),
+        classes: all.iter().map(|served| (name_of(served), of_class(served))).collect(),
+        dataclasses: structs,
+        functions: Vec::new(),
+    });
+    let objects = all.iter().map(|served| (name_of(served), json!(class_for_operator(served))));
+    declarations["objects"] = objects.collect::<Map<_, _>>().into();
+    declarations
+}
+
+fn of_class(Served { class, fields, .. }: &Served) -> DeclaredClass {
+    let mut declared = DeclaredClass {
+        name: class.title.to_owned(),
+        language: Language::Rust,
+        place: class.place.to_owned(),
+        id: class.id.clone(),
+        fields: fields.iter().map(|field| (field.state.to_string(), of_field(field))).collect(),
+        methods: fields.iter().filter_map(of_setter).collect(),
+        ..DeclaredClass::default()
+    };
+    for method in &class.methods {
+        if let Some(Parameter { role: Role::Window(state, own_type), shape, .. }) = method.parameters.first()
+        {
+            declared.windows.insert(state.to_string(), own_type.is_some());
+            declared.window_types.extend(own_type.map(|_| (state.to_string(), shape.clone())));
+        } else {
+            declared.methods.insert(method.stored.to_owned(), of_method(method));
+        }
+    }
+    declared
+}
+
+fn of_field(field: &StoredField) -> DeclaredField {
+    DeclaredField {
+        name: field.declared.name.to_owned(),
+        place: field.declared.place.to_owned(),
+        shape: if field.is_none_absent { field.shape.present() } else { &field.shape }.clone(),
+        expires: 0.0,
+        topic: topic_of(field),
+    }
+}
+
+fn of_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
+    let name = field.setter.clone()?;
+    let setter = DeclaredMethod {
+        name: name.clone(),
+        place: field.declared.place.to_owned(),
+        is_input: true,
+        is_sent: false,
+        timer_keys: Vec::new(),
+        parameters: Vec::new(),
+    };
+    Some((name, setter))
+}
+
+/// A macro cannot see who calls a method. So calls may wait for each one that has no input.
+fn of_method(method: &Method) -> DeclaredMethod {
+    let of_parameter = |parameter: &Parameter| DeclaredParameter {
+        name: parameter.name.to_owned(),
+        key: parameter.name.to_owned(),
+        shape: parameter.shape.clone(),
+        is_required: !parameter.shape.is_optional(),
+        is_positional: true,
+        is_named: false,
+    };
+    DeclaredMethod {
+        name: method.name.to_owned(),
+        place: method.place.to_owned(),
+        is_input: !method.inputs.is_empty(),
+        is_sent: method.inputs.is_empty(),
+        timer_keys: Vec::new(),
+        parameters: method.parameters.iter().map(of_parameter).collect(),
+    }
+}
+
+fn class_for_operator(served: &Served) -> for_operator::Class {
+    let id = served.class.id.clone();
+    let own_topics: Vec<String> =
+        served.own_egresses(id.as_deref()).filter_map(|egress| egress.topic()).map(str::to_owned).collect();
+    let kept =
+        served.class.egresses.iter().filter(|egress| egress.is_kept()).filter_map(|egress| egress.topic());
+    let other_topics = kept.map(str::to_owned).filter(|topic| !own_topics.contains(topic)).collect();
+    for_operator::Class {
+        id,
+        fields: served.fields.iter().map(field_for_operator).collect(),
+        own_topics,
+        other_topics,
+    }
+}
+
+fn field_for_operator(field: &StoredField) -> for_operator::Field {
+    let shape: &Shape = field.shape.present();
+    let typename = match shape.kind() {
+        _ if field.is_json => JSON_TYPENAME,
+        "bool" => bool::TYPENAME,
+        "int" => i64::TYPENAME,
+        "float" => f64::TYPENAME,
+        _ => String::TYPENAME,
+    };
+    for_operator::Field {
+        name: field.declared.name.to_owned(),
+        state: field.state.to_string(),
+        typename: typename.to_owned(),
+        kind: shape.kind().to_owned(),
+        default: field.default.as_ref().map(|default| BASE64_STANDARD.encode(default.bytes())),
+        topic: topic_of(field),
+        has_broker: field.declared.topic.as_ref().is_some_and(|(_, keys)| !keys["broker"].is_null()),
+    }
+}
+
+fn topic_of(field: &StoredField) -> Option<String> {
+    field.declared.topic.as_ref().map(|(topic, _)| topic.to_string())
+}

@@ -1,0 +1,338 @@
+//! The function that serves an object: it finds the method for each message, and runs it on a new struct.
+//!
+//! | message | method |
+//! |---|---|
+//! | a record with the header `method` | that one, or the setter of a field |
+//! | a tick | the one that the schedule is named after |
+//! | a call with the header `operator` | none: see `built_in` |
+//! | a call from a function or a timer | the one that its value names |
+//! | a question, or a continuation | the asked one, or the one that the question has named |
+//! | an answer, a timeout, or the outcome of a task | none: see `questions` |
+//! | a message of windows | the one with `#[on_window]` |
+//! | any other | the one with `#[on_message]` |
+//!
+//! Only the node writes those headers and the caller. So a record's payload never chooses a method.
+
+use std::sync::Arc;
+
+use fogfun_core::admin::objects::OPERATOR_HEADER;
+use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
+use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
+use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::value::message::METHOD;
+use fogfun_core::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
+use fogfun_core::wiring::RESERVED_NAMESPACE;
+use fogfun_core::{Address, Context, FunctionError, Headers, StatefulFunction, TypedValue};
+use serde::Deserialize;
+
+use crate::arguments::{Arguments, Called, Source, Stop};
+use crate::built_in;
+use crate::call::StoredCall;
+use crate::class::{InputKind, Method};
+use crate::cx::{Cx, Effects};
+use crate::egress::Egresses;
+use crate::fields::{Snapshot, State};
+use crate::object::Object;
+use crate::questions::{self, Open, ReplyTo, TASK_TYPENAME};
+use crate::served::Served;
+
+/// Each worker has one for each type of object.
+pub(crate) struct Dispatcher {
+    served: Arc<Served>,
+    egresses: Arc<Egresses>,
+    run: Run,
+    snapshot: Snapshot,
+    buffer: Vec<u8>,
+}
+
+/// Is [`run`] for one type, which is all that is compiled for each type.
+pub(crate) type Run = fn(MethodCall<'_, '_>) -> Handled;
+
+type Handled = Result<(), Stop>;
+
+pub(crate) struct MethodCall<'a, 'c> {
+    served: &'a Served,
+    index: usize,
+    snapshot: &'a mut Snapshot,
+    arguments: Arguments<'a>,
+    effects: Effects<'a, 'c>,
+}
+
+pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> Handled {
+    let MethodCall { served, index, snapshot, mut arguments, effects } = call;
+    let is_mutating = served.class.methods[index].is_mutating;
+    let mut object = F::default();
+    snapshot.load(effects.context, &served.fields, &mut object, is_mutating).map_err(Stop::Fault)?;
+    let mut cx = Cx::new(effects);
+    let called = object.call(index, &mut cx, &mut arguments);
+    finish(served, snapshot, &mut object, is_mutating, cx.effects, called)
+}
+
+fn finish(
+    served: &Served,
+    snapshot: &mut Snapshot,
+    object: &mut dyn State,
+    is_mutating: bool,
+    effects: Effects<'_, '_>,
+    called: Called,
+) -> Handled {
+    let Effects { context, reply, fault, is_forgotten, .. } = effects;
+    if let Some(fault) = fault {
+        return Err(Stop::Fault(fault));
+    }
+    if let (Some(returned), Some(reply)) = (called?, reply) {
+        reply.send_value(context, returned)?;
+    }
+    if is_forgotten {
+        return Ok(served.forget(context)?);
+    }
+    Ok(snapshot.store(context, &served.fields, object, is_mutating)?)
+}
+
+impl From<FunctionError> for Stop {
+    fn from(error: FunctionError) -> Self {
+        Self::Fault(error)
+    }
+}
+
+impl StatefulFunction for Dispatcher {
+    fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
+        match self.route(context, message) {
+            Ok(()) | Err(Stop::NoCall) => Ok(()),
+            Err(Stop::Error(error) | Stop::Fault(error)) => Err(error),
+            Err(Stop::Skipped(reason)) => {
+                context.note_skipped(reason);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Dispatcher {
+    pub(crate) fn new(served: Arc<Served>, egresses: Arc<Egresses>, run: Run) -> Self {
+        Self { served, egresses, run, snapshot: Snapshot::default(), buffer: Vec::new() }
+    }
+
+    fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+        if let Some(headers) = context.headers() {
+            if let Some(method) = headers.text(METHOD) {
+                return self.on_record(context, method, message, headers);
+            }
+            if let Some(schedule) = headers.text("schedule") {
+                return self.on_tick(context, schedule, message);
+            }
+            if let Some(ticket) = headers.text(OPERATOR_HEADER) {
+                return Ok(built_in::handle(context, &self.served, ticket, message)?);
+            }
+        }
+        match context.caller() {
+            Some(caller) if *caller.function_type() != REPLY_TYPE => {
+                self.on_message(context, caller, message)
+            }
+            _ => self.on_other(context, message),
+        }
+    }
+
+    fn on_record(
+        &mut self,
+        context: &mut Context<'_>,
+        name: &str,
+        message: &TypedValue,
+        headers: &Headers,
+    ) -> Handled {
+        let Some(index) = self.position(|method| method.stored == name) else {
+            return self.set_field(context, name, message);
+        };
+        if !self.served.class.methods[index].is_request() || headers.bytes("qos").is_some() {
+            return self.call(context, index, message, Source::Record(message, Some(headers)), None);
+        }
+        let reply = context.caller().map(|client| ReplyTo::new(client, RawAnswer::default()));
+        self.call(context, index, message, Source::Request(message), reply)
+    }
+
+    fn set_field(&mut self, context: &mut Context<'_>, setter: &str, message: &TypedValue) -> Handled {
+        let fields = &self.served.fields;
+        let index = fields.iter().position(|field| field.setter.as_deref() == Some(setter));
+        let index = index.ok_or_else(|| self.no_method(setter))?;
+        let mut object = (self.served.make)();
+        self.snapshot.load(context, fields, &mut *object, true)?;
+        if let Err(error) = object.slot(index).assign_payload(message, &fields[index].shape) {
+            let reason = format!("`{}` cannot take this value: {error}", fields[index].declared.name);
+            return Err(if message.bytes().is_empty() {
+                Stop::Skipped(reason)
+            } else {
+                FunctionError::terminal(reason).into()
+            });
+        }
+        Ok(self.snapshot.store(context, fields, &mut *object, true)?)
+    }
+
+    fn on_tick(&mut self, context: &mut Context<'_>, schedule: &str, message: &TypedValue) -> Handled {
+        let index = self.named(schedule)?;
+        let names_id = |kind: &InputKind| matches!(kind, InputKind::Schedule(keys) if !keys["id"].is_null());
+        let class = &self.served.class;
+        let is_directed =
+            class.id.is_some() || class.methods[index].inputs.iter().any(|it| names_id(&it.kind));
+        if !is_directed && !self.served.exists(context)? {
+            return Err(Stop::Skipped("the object was removed while its tick was under way".to_owned()));
+        }
+        self.call(context, index, message, Source::Tick(message), None)
+    }
+
+    fn on_message(&mut self, context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Handled {
+        match message.typename.as_str() {
+            ANSWER_TYPENAME => Ok(questions::on_answer(context, caller, message)?),
+            _ if caller.function_type().namespace() == RESERVED_NAMESPACE => self.on_other(context, message),
+            CALL_TYPENAME => self.on_call(context, message),
+            QUESTION_TYPENAME => self.on_question(context, caller, message),
+            TIMEOUT_TYPENAME => Ok(questions::on_timeout(context, message)?),
+            CONTINUATION_TYPENAME => self.on_continuation(context, message),
+            WINDOWS_TYPENAME => self.on_windows(context, message),
+            _ => match message.get::<OperationResult>() {
+                Ok(result) if result.request.typename == TASK_TYPENAME => {
+                    Ok(questions::on_outcome(context, result)?)
+                }
+                _ => self.on_other(context, message),
+            },
+        }
+    }
+
+    fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+        let call: StoredCall = parse(message)?;
+        match (self.named(&call.method), call.method.as_str()) {
+            (Ok(index), _) => self.call(context, index, message, Source::Call(&call, None), None),
+            // Each class in Python has these two methods.
+            (Err(_), "forget") => Ok(self.served.forget(context)?),
+            (Err(_), "_expired") => {
+                Err(Stop::Skipped("the fields of an object in Rust do not expire".to_owned()))
+            }
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+
+    /// A rejection becomes the answer. The worker answers for any other error, and reports it in `status`.
+    fn on_question(&mut self, context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Handled {
+        #[derive(Deserialize)]
+        struct Asked {
+            call: StoredCall,
+        }
+        let Asked { call } = parse(message)?;
+        let question =
+            Question::of(message).ok_or_else(|| FunctionError::terminal("the question is malformed"))?;
+        let reply = ReplyTo::new(caller, question.answer());
+        match self.call(
+            context,
+            self.named(&call.method)?,
+            message,
+            Source::Call(&call, None),
+            Some(reply.clone()),
+        ) {
+            Err(Stop::Error(error)) if error.is_terminal() => {
+                context.forget_effects();
+                Ok(reply.send_failure(context, &error.to_string(), true)?)
+            }
+            other => other,
+        }
+    }
+
+    /// The method that has asked keeps its effects, so a failure that is passed on is no rejection.
+    fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+        let Open { then, answers, reply, .. } = parse(message)?;
+        let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
+        match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
+            (Err(Stop::Error(error)), Some(reply)) if error.is_terminal() => {
+                context.forget_effects();
+                if reply.is_client() {
+                    // A client does not get the reason, so the continuation runs again to become a dead
+                    // letter.
+                    let mut open: Open = parse(message)?;
+                    open.reply = None;
+                    open.send_continuation(context)?;
+                }
+                Ok(reply.send_failure(context, &error.to_string(), false)?)
+            }
+            (other, _) => other,
+        }
+    }
+
+    fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+        let state = windows_of(message)?;
+        let index = self.position(|method| method.windows() == Some(&state)).ok_or_else(|| {
+            FunctionError::terminal(format!(
+                "no method takes the windows `{state}`: mark one with `#[on_window(…)]`"
+            ))
+        })?;
+        self.call(context, index, message, Source::Window(message), None)
+    }
+
+    fn on_other(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+        let is_of_operator = context.caller().is_none() && context.headers().is_none();
+        let index =
+            self.position(Method::takes_any_message).or_else(|| self.only_input().filter(|_| is_of_operator));
+        let index = index.ok_or_else(|| {
+            FunctionError::terminal(format!(
+                "no method of {} takes this message. Publish it to a method's topic, or mark a method with \
+                 `#[on_message]` and run `fogfun dlq retry`",
+                self.served.class.title
+            ))
+        })?;
+        self.call(context, index, message, Source::Record(message, context.headers()), None)
+    }
+
+    /// A test message from the live page has no topic.
+    fn only_input(&self) -> Option<usize> {
+        let takes_records = |method: &Method| method.topics().next().is_some() || method.is_request();
+        let count = self.served.class.methods.iter().filter(|method| takes_records(method)).count();
+        self.position(takes_records).filter(|_| count == 1)
+    }
+
+    fn call(
+        &mut self,
+        context: &mut Context<'_>,
+        index: usize,
+        message: &TypedValue,
+        source: Source<'_>,
+        reply: Option<ReplyTo>,
+    ) -> Handled {
+        let Self { served, egresses, run, snapshot, buffer } = self;
+        let method = &served.class.methods[index];
+        if let Source::Call(call, answers) = &source
+            && call.args.len() + usize::from(answers.is_some()) > method.parameters.len()
+        {
+            return Err(too_many_arguments(served.class.title, method).into());
+        }
+        let arguments = Arguments::new(served.class.title, method, source, reply.is_some());
+        let effects = Effects { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
+        run(MethodCall { served, index, snapshot, arguments, effects })
+    }
+
+    fn position(&self, is_it: impl Fn(&Method) -> bool) -> Option<usize> {
+        self.served.class.methods.iter().position(is_it)
+    }
+
+    fn named(&self, stored: &str) -> Result<usize, FunctionError> {
+        self.position(|method| method.stored == stored).ok_or_else(|| self.no_method(stored))
+    }
+
+    #[cold]
+    fn no_method(&self, stored: &str) -> FunctionError {
+        FunctionError::terminal(format!(
+            "{} has no method `{stored}`. If you have renamed it, mark it with `#[stored(\"{stored}\")]`, and run \
+             `fogfun dlq retry`",
+            self.served.class.title
+        ))
+    }
+}
+
+#[cold]
+fn too_many_arguments(title: &str, method: &Method) -> FunctionError {
+    FunctionError::terminal(format!(
+        "a stored call has more arguments than {title}::{} takes. Put its parameters back, and run `fogfun dlq retry`",
+        method.name
+    ))
+}
+
+fn parse<'a, T: Deserialize<'a>>(message: &'a TypedValue) -> Result<T, FunctionError> {
+    serde_json::from_slice(message.bytes()).map_err(|error| FunctionError::from(error).into_terminal())
+}

@@ -1,0 +1,263 @@
+//! Says what an edit of the code will do to the stored data, for classes in Python and objects in Rust.
+//!
+//! Only declarations are compared, so each warning says what happens if such data is stored. A warning
+//! begins with the line of the new code, and its remedy is in the language of that code.
+
+mod parameters;
+mod types;
+mod wording;
+
+use std::collections::BTreeMap;
+
+use types::Comparison;
+
+use crate::declarations::{Declarations, DeclaredClass, DeclaredField, DeclaredMethod, VERSION};
+
+/// The `spec` of a rename in `module.yaml`.
+pub type Rename = BTreeMap<String, String>;
+
+/// Returns a warning for each edit that harms stored data. Both texts are declarations in JSON.
+pub fn warnings(before: &str, now: &str, renames: &[Rename]) -> Result<Vec<String>, serde_json::Error> {
+    if serde_json::from_str::<serde_json::Value>(before)?["version"] != VERSION {
+        return Ok(Vec::new());
+    }
+    let edit = Edit { before: &serde_json::from_str(before)?, now: &serde_json::from_str(now)?, renames };
+    let mut warnings = Vec::new();
+    for warning in edit.before.classes.iter().flat_map(|(former, class)| edit.of_class(former, class)) {
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+    Ok(warnings)
+}
+
+struct Edit<'a> {
+    before: &'a Declarations,
+    now: &'a Declarations,
+    renames: &'a [Rename],
+}
+
+/// The edit of one class.
+struct ClassEdit<'a> {
+    edit: &'a Edit<'a>,
+    function_type: &'a str,
+    before: &'a DeclaredClass,
+    now: &'a DeclaredClass,
+}
+
+impl Edit<'_> {
+    fn of_class(&self, former: &str, before: &DeclaredClass) -> Vec<String> {
+        let function_type = self.present_type(former);
+        match self.now.classes.get(function_type) {
+            Some(now) => ClassEdit { edit: self, function_type, before, now }.warnings(),
+            None if self.now.functions.iter().any(|bound| bound == function_type) => Vec::new(),
+            None => vec![self.of_lost_class(former, before)],
+        }
+    }
+
+    fn present_type<'a>(&'a self, former: &'a str) -> &'a str {
+        let mut of_types = self.renames.iter().filter(|rename| !rename.contains_key("state"));
+        let rename = of_types.find(|rename| has(rename, "formerly", former));
+        rename.and_then(|rename| rename.get("function")).map_or(former, String::as_str)
+    }
+
+    fn of_lost_class(&self, former: &str, before: &DeclaredClass) -> String {
+        let is_taken =
+            |name: &str| self.before.classes.keys().any(|old| old == name || self.present_type(old) == name);
+        let new = self.now.classes.iter().filter(|(name, _)| !is_taken(name)).map(|(_, class)| class);
+        let heir = new.rev().max_by_key(|class| likeness(before, class));
+        let language = heir.map_or(self.now.language, |heir| heir.language);
+        let harm = "its stored fields, timers and messages would be left behind";
+        if let Some(namespace) = language.lost_application(former, &self.now.name) {
+            let what = format!("the application `{namespace}`");
+            return gone(&self.now.place, &what, harm, &format!("write `App(\"{namespace}\")`"));
+        }
+        let place = heir.map_or(&self.now.place, |heir| &heir.place);
+        gone(place, &language.class(&before.name, former), harm, &language.keep_class(former))
+    }
+}
+
+impl ClassEdit<'_> {
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.of_id());
+        for (state, field) in &self.before.fields {
+            warnings.extend(self.of_field(state, field));
+        }
+        for (state, is_reduced) in &self.before.windows {
+            warnings.extend(self.of_windows(state, *is_reduced));
+        }
+        for (stored, method) in &self.before.methods {
+            warnings.extend(self.of_method(stored, method));
+        }
+        warnings
+    }
+
+    fn of_id(&self) -> Option<String> {
+        let Self { before, now, .. } = self;
+        let id = before.id.as_ref()?;
+        if now.id.as_ref()? == id || before.fields.is_empty() {
+            return None;
+        }
+        let text = format!(
+            "the fields of {} are stored under the id `{id}`, so it would begin with its defaults. To keep \
+             them, write `{}`",
+            now.name,
+            now.language.id(id)
+        );
+        Some(at(&now.place, &text))
+    }
+
+    fn of_field(&self, state: &str, field: &DeclaredField) -> Vec<String> {
+        let class = self.now;
+        let Some(present) = class.fields.get(self.present_state(state)) else {
+            return vec![self.of_lost_field(state, field)];
+        };
+        let title = format!("{}.{}", class.name, present.name);
+        let remedy = "Keep the old field, add one with a new name, and move each value over";
+        let mut problems = self.comparison(remedy).problems(&field.shape, &present.shape, &title);
+        problems.extend(of_options(&title, field, present));
+        problems.iter().map(|problem| at(&present.place, problem)).collect()
+    }
+
+    fn of_lost_field(&self, state: &str, field: &DeclaredField) -> String {
+        let class = self.now;
+        let title = format!("{}.{}", class.name, field.name);
+        if let Some((moved, present)) = class.fields.iter().find(|(_, it)| it.name == field.name) {
+            let text = format!(
+                "{title} now reads the state `{moved}`. What it has stored as `{state}` stays there: see \
+                 `fogfun state list`"
+            );
+            return at(&present.place, &text);
+        }
+        let place = only_new(&self.before.fields, &class.fields).map_or(&class.place, |heir| &heir.place);
+        let harm = "its stored values would not be read";
+        gone(place, &format!("the field {title}"), harm, &class.language.keep_field(state))
+    }
+
+    fn of_windows(&self, state: &str, was_reduced: bool) -> Vec<String> {
+        let class = self.now;
+        let title = format!("{}.{state}", class.name);
+        let present = self.present_state(state);
+        let Some(is_reduced) = class.windows.get(present) else {
+            let harm = "the timers of its open windows would become dead letters";
+            return vec![gone(
+                &class.place,
+                &format!("the method {title}"),
+                harm,
+                &class.language.keep_windows(state),
+            )];
+        };
+        let remedy = "Give the new windows a new name";
+        let problems = match (self.before.window_types.get(state), class.window_types.get(present)) {
+            _ if *is_reduced != was_reduced => vec![format!(
+                "the open windows of {title} would fail, because `reduce` was added or removed. {remedy}"
+            )],
+            (Some(old), Some(new)) => self.comparison(remedy).problems(old, new, &title),
+            _ => Vec::new(),
+        };
+        problems.iter().map(|problem| at(&class.place, problem)).collect()
+    }
+
+    fn of_method(&self, stored: &str, method: &DeclaredMethod) -> Vec<String> {
+        let Some(present) = self.now.methods.get(stored) else {
+            return Vec::from_iter(self.of_lost_method(stored, method));
+        };
+        let title = format!("{}.{}", self.now.name, present.name);
+        let mut problems = Vec::new();
+        if method.is_sent {
+            let comparison = self.comparison("Use a new method, until the old calls have run");
+            problems = parameters::problems(comparison, &title, &method.parameters, &present.parameters);
+        }
+        if let ([had_key], [has_key]) = (&method.timer_keys[..], &present.timer_keys[..])
+            && had_key != has_key
+        {
+            problems.push(format!(
+                "a `key` was added to the timers of {title} or removed, so those that wait could no longer be \
+                 cancelled or replaced. Let the method check whether it is still due"
+            ));
+        }
+        problems.iter().map(|problem| at(&present.place, problem)).collect()
+    }
+
+    fn of_lost_method(&self, stored: &str, method: &DeclaredMethod) -> Option<String> {
+        let class = self.now;
+        let title = format!("{}.{}", class.name, method.name);
+        if let Some((moved, present)) = class.methods.iter().find(|(_, it)| it.name == method.name) {
+            let text = format!(
+                "{title} now takes the calls of `{moved}`. Those that wait for `{stored}` would become dead \
+                 letters"
+            );
+            return method.is_sent.then(|| at(&present.place, &text));
+        }
+        let harm = if method.is_sent {
+            "timers and messages that wait for it would become dead letters"
+        } else if method.is_input {
+            "records that wait for it would become dead letters"
+        } else {
+            return None;
+        };
+        let place = only_new(&self.before.methods, &class.methods).map_or(&class.place, |heir| &heir.place);
+        Some(gone(place, &format!("the method {title}"), harm, &class.language.keep_method(stored)))
+    }
+
+    fn present_state<'a>(&'a self, former: &'a str) -> &'a str {
+        let is_it = |it: &&Rename| has(it, "function", self.function_type) && has(it, "formerly", former);
+        let renamed = self.edit.renames.iter().filter(is_it).find_map(|rename| rename.get("state"));
+        renamed.map_or(former, String::as_str)
+    }
+
+    fn comparison<'a>(&'a self, remedy: &'a str) -> Comparison<'a> {
+        Comparison::new(&self.edit.before.dataclasses, &self.edit.now.dataclasses, self.now.language, remedy)
+    }
+}
+
+fn of_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<String> {
+    let mut problems = Vec::new();
+    if before.expires != now.expires {
+        let old = if before.expires > 0.0 {
+            format!("still expire {} s after their assignment", before.expires / 1000.0)
+        } else {
+            "never expire".to_owned()
+        };
+        problems.push(format!(
+            "the stored values of {title} {old}. The new `expires` holds once a method has assigned them"
+        ));
+    }
+    if let Some(topic) = &now.topic
+        && now.topic != before.topic
+    {
+        problems.push(format!("the stored values of {title} reach `{topic}` only when they change"));
+    }
+    problems
+}
+
+fn has(rename: &Rename, key: &str, value: &str) -> bool {
+    rename.get(key).is_some_and(|own| own == value)
+}
+
+/// The only new member may be the old one under another name.
+fn only_new<'a, T>(before: &BTreeMap<String, T>, now: &'a BTreeMap<String, T>) -> Option<&'a T> {
+    let mut new = now.iter().filter(|(name, _)| !before.contains_key(*name));
+    match (new.next(), new.next()) {
+        (Some((_, member)), None) => Some(member),
+        _ => None,
+    }
+}
+
+fn likeness(one: &DeclaredClass, other: &DeclaredClass) -> usize {
+    fn shared<T>(one: &BTreeMap<String, T>, other: &BTreeMap<String, T>) -> usize {
+        one.keys().filter(|name| other.contains_key(*name)).count()
+    }
+    shared(&one.fields, &other.fields)
+        + shared(&one.methods, &other.methods)
+        + shared(&one.windows, &other.windows)
+}
+
+fn gone(place: &str, what: &str, harm: &str, remedy: &str) -> String {
+    at(place, &format!("{what} is gone, so {harm}. If you have renamed it, {remedy}"))
+}
+
+/// An older Python module names no places.
+fn at(place: &str, text: &str) -> String {
+    if place.is_empty() { text.to_owned() } else { format!("{place}: {text}") }
+}

@@ -1,0 +1,166 @@
+//! Tells whether the stored values of one declared type can be read as another.
+
+use serde_json::Value;
+
+use crate::declarations::Language;
+use crate::shape::{Attribute, Shape, Structs, integer_range};
+
+pub(super) struct Comparison<'a> {
+    before: &'a Structs,
+    now: &'a Structs,
+    /// The language of the new code.
+    pub(super) language: Language,
+    /// The remedy for a type that no longer fits.
+    remedy: &'a str,
+    /// The pairs of structs that are being compared, because a struct may contain itself.
+    open: Vec<(String, String)>,
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(before: &'a Structs, now: &'a Structs, language: Language, remedy: &'a str) -> Self {
+        Self { before, now, language, remedy, open: Vec::new() }
+    }
+
+    /// `path` names the value.
+    pub(super) fn problems(&mut self, old: &Shape, new: &Shape, path: &str) -> Vec<String> {
+        let inner = format!("{path}[…]");
+        match (old, new) {
+            (_, Shape::Any) => Vec::new(),
+            (Shape::Enum(old), Shape::Enum(new)) if let Some(member) = changed_member(old, new) => {
+                vec![format!(
+                    "the member `{member}` of {path} has another value, so stored values would change their \
+                     meaning. Give each member its old value"
+                )]
+            }
+            (_, Shape::Optional(new)) => self.problems(old.present(), new, path),
+            (Shape::List(old) | Shape::Set(old), Shape::List(new)) | (Shape::Set(old), Shape::Set(new)) => {
+                self.problems(old, new, &inner)
+            }
+            (Shape::Union(options), _) => {
+                options.iter().flat_map(|old| self.problems(old, new, path)).collect()
+            }
+            (_, Shape::Union(options)) if !old.is_optional() => self.of_union(old, new, options, path),
+            (Shape::Struct(old), Shape::Struct(new)) => self.of_struct(old, new, path),
+            (Shape::Map(old_key, old), Shape::Map(new_key, new)) => {
+                [self.problems(old_key, new_key, &inner), self.problems(old, new, &inner)].concat()
+            }
+            (Shape::Tuple(old), Shape::Tuple(new)) if old.len() == new.len() => {
+                old.iter().zip(new).flat_map(|(old, new)| self.problems(old, new, &inner)).collect()
+            }
+            (Shape::Tuple(old), Shape::List(new)) => {
+                old.iter().flat_map(|old| self.problems(old, new, &inner)).collect()
+            }
+            _ if self.is_wider(old, new) => Vec::new(),
+            _ => vec![self.unfit(old, new, path)],
+        }
+    }
+
+    /// Reports the problems of the option that has the old type's kind and name, unless another one fits.
+    fn of_union(&mut self, old: &Shape, new: &Shape, options: &[Shape], path: &str) -> Vec<String> {
+        let mut of_alike = None;
+        for option in options {
+            let problems = self.problems(old, option, path);
+            if problems.is_empty() {
+                return problems;
+            }
+            if self.language.type_text(option) == self.language.type_text(old) {
+                of_alike.get_or_insert(problems);
+            }
+        }
+        of_alike.unwrap_or_else(|| vec![self.unfit(old, new, path)])
+    }
+
+    fn of_struct(&mut self, old_name: &str, new_name: &str, path: &str) -> Vec<String> {
+        let pair = (old_name.to_owned(), new_name.to_owned());
+        let (Some(old), Some(new)) = (self.before.get(old_name), self.now.get(new_name)) else {
+            return Vec::new();
+        };
+        if self.open.contains(&pair) {
+            return Vec::new();
+        }
+        self.open.push(pair);
+        // In Python, an attribute was stored under its name before it got a `Key`.
+        let with_new_key = || new.iter().filter(|(key, _)| !old.contains_key(*key)).map(|(_, it)| it);
+        let reader_of = |key: &String| new.get(key).or_else(|| with_new_key().find(|it| it.name == *key));
+        let mut problems = Vec::new();
+        for (key, attribute) in old {
+            match reader_of(key) {
+                Some(reader) => {
+                    let path = format!("{path}.{}", reader.name);
+                    problems.extend(self.problems(&attribute.shape, &reader.shape, &path));
+                }
+                None => problems.push(self.language.lost_attribute(&attribute.name, key, path)),
+            }
+        }
+        let stored: Vec<&Attribute> = old.keys().filter_map(reader_of).collect();
+        for attribute in new.values().filter(|it| it.is_required && !stored.contains(it)) {
+            problems.push(format!(
+                "the stored values of {path} lack `{}`, so the calls that read them would become dead letters. {}",
+                attribute.name,
+                self.language.default_of_attribute()
+            ));
+        }
+        self.open.pop();
+        problems
+    }
+
+    /// Whether `new` reads each stored value of `old` as it was meant.
+    fn is_wider(&self, old: &Shape, new: &Shape) -> bool {
+        match (choices(old), choices(new), old, new) {
+            (Some(old), Some(new), ..) => old.iter().all(|value| new.contains(value)),
+            (Some(old), ..) => old.iter().all(|value| is_of_kind(value, new.kind())),
+            (.., Shape::Struct(_), Shape::Map(key, item)) => key.kind() == "str" && **item == Shape::Any,
+            (.., Shape::Scalar(old), Shape::Scalar(new)) => self.is_wider_scalar(old, new),
+            _ => old == new,
+        }
+    }
+
+    fn is_wider_scalar(&self, old: &str, new: &str) -> bool {
+        if let Some((lowest, highest)) = integer_range(old) {
+            let has_range = integer_range(new).is_some_and(|(low, high)| low <= lowest && highest <= high);
+            return has_range || ["float", "Decimal"].contains(&new);
+        }
+        match (old, new) {
+            ("f32" | "timedelta", "float") | ("f32" | "float", "Decimal") => true,
+            ("date", "datetime") => self.language == Language::Python,
+            ("ZonedDateTime", "datetime") => self.language == Language::Rust,
+            ("bool" | "f32" | "float" | "timedelta" | "bytes" | "base64" | "None", "str") => false,
+            _ => old == new || new == "str",
+        }
+    }
+
+    fn unfit(&self, old: &Shape, new: &Shape, path: &str) -> String {
+        let harm = match (old.kind(), new.kind()) {
+            ("list", "set") => "would lose their order and their repeats",
+            ("bytes", "base64") | ("base64", "bytes") => "would be misread",
+            ("int" | "float", "float") => "would lose digits",
+            _ => "make dead letters unless they fit",
+        };
+        let [old, new] = [old, new].map(|shape| self.language.type_text(shape));
+        format!("{path} was `{old}` and is now `{new}`, so stored values {harm}. {}", self.remedy)
+    }
+}
+
+/// A new member in the middle of Python's `auto()` renumbers the later ones.
+fn changed_member<'a>(old: &'a [(String, Value)], new: &[(String, Value)]) -> Option<&'a str> {
+    let has_changed = |(name, value): &&(String, Value)| new.iter().any(|it| it.0 == *name && it.1 != *value);
+    old.iter().find(has_changed).map(|(name, _)| name.as_str())
+}
+
+fn choices(shape: &Shape) -> Option<Vec<&Value>> {
+    match shape {
+        Shape::Choice(values) => Some(values.iter().collect()),
+        Shape::Enum(members) => Some(members.iter().map(|(_, value)| value).collect()),
+        _ => None,
+    }
+}
+
+fn is_of_kind(value: &Value, kind: &str) -> bool {
+    match kind {
+        "str" => value.is_string(),
+        "int" => value.is_i64(),
+        "float" => value.is_number(),
+        "bool" => value.is_boolean(),
+        _ => false,
+    }
+}

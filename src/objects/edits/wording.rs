@@ -1,0 +1,140 @@
+//! The words of a warning that differ between Python and Rust: remedies, and the spelling of types.
+
+use serde_json::Value;
+
+use crate::declarations::Language::{self, Python, Rust};
+use crate::shape::Shape;
+
+impl Language {
+    /// Returns the former name of a Python application, which is the namespace of all its classes.
+    pub(super) fn lost_application<'a>(self, function_type: &'a str, name: &str) -> Option<&'a str> {
+        let (namespace, _) = function_type.split_once('/')?;
+        (self == Python && namespace != name).then_some(namespace)
+    }
+
+    pub(super) fn class(self, name: &str, function_type: &str) -> String {
+        match self {
+            Python => format!("the class {name}"),
+            Rust => format!("the function `{function_type}`"),
+        }
+    }
+
+    pub(super) fn keep_class(self, function_type: &str) -> String {
+        let name = function_type.split_once('/').map_or(function_type, |(_, name)| name);
+        match self {
+            Python => format!("add `name=\"{name}\"` after `app=app`"),
+            Rust => format!("write `#[function(\"{function_type}\")]`"),
+        }
+    }
+
+    pub(super) fn id(self, id: &str) -> String {
+        match self {
+            Python => format!("id=\"{id}\""),
+            Rust => format!("id = \"{id}\""),
+        }
+    }
+
+    pub(super) fn keep_field(self, state: &str) -> String {
+        match self {
+            Python => format!("give it `Field(…, name=\"{state}\")`"),
+            Rust => format!("mark it with `#[stored(\"{state}\")]`"),
+        }
+    }
+
+    pub(super) fn keep_windows(self, state: &str) -> String {
+        match self {
+            Python => format!("add `name=\"{state}\"` to `on_window`"),
+            Rust => format!("give its `Windows` the name \"{state}\""),
+        }
+    }
+
+    pub(super) fn keep_method(self, stored: &str) -> String {
+        match self {
+            Python => format!("mark it with `@stored(name=\"{stored}\")`"),
+            Rust => format!("mark it with `#[stored(\"{stored}\")]`"),
+        }
+    }
+
+    pub(super) fn keep_parameter(self, key: &str) -> String {
+        match self {
+            Python => format!("write `Annotated[…, Key(\"{key}\")]`"),
+            Rust => format!("name it `{key}` until the old calls have run"),
+        }
+    }
+
+    pub(super) fn default_of_parameter(self) -> &'static str {
+        match self {
+            Python => "Give it a default",
+            Rust => "Make it an `Option`",
+        }
+    }
+
+    pub(super) fn default_of_attribute(self) -> &'static str {
+        match self {
+            Python => "Give it a default",
+            Rust => "Mark it with `#[serde(default)]`",
+        }
+    }
+
+    /// A dataclass keeps the stored attributes that it lacks, and a struct does not.
+    pub(super) fn lost_attribute(self, name: &str, key: &str, path: &str) -> String {
+        match self {
+            Python => format!(
+                "the attribute `{name}` of {path} is gone, so its stored values would not be read. If you have \
+                 renamed it, write `Annotated[…, Key(\"{key}\")]` as its type"
+            ),
+            Rust => format!(
+                "the field `{key}` of {path} is gone, so its stored values would not be read, and the next \
+                 change would erase them. If you have renamed it, mark it with `#[serde(alias = \"{key}\")]`"
+            ),
+        }
+    }
+
+    pub(super) fn type_text(self, shape: &Shape) -> String {
+        let of = |shape: &Shape| self.type_text(shape);
+        let all = |shapes: &[Shape], separator| shapes.iter().map(of).collect::<Vec<_>>().join(separator);
+        match (self, shape) {
+            (_, Shape::Struct(name)) => name.split('#').next().unwrap_or_default().to_owned(),
+            (_, Shape::Choice(values)) => self.choices_text(values.iter()),
+            (_, Shape::Enum(members)) => self.choices_text(members.iter().map(|(_, value)| value)),
+            (_, Shape::Union(options)) => all(options, " | "),
+            (Python, Shape::Any) => "Any".to_owned(),
+            (Python, Shape::Scalar(name)) => name.clone(),
+            (Python, Shape::Optional(item)) => format!("{} | None", of(item)),
+            (Python, Shape::List(item) | Shape::Set(item)) => format!("{}[{}]", shape.kind(), of(item)),
+            (Python, Shape::Map(key, item)) => format!("dict[{}, {}]", of(key), of(item)),
+            (Python, Shape::Tuple(items)) => format!("tuple[{}]", all(items, ", ")),
+            (Rust, Shape::Any) => "any value".to_owned(),
+            (Rust, Shape::Scalar(name)) => rust_name(name).to_owned(),
+            (Rust, Shape::Optional(item)) => format!("Option<{}>", of(item)),
+            (Rust, Shape::List(item)) => format!("Vec<{}>", of(item)),
+            (Rust, Shape::Set(item)) => format!("Set<{}>", of(item)),
+            (Rust, Shape::Map(key, item)) => format!("Map<{}, {}>", of(key), of(item)),
+            (Rust, Shape::Tuple(items)) => format!("({})", all(items, ", ")),
+        }
+    }
+
+    fn choices_text<'a>(self, values: impl Iterator<Item = &'a Value>) -> String {
+        let text = |value: &Value| match (self, value) {
+            (Python, Value::String(text)) => format!("'{text}'"),
+            (Rust, Value::String(text)) => text.clone(),
+            (Python, Value::Bool(true)) => "True".to_owned(),
+            (Python, Value::Bool(false)) => "False".to_owned(),
+            (_, other) => other.to_string(),
+        };
+        values.map(text).collect::<Vec<_>>().join(" | ")
+    }
+}
+
+fn rust_name(scalar: &str) -> &str {
+    match scalar {
+        "int" => "i64",
+        "float" => "f64",
+        "str" => "String",
+        "date" => "Date",
+        "time" => "Time",
+        "datetime" => "Timestamp",
+        "None" => "()",
+        other => other,
+    }
+}

@@ -1,0 +1,172 @@
+//! Converts between Rust's values and those of the node, as Python's classes do.
+//!
+//! Every value is first written as JSON. A bool, a number and a text then become StateFun's built-in types,
+//! and all else stays JSON. No scalar needs an allocation on the way.
+
+use std::any::Any;
+use std::io::Write;
+
+use fogfun_core::value::json::JSON_TYPENAME;
+use fogfun_core::value::payload::Payload;
+use fogfun_core::value::text::without_bom;
+use fogfun_core::value::{Builtin, TypedValue, Value as _};
+use serde::Serialize;
+use serde::de::value::{F64Deserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, Error as _};
+use serde_json::{Error, Value};
+use smol_str::SmolStr;
+
+use crate::shape::{Shape, Tracer};
+
+pub(crate) const BYTES_TYPENAME: &str = "fogfun.types/bytes";
+
+/// A field of any type, so that the code which loads and stores fields is compiled only once.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be stored in a field",
+    note = "derive `serde::Serialize` and `serde::Deserialize` for it"
+)]
+pub trait Slot {
+    fn load(&mut self, typename: &str, bytes: &[u8]) -> Result<(), Error>;
+    fn assign_payload(&mut self, payload: &TypedValue, shape: &Shape) -> Result<(), Error>;
+    /// Appends the value as JSON. An `f64` that JSON lacks is written as Rust displays it.
+    fn write(&self, out: &mut Vec<u8>) -> Result<(), Error>;
+    fn check(&self, json: &[u8]) -> Result<(), Error>;
+    fn shape(&self, tracer: &mut Tracer) -> Shape;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
+    fn load(&mut self, typename: &str, bytes: &[u8]) -> Result<(), Error> {
+        *self = decode(typename, bytes)?;
+        Ok(())
+    }
+
+    fn assign_payload(&mut self, payload: &TypedValue, shape: &Shape) -> Result<(), Error> {
+        *self = decode_payload(payload, shape)?;
+        Ok(())
+    }
+
+    fn write(&self, out: &mut Vec<u8>) -> Result<(), Error> {
+        match (self as &dyn Any).downcast_ref::<f64>() {
+            Some(number) if !number.is_finite() => write!(out, "{number}").map_err(Error::io),
+            _ => serde_json::to_writer(out, self),
+        }
+    }
+
+    fn check(&self, json: &[u8]) -> Result<(), Error> {
+        serde_json::from_slice::<T>(json).map(drop)
+    }
+
+    fn shape(&self, tracer: &mut Tracer) -> Shape {
+        tracer.shape_of::<T>()
+    }
+}
+
+/// Lets the compiler's error name the field's type.
+pub fn slot<T: Slot>(field: &mut T) -> &mut dyn Slot {
+    field
+}
+
+pub(crate) fn json_value(typename: &'static str, json: &[u8]) -> TypedValue {
+    TypedValue::new(SmolStr::new_static(typename), Payload::copy_from(json))
+}
+
+/// Makes a value of what [`Slot::write`] or serde_json has written. `null` is an absent value.
+pub(crate) fn pack(json: &[u8]) -> TypedValue {
+    let text = std::str::from_utf8(json).unwrap_or_default();
+    let built_in = match json {
+        b"null" => return TypedValue { value: None, ..json_value(JSON_TYPENAME, json) },
+        b"true" | b"false" => Some((json == b"true").into()),
+        [b'[' | b'{', ..] => None,
+        [b'"', ..] if !text.contains('\\') => text.get(1..text.len() - 1).map(Into::into),
+        [b'"', ..] => serde_json::from_str::<String>(text).ok().map(Into::into),
+        _ if json.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'-')) => {
+            text.parse::<i64>().ok().map(Into::into)
+        }
+        _ => text.parse::<f64>().ok().map(Into::into),
+    };
+    built_in.unwrap_or_else(|| json_value(JSON_TYPENAME, json))
+}
+
+/// Reads a value as it was stored, in whichever type an earlier version of the code has chosen.
+pub(crate) fn decode<T: DeserializeOwned>(typename: &str, bytes: &[u8]) -> Result<T, Error> {
+    let Some(built_in) = Builtin::decode(typename, bytes) else {
+        if typename == BYTES_TYPENAME {
+            return T::deserialize(SeqDeserializer::new(bytes.iter().copied()));
+        }
+        return serde_json::from_slice(without_bom(bytes));
+    };
+    match built_in.map_err(Error::custom)? {
+        Builtin::Bool(it) => T::deserialize(Value::from(it)),
+        Builtin::Int(it) => T::deserialize(Value::from(it)),
+        Builtin::Long(it) => T::deserialize(Value::from(it)),
+        Builtin::Unsigned(it) => T::deserialize(Value::from(it)),
+        Builtin::Float(it) => from_number(it.into()),
+        Builtin::Double(it) => from_number(it),
+        Builtin::Text(it) => T::deserialize(Value::from(it)),
+    }
+}
+
+/// Reads a record as its sender has meant it: a text may spell a number, and `21.0` is a whole number.
+pub(crate) fn decode_payload<T: DeserializeOwned>(payload: &TypedValue, shape: &Shape) -> Result<T, Error> {
+    let Some(bytes) = &payload.value else { return T::deserialize(Value::Null) };
+    if payload.typename == String::TYPENAME
+        && let Some(Ok(Builtin::Text(text))) = Builtin::decode(String::TYPENAME, bytes)
+    {
+        return decode_text(text, shape);
+    }
+    decode(&payload.typename, bytes).or_else(|error| match serde_json::from_slice(bytes) {
+        Ok(Value::Number(number)) => number.as_f64().and_then(|it| from_number(it).ok()).ok_or(error),
+        _ => Err(error),
+    })
+}
+
+/// Reads the text of a payload, a capture, a form or an operator.
+pub(crate) fn decode_text<T: DeserializeOwned>(text: &str, shape: &Shape) -> Result<T, Error> {
+    let word = text.trim();
+    let as_text = || T::deserialize(Value::from(text));
+    match shape.present().kind() {
+        "str" => as_text(),
+        _ if shape.is_optional() && ["", "null", "None"].contains(&word) => T::deserialize(Value::Null),
+        "bool" => truth_of(word).map_or_else(as_text, |truth| T::deserialize(Value::from(truth))),
+        "int" if let Ok(number) = word.parse::<i64>() => T::deserialize(Value::from(number)),
+        "int" if let Ok(number) = word.parse::<u64>() => T::deserialize(Value::from(number)),
+        "int" | "float" => {
+            word.parse().ok().filter(|it: &f64| it.is_finite()).map_or_else(as_text, from_number)
+        }
+        "list" | "set" | "dict" | "tuple" | "dataclass" => serde_json::from_str(text),
+        "Any" | "union" => serde_json::from_str(text).or_else(|_| as_text()),
+        _ => as_text(),
+    }
+}
+
+fn truth_of(word: &str) -> Option<bool> {
+    let is_among = |words: [&str; 4]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
+    if is_among(["true", "on", "yes", "1"]) {
+        Some(true)
+    } else if is_among(["false", "off", "no", "0"]) {
+        Some(false)
+    } else {
+        None
+    }
+}
+
+fn from_number<T: DeserializeOwned>(number: f64) -> Result<T, Error> {
+    if !number.is_finite() {
+        return T::deserialize(F64Deserializer::new(number));
+    }
+    // Rust displays a whole number without a fraction.
+    T::deserialize(Value::from(number))
+        .or_else(|error| serde_json::from_str(&number.to_string()).or(Err(error)))
+}
+
+/// Whether JSON may hold a number that serde_json has replaced, because it was NaN or infinite.
+pub(crate) fn has_null(json: &[u8]) -> bool {
+    json.windows(4).any(|word| word == b"null")
+}
+
+/// Returns the bytes of a `Vec<u8>` that was written as JSON.
+pub(crate) fn pack_bytes(json: &[u8]) -> Result<TypedValue, Error> {
+    let bytes: Vec<u8> = serde_json::from_slice(json)?;
+    Ok(TypedValue::new(SmolStr::new_static(BYTES_TYPENAME), bytes))
+}

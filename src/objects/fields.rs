@@ -1,0 +1,158 @@
+//! Loads the fields of an object before its method, and stores and publishes those that it has changed.
+//!
+//! Each field is one state. A change shows in the field's JSON, which is written before and after the method
+//! into a buffer that all calls share.
+//!
+//! Invariants:
+//! - A field that no method has changed is not written again. So it keeps what an edit no longer reads.
+//! - The first call of a method with `&mut self` stores all fields, so that the object exists.
+//! - Any call stores and publishes a published field that has no state yet, so that its entity shows.
+
+use std::ops::Range;
+
+use fogfun_core::value::json::JSON_TYPENAME;
+use fogfun_core::{Context, FunctionError, TypeName, TypedValue};
+use smol_str::SmolStr;
+
+use crate::Result;
+use crate::class::Field;
+use crate::encoding::{Slot, has_null, json_value, pack};
+use crate::shape::Shape;
+
+/// The fields of an object. [`#[derive(State)]`](derive@crate::State) implements this.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no stored fields",
+    note = "add `#[derive(Default, State)]` to the struct"
+)]
+pub trait State {
+    #[doc(hidden)]
+    fn fields() -> Vec<Field>
+    where
+        Self: Sized;
+
+    #[doc(hidden)]
+    fn slot(&mut self, index: usize) -> &mut dyn Slot;
+}
+
+pub(crate) struct StoredField {
+    pub(crate) declared: Field,
+    pub(crate) state: SmolStr,
+    pub(crate) shape: Shape,
+    /// Whether even a scalar is stored as JSON, as it must be beside a `None` that is not the default.
+    pub(crate) is_json: bool,
+    /// Whether the default is `None`, for which the state is absent.
+    pub(crate) is_none_absent: bool,
+    /// The stored form of the default.
+    pub(crate) default: Option<TypedValue>,
+    pub(crate) egress: Option<TypeName>,
+    /// The stored name of the method that the topic `…/set` calls.
+    pub(crate) setter: Option<String>,
+}
+
+/// How the fields were before a method.
+#[derive(Default)]
+pub(crate) struct Snapshot {
+    json: Vec<u8>,
+    fields: Vec<Before>,
+}
+
+struct Before {
+    is_stored: bool,
+    /// Its place in the JSON. It is empty if the method cannot change the object.
+    json: Range<usize>,
+}
+
+impl Snapshot {
+    pub(crate) fn load(
+        &mut self,
+        context: &mut Context<'_>,
+        fields: &[StoredField],
+        object: &mut dyn State,
+        is_mutating: bool,
+    ) -> Result {
+        self.json.clear();
+        self.fields.clear();
+        for (index, field) in fields.iter().enumerate() {
+            let slot = object.slot(index);
+            let is_stored = field.load(context, slot)?;
+            let start = self.json.len();
+            if is_mutating {
+                field.write(slot, &mut self.json)?;
+            }
+            self.fields.push(Before { is_stored, json: start..self.json.len() });
+        }
+        Ok(())
+    }
+
+    pub(crate) fn store(
+        &mut self,
+        context: &mut Context<'_>,
+        fields: &[StoredField],
+        object: &mut dyn State,
+        is_mutating: bool,
+    ) -> Result {
+        let is_created = is_mutating && !self.fields.iter().any(|before| before.is_stored);
+        let start = self.json.len();
+        for (index, (field, before)) in fields.iter().zip(&self.fields).enumerate() {
+            let needs_default =
+                !before.is_stored && !field.is_none_absent && (is_created || field.egress.is_some());
+            if !is_mutating && !needs_default {
+                continue;
+            }
+            let slot = object.slot(index);
+            self.json.truncate(start);
+            field.write(slot, &mut self.json)?;
+            let json = &self.json[start..];
+            if needs_default || *json != self.json[before.json.clone()] {
+                context.store(&field.state, field.stored_form(slot, json)?)?;
+                field.publish(context, json)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl StoredField {
+    /// Returns whether the field has a state. Without one, it keeps its default.
+    pub(crate) fn load(&self, context: &mut Context<'_>, slot: &mut dyn Slot) -> Result<bool> {
+        let loaded = context.stored(&self.state, |stored| slot.load(&stored.typename, &stored.value))?;
+        let is_stored = loaded.transpose().map_err(|error| self.unreadable(&error))?.is_some();
+        Ok(is_stored)
+    }
+
+    #[cold]
+    fn unreadable(&self, error: &serde_json::Error) -> FunctionError {
+        let Field { name, state, .. } = self.declared;
+        FunctionError::terminal(format!(
+            "the stored value of `{name}` does not fit its type: {error}. Correct the type, or delete the state \
+             `{state}` with `fogfun state delete`. Then run `fogfun dlq retry`"
+        ))
+    }
+
+    pub(crate) fn write(&self, slot: &dyn Slot, json: &mut Vec<u8>) -> Result {
+        let name = self.declared.name;
+        slot.write(json)
+            .map_err(|error| FunctionError::terminal(format!("`{name}` cannot be stored: {error}")))
+    }
+
+    /// Returns `None` for an absent state. Fails if no later call could read the value.
+    pub(crate) fn stored_form(&self, slot: &dyn Slot, json: &[u8]) -> Result<Option<TypedValue>> {
+        if has_null(json) {
+            if self.is_none_absent && json == b"null" {
+                return Ok(None);
+            }
+            let name = self.declared.name;
+            let text =
+                format!("`{name}` could not be read back, probably because a number is NaN or infinite");
+            slot.check(json).map_err(|error| FunctionError::caused_by(text, error).into_terminal())?;
+        }
+        Ok(Some(if self.is_json { json_value(JSON_TYPENAME, json) } else { pack(json) }))
+    }
+
+    /// A number that JSON lacks leaves as an empty payload, as `None` does.
+    pub(crate) fn publish(&self, context: &mut Context<'_>, json: &[u8]) -> Result {
+        let Some(egress) = &self.egress else { return Ok(()) };
+        let is_no_number = matches!(json, b"NaN" | b"inf" | b"-inf");
+        context.egress(egress, pack(if is_no_number { b"null" } else { json }))
+    }
+}

@@ -1,0 +1,381 @@
+//! A [`Harness`] tests an application by its topics, without a node or a broker.
+//!
+//! It uses the node's own code to read the module, to decode a record and to encode a result. It delivers
+//! messages itself, in the order in which they were sent.
+
+mod effects;
+mod inputs;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use fogfun_core::admin::objects::FORGET_TOKEN;
+use fogfun_core::compute::helper::Provider;
+use fogfun_core::connector::format::Format;
+use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, Outgoing, REPLY_TYPE};
+use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
+use fogfun_core::function::testing::{AnyDirectory, FIRST_UNIX_MS, MemoryState};
+use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
+use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::state::value::Envelope;
+use fogfun_core::value::json::JSON_TYPENAME;
+use fogfun_core::value::message::{EgressRecord, Message};
+use fogfun_core::value::question::{Question, RawAnswer};
+use fogfun_core::{Address, Context, FunctionError, StatefulFunction, TypeName, TypedValue};
+use fogfun_module::{Application, Module, Specification};
+use fogfun_mqtt::config::Role;
+use fogfun_mqtt::format::outbox_of;
+use jiff::Timestamp;
+use smol_str::SmolStr;
+
+pub use self::effects::{Effects, Sent};
+use crate::Result;
+use crate::call::Call;
+use crate::encoding::json_value;
+use crate::object::Object;
+use crate::questions::TaskCall;
+
+/// More messages for one step of a test are taken for a loop. Chosen.
+const MESSAGES_MAX: usize = 1_000_000;
+
+/// An application with its state in memory, and a clock that only the test moves.
+///
+/// Each step delivers all messages that follow from it, and returns what has left the application. It fails
+/// where a node would make a dead letter. The clock begins with the year 2026 in UTC.
+pub struct Harness {
+    application: Application,
+    functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
+    states: BTreeMap<Address, MemoryState>,
+    messages: VecDeque<Message>,
+    /// In the order in which they were set.
+    timers: Vec<Timer>,
+    /// The questions to services and tasks that the test has yet to answer, the oldest first.
+    open: Vec<OpenQuestion>,
+    /// The wall clock in Unix milliseconds, which is also the runtime time.
+    now_ms: u64,
+    effects: Effects,
+}
+
+struct Timer {
+    due_ms: u64,
+    token: Option<SmolStr>,
+    message: Message,
+}
+
+struct OpenQuestion {
+    asker: Address,
+    /// The service or the task.
+    asked: TypeName,
+    kind: QuestionKind,
+}
+
+enum QuestionKind {
+    /// The beginning of the answer, and the time at which the egress gives up.
+    Service(RawAnswer, u64),
+    /// The request of the operation.
+    Task(TypedValue),
+}
+
+impl Harness {
+    /// Loads an [`App`](crate::App) without a `module.yaml`.
+    ///
+    /// # Errors
+    /// If `fogfun check` would fail.
+    pub fn new(app: impl Into<Module>) -> Result<Self> {
+        Self::with_module(app, "")
+    }
+
+    /// Loads an [`App`](crate::App) with the text of its `module.yaml`. Variables take their defaults.
+    ///
+    /// # Errors
+    /// If `fogfun check` would fail.
+    pub fn with_module(app: impl Into<Module>, yaml: &str) -> Result<Self> {
+        let module = app.into();
+        let specification = Specification::parse("module.yaml", &module.with_wiring(yaml), &|_| None);
+        let linked = specification.and_then(|specification| Application::link(module, specification));
+        Ok(Self {
+            application: linked.map_err(|errors| errors.to_string())?,
+            functions: BTreeMap::new(),
+            states: BTreeMap::new(),
+            messages: VecDeque::new(),
+            timers: Vec::new(),
+            open: Vec::new(),
+            now_ms: FIRST_UNIX_MS,
+            effects: Effects::default(),
+        })
+    }
+
+    /// Sets the clock before the first step, as in `starting_at("2027-03-01T07:00:00+01:00")`.
+    ///
+    /// # Errors
+    /// If the text is not a time with its offset, from 1970 on.
+    pub fn starting_at(mut self, time: &str) -> Result<Self> {
+        self.now_ms = time.parse::<Timestamp>()?.as_millisecond().try_into()?;
+        Ok(self)
+    }
+
+    /// Publishes a record.
+    ///
+    /// # Errors
+    /// If no method takes the topic, the payload does not fit, or a method fails.
+    pub fn publish(&mut self, topic: &str, payload: impl AsRef<[u8]>) -> Result<Effects> {
+        let messages = inputs::record(&self.application, None, topic, payload.as_ref())?;
+        if messages.is_empty() {
+            return Err(format!("no method takes the topic `{topic}`").into());
+        }
+        self.messages.extend(messages);
+        self.finish_step()
+    }
+
+    /// Posts JSON to a path such as `/shop/order/17/place`, as a client that waits for the reply.
+    ///
+    /// # Errors
+    /// If no method has the path, or a method fails.
+    pub fn request(&mut self, path: &str, json: &str) -> Result<Effects> {
+        self.messages.push_back(inputs::request(&self.application, path, json)?);
+        self.finish_step()
+    }
+
+    /// Sends a message, such as `Stock::of("tea").refill(10)`.
+    ///
+    /// # Errors
+    /// If a method fails.
+    pub fn send<R>(&mut self, call: Call<R>) -> Result<Effects> {
+        self.messages.push_back(inputs::call(call.into_message()?)?);
+        self.finish_step()
+    }
+
+    /// Answers the oldest open question to the service or task of this name. `body` is the service's body
+    /// with the status 200, or the task's result as JSON.
+    ///
+    /// # Errors
+    /// If no such question is open, or a method fails.
+    pub fn answer(&mut self, name: &str, body: &str) -> Result<Effects> {
+        self.answer_with(name, 200, body)
+    }
+
+    /// Like [`answer`](Self::answer), with a status. Any but 2xx rejects a question to a service, and fails
+    /// a task with `body` as the reason. For a timeout, [`advance`](Self::advance) the clock instead.
+    ///
+    /// # Errors
+    /// If no such question is open, or a method fails.
+    pub fn answer_with(&mut self, name: &str, status: u16, body: &str) -> Result<Effects> {
+        let position = self.open.iter().position(|question| question.asked.as_str() == name);
+        let position = position.ok_or_else(|| format!("no question to `{name}` is open"))?;
+        self.messages.push_back(self.open.remove(position).answer(Some((status, body)))?);
+        self.finish_step()
+    }
+
+    /// Lets time pass, in which timers and schedules fire, windows close, and questions time out.
+    ///
+    /// # Errors
+    /// If a method fails. Time then stops at that call.
+    pub fn advance(&mut self, time: Duration) -> Result<Effects> {
+        let end_ms = self.now_ms.saturating_add(time.as_millis().try_into()?);
+        while let Some(next_ms) = self.next_due_ms().filter(|due_ms| *due_ms <= end_ms) {
+            let before_ms = self.now_ms;
+            self.now_ms = next_ms.max(before_ms);
+            self.fire_due(before_ms)?;
+        }
+        self.now_ms = end_ms;
+        self.finish_step()
+    }
+
+    /// Returns the object with this id, whose fields a test can read.
+    ///
+    /// # Errors
+    /// If a stored value does not fit its field.
+    pub fn object<F: Object>(&mut self, id: &str) -> Result<F> {
+        let address = Address::new(F::NAME, id)?;
+        let mut state = self.states.get(&address).cloned().unwrap_or_default();
+        let mut effects = of_call::Effects::default();
+        let directory = AnyDirectory { has_operations: false };
+        let mut context =
+            Context::new(&address, None, None, self.now_ms, &mut effects, &mut state, &directory);
+        let mut object = F::default();
+        for (index, field) in F::fields().iter().enumerate() {
+            let slot = object.slot(index);
+            context
+                .stored(&field.state.into(), |stored| slot.load(&stored.typename, &stored.value))?
+                .transpose()?;
+        }
+        Ok(object)
+    }
+
+    fn next_due_ms(&self) -> Option<u64> {
+        let timers = self.timers.iter().map(|timer| timer.due_ms);
+        let timeouts = self.open.iter().filter_map(OpenQuestion::timeout_ms);
+        timers.chain(timeouts).chain(inputs::next_tick_ms(&self.application, self.now_ms)).min()
+    }
+
+    /// Fires one message at a time, because its method may cancel the next timer.
+    fn fire_due(&mut self, before_ms: u64) -> Result {
+        let stored = self.states.iter().filter(|(_, state)| !state.is_empty()).map(|(address, _)| address);
+        self.messages.extend(inputs::ticks(
+            &self.application,
+            before_ms,
+            self.now_ms,
+            &stored.collect::<Vec<_>>(),
+        )?);
+        self.deliver_all()?;
+        let now_ms = self.now_ms;
+        if let Some(position) = self.open.iter().position(|it| it.timeout_ms().is_some_and(|ms| ms <= now_ms))
+        {
+            self.messages.push_back(self.open.remove(position).answer(None)?);
+        } else if let Some(position) = self.timers.iter().position(|timer| timer.due_ms <= now_ms) {
+            self.messages.push_back(self.timers.remove(position).message);
+        }
+        self.deliver_all()
+    }
+
+    fn finish_step(&mut self) -> Result<Effects> {
+        self.deliver_all()?;
+        Ok(std::mem::take(&mut self.effects))
+    }
+
+    fn deliver_all(&mut self) -> Result {
+        for _ in 0..MESSAGES_MAX {
+            let Some(message) = self.messages.pop_front() else { return Ok(()) };
+            let target = &message.target;
+            if *target.function_type() == REPLY_TYPE {
+                self.note_reply(&message.argument)?;
+                continue;
+            }
+            let failed = |error| {
+                FunctionError::caused_by(format!("{} {}", target.function_type(), target.id()), error)
+            };
+            let effects = self.invoke(&message).map_err(failed)?;
+            self.apply(target, effects).map_err(failed)?;
+        }
+        Err(format!("more than {MESSAGES_MAX} messages have followed from one step, so they seem to loop")
+            .into())
+    }
+
+    fn note_reply(&mut self, reply: &TypedValue) -> Result {
+        if reply.typename != FAILURE_TYPENAME {
+            let body = Format::Text.encode(reply).map_err(|error| error.to_string())?;
+            self.effects.reply = Some(String::from_utf8_lossy(&body).into_owned());
+        }
+        Ok(())
+    }
+
+    fn invoke(&mut self, message: &Message) -> Result<of_call::Effects> {
+        let Message { target, caller, argument, headers } = message;
+        let function_type = target.function_type();
+        if !self.functions.contains_key(function_type) {
+            let made = self.application.make_function(function_type);
+            self.functions.insert(function_type.clone(), made.ok_or("the `App` lacks this object")?);
+        }
+        let state = self.states.entry(target.clone()).or_default();
+        state.expire(self.now_ms);
+        let mut effects = of_call::Effects::default();
+        let clock = CallClock { unix_ms: &|| self.now_ms, zone: self.application.zone_rules() };
+        let context = Context::new(
+            target,
+            caller.as_ref(),
+            headers.as_deref(),
+            self.now_ms,
+            &mut effects,
+            state,
+            &self.application,
+        );
+        if let Some(function) = self.functions.get_mut(function_type) {
+            function.invoke(&mut context.with_clock(clock), argument)?;
+        }
+        state.apply(&effects.mutations);
+        Ok(effects)
+    }
+
+    fn apply(&mut self, sender: &Address, effects: of_call::Effects) -> Result {
+        self.messages.extend(effects.messages);
+        for effect in effects.delayed {
+            self.apply_delayed(sender, effect)?;
+        }
+        for OperationEffect { operation, request } in effects.operations {
+            let call = serde_json::from_slice::<TaskCall>(request.bytes());
+            let argument = call.as_ref().map_or(request.bytes(), |call| call.value.get().as_bytes());
+            self.effects.asked.push(Sent::new(operation.as_str(), argument));
+            self.open.push(OpenQuestion {
+                asker: sender.clone(),
+                asked: operation,
+                kind: QuestionKind::Task(request),
+            });
+        }
+        effects.egress.into_iter().try_for_each(|record| self.send_out(sender, record))
+    }
+
+    fn apply_delayed(&mut self, sender: &Address, effect: DelayedEffect) -> Result {
+        let is_of_sender =
+            |timer: &Timer| timer.message.caller.as_ref().is_some_and(|it| it.id() == sender.id());
+        if effect.token() == Some(FORGET_TOKEN) {
+            self.states.remove(sender);
+            self.timers
+                .retain(|it| it.message.target != *sender || it.message.caller.as_ref() != Some(sender));
+        } else if effect.token().is_some() {
+            self.timers.retain(|timer| timer.token.as_deref() != effect.token() || !is_of_sender(timer));
+        }
+        if let DelayedEffect::Send { delay, message, token } = effect {
+            // A timer that renews itself without a delay must not stop the clock.
+            let delay_ms = u64::try_from(delay.as_millis())?.max(1);
+            self.timers.push(Timer { due_ms: self.now_ms.saturating_add(delay_ms), token, message });
+        }
+        Ok(())
+    }
+
+    fn send_out(&mut self, sender: &Address, EgressRecord { egress, value }: EgressRecord) -> Result {
+        if let Some(question) = Question::of(&value) {
+            self.effects.asked.push(Sent::new(egress.as_str(), question.text().as_bytes()));
+            let timeout_ms = self.now_ms.saturating_add(question.timeout_ms.unwrap_or_default());
+            let kind = QuestionKind::Service(question.answer(), timeout_ms);
+            self.open.push(OpenQuestion { asker: sender.clone(), asked: egress, kind });
+            return Ok(());
+        }
+        if let Some(session) = self.application.mqtt().find(|session| session.name == egress)
+            && let Role::Egress(config) = &session.role
+        {
+            let record = outbox_of(config, Some(sender), &value, MessageId::NONE)
+                .map_err(|error| error.to_string())?;
+            self.effects.published.push(Sent::new(&record.topic, &record.payload));
+            let broker = Some(session.broker_name());
+            self.messages.extend(inputs::record(&self.application, broker, &record.topic, &record.payload)?);
+        } else if let Some(config) = self.application.connectors().iter().find(|it| *it.name() == egress) {
+            let envelope = Envelope { caller: Some(sender.clone()), value, headers: None };
+            let (_, body) = config.show(&Outgoing {
+                envelope: &envelope,
+                message_id: MessageId::NONE,
+                has_room: true,
+            })?;
+            self.effects.published.push(Sent::new(egress.as_str(), &body));
+        }
+        Ok(())
+    }
+}
+
+impl OpenQuestion {
+    fn timeout_ms(&self) -> Option<u64> {
+        match self.kind {
+            QuestionKind::Service(_, timeout_ms) => Some(timeout_ms),
+            QuestionKind::Task(_) => None,
+        }
+    }
+
+    /// `response` has the status and the body, or is `None` for a timeout.
+    fn answer(self, response: Option<(u16, &str)>) -> Result<Message> {
+        let Self { asker, asked, kind } = self;
+        let (caller, argument) = match kind {
+            QuestionKind::Service(answer, _) => {
+                (Address::new(SESSION_TYPE, asked.as_str())?, answer.of_test(response).to_value())
+            }
+            QuestionKind::Task(request) => {
+                let outcome = match response.unwrap_or_default() {
+                    (200..=299, json) => {
+                        OperationOutcome::Success(json_value(JSON_TYPENAME, json.as_bytes()))
+                    }
+                    (_, reason) => OperationOutcome::Failure(reason.to_owned()),
+                };
+                (asker.clone(), OperationResult { operation: asked, request, outcome }.into())
+            }
+        };
+        Ok(Message { target: asker, caller: Some(caller), argument, headers: None })
+    }
+}

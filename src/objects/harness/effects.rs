@@ -1,0 +1,43 @@
+//! What a step of the harness returns.
+
+use std::fmt;
+
+/// What has left the application in one step of a [`Harness`](crate::Harness).
+#[derive(Default, Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Effects {
+    /// The results of outputs and published fields, in their order.
+    pub published: Vec<Sent>,
+    /// The new questions to services and tasks, in their order.
+    pub asked: Vec<Sent>,
+    /// The body that a client of [`request`](crate::Harness::request) has got.
+    pub reply: Option<String>,
+}
+
+/// A result or a question. A test can compare it with a pair, such as `("alert/front", "open")`.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sent {
+    /// The MQTT topic, or else the name of the output, the service or the task.
+    pub to: String,
+    /// The payload or the body. A question has its placeholders before its JSON, as in `page=2`.
+    pub payload: String,
+}
+
+impl Sent {
+    pub(super) fn new(to: &str, payload: &[u8]) -> Self {
+        Self { to: to.to_owned(), payload: String::from_utf8_lossy(payload).into_owned() }
+    }
+}
+
+impl PartialEq<(&str, &str)> for Sent {
+    fn eq(&self, (to, payload): &(&str, &str)) -> bool {
+        self.to == *to && self.payload == *payload
+    }
+}
+
+impl fmt::Debug for Sent {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (&self.to, &self.payload).fmt(formatter)
+    }
+}

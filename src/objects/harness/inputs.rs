@@ -1,0 +1,121 @@
+//! Makes the messages that a node would make of a record, a request or a tick.
+
+use fogfun_core::connector::REPLY_TYPE;
+use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::value::message::{METHOD, Message};
+use fogfun_core::{Address, Headers, Tick, TypeName};
+use fogfun_module::Application;
+use fogfun_mqtt::config::Qos;
+use fogfun_mqtt::format::record_of;
+use fogfun_mqtt::publish::ReceivedPublish;
+use fogfun_schedule::SchedulesConfig;
+
+use crate::Result;
+use crate::call;
+use crate::encoding::json_value;
+
+/// The caller of a test's own messages.
+const TEST: TypeName = TypeName::from_static("test/harness");
+
+/// With `broker`, only the ingresses at that broker get the record. `Some(None)` is the one without a name.
+pub(super) fn record(
+    application: &Application,
+    broker: Option<Option<&str>>,
+    topic: &str,
+    payload: &[u8],
+) -> Result<Vec<Message>> {
+    let publish = ReceivedPublish {
+        topic: topic.into(),
+        payload: payload.to_vec().into(),
+        qos: Qos::ExactlyOnce,
+        retain: false,
+        is_queued: false,
+        user_properties: Vec::new(),
+        response_topic: None,
+        correlation_data: None,
+        subscription_ids: Vec::new(),
+    };
+    let sessions =
+        application.mqtt().filter(|session| broker.is_none_or(|name| session.broker_name() == name));
+    let subscriptions = sessions.flat_map(|session| session.subscriptions());
+    let mut messages = Vec::new();
+    for subscription in subscriptions.filter(|subscription| subscription.pattern.matches(topic)) {
+        let record =
+            record_of(subscription, &publish).map_err(|error| format!("the record on `{topic}`: {error}"))?;
+        for target in record.targets {
+            let target = Address::new(target.clone(), record.id.as_deref().unwrap_or_default())?;
+            messages.push(Message {
+                target,
+                caller: None,
+                argument: record.value.clone(),
+                headers: record.headers.clone(),
+            });
+        }
+    }
+    Ok(messages)
+}
+
+pub(super) fn request(application: &Application, path: &str, json: &str) -> Result<Message> {
+    let parts: Vec<&str> = path.trim_start_matches('/').split('/').collect();
+    let [namespace, name, id, method] = parts[..] else {
+        return Err(format!("`{path}` must have the form /NAMESPACE/NAME/ID/METHOD").into());
+    };
+    let function_type = TypeName::parse(&format!("{namespace}/{name}"))?;
+    if !application.serves_method(&function_type, method) {
+        return Err(format!("`{function_type}` has no method `{method}` with `#[on_request]`").into());
+    }
+    let mut headers = Headers::new();
+    headers.push(METHOD, method.as_bytes());
+    Ok(Message {
+        target: Address::new(function_type, id)?,
+        caller: Some(Address::new(REPLY_TYPE, "client")?),
+        argument: json_value("application/json", if json.is_empty() { b"{}" } else { json.as_bytes() }),
+        headers: Some(headers.into()),
+    })
+}
+
+pub(super) fn call(message: call::Message) -> Result<Message> {
+    let argument = json_value(CALL_TYPENAME, &serde_json::to_vec(&message.call)?);
+    Ok(Message { target: message.to, caller: Some(Address::new(TEST, "test")?), argument, headers: None })
+}
+
+pub(super) fn next_tick_ms(application: &Application, after_ms: u64) -> Option<u64> {
+    let configs = application.of_kind::<SchedulesConfig>();
+    let of_config = |config: &SchedulesConfig| {
+        config.schedules.iter().filter_map(|schedule| schedule.rule.next(after_ms, &config.zone)).min()
+    };
+    configs.iter().filter_map(|(_, config)| of_config(config)).min()
+}
+
+/// Returns the ticks that are due at `now_ms`, unless that is `before_ms`. `stored` are the objects with
+/// state.
+pub(super) fn ticks(
+    application: &Application,
+    before_ms: u64,
+    now_ms: u64,
+    stored: &[&Address],
+) -> Result<Vec<Message>> {
+    let mut messages = Vec::new();
+    for (_, config) in application.of_kind::<SchedulesConfig>() {
+        let time = config.zone.local(now_ms).ok_or("the clock is beyond the year 9999")?;
+        for schedule in
+            config.schedules.iter().filter(|it| it.rule.next(before_ms, &config.zone) == Some(now_ms))
+        {
+            for function_type in &schedule.targets {
+                let targets = match &schedule.id {
+                    Some(id) => vec![Address::new(function_type.clone(), id)?],
+                    None => stored
+                        .iter()
+                        .copied()
+                        .filter(|it| it.function_type() == function_type)
+                        .cloned()
+                        .collect(),
+                };
+                for target in targets {
+                    messages.push(Tick::message(target, &schedule.name, &time)?);
+                }
+            }
+        }
+    }
+    Ok(messages)
+}

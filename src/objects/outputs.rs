@@ -1,0 +1,209 @@
+//! The constants through which an object reaches the outside: topics, web services and blocking work.
+//!
+//! A constant holds only what was written. The application has the egress or the operation for each, and
+//! finds it by the constant's [`Destination`].
+
+use std::marker::PhantomData;
+use std::panic::Location;
+
+use fogfun_core::TypeName;
+use serde::Serialize;
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
+
+use crate::Result;
+
+/// An MQTT topic or a URL that takes values of the type `T`, for [`Cx::publish`](crate::Cx::publish).
+///
+/// It must be a constant in the `impl` of a `#[function]`. A text, a number and a bool leave as plain text,
+/// a `Vec<u8>` as its bytes, `None` as an empty payload, and all else as JSON.
+pub struct Output<T> {
+    pub(crate) destination: Destination,
+    takes: PhantomData<fn(T)>,
+}
+
+/// An [`Output`] with the values of its placeholders.
+#[must_use = "pass the output to `cx.publish`"]
+pub struct FilledOutput<T> {
+    pub(crate) destination: Destination,
+    pub(crate) placeholders: Placeholders,
+    takes: PhantomData<fn(T)>,
+}
+
+/// A web service that takes a `Q` and answers with an `R`, for [`Cx::ask`](crate::Cx::ask).
+///
+/// It must be a constant in the `impl` of a `#[function]`. A request without a body has the type `()`.
+pub struct Service<Q, R> {
+    pub(crate) destination: Destination,
+    types: PhantomData<fn(Q) -> R>,
+}
+
+/// Work that may block, such as the read of a serial port, for [`Cx::ask`](crate::Cx::ask).
+///
+/// It must be a constant in the `impl` of a `#[function]`. It runs on a thread of its own, after the call
+/// that has asked is committed. An object runs one task at a time.
+pub struct Task<Q, R> {
+    pub(crate) name: &'static str,
+    pub(crate) work: fn(Q) -> Result<R>,
+}
+
+/// A question for a [`Service`] or a [`Task`], whose answer is an `R`.
+#[must_use = "pass the request to `cx.ask`"]
+pub struct Request<R> {
+    pub(crate) asked: Asked,
+    pub(crate) body: serde_json::Result<Box<RawValue>>,
+    pub(crate) placeholders: Placeholders,
+    answer: PhantomData<fn() -> R>,
+}
+
+pub(crate) enum Asked {
+    Service(Destination),
+    Task(&'static str),
+}
+
+pub(crate) type Placeholders = Vec<(&'static str, Value)>;
+
+/// What one constant says.
+#[derive(Clone, Copy, PartialEq)]
+pub struct Destination {
+    /// Tells two constants with the same topic apart.
+    pub(crate) location: &'static Location<'static>,
+    pub(crate) to: To,
+    pub(crate) is_retained: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum To {
+    Topic(&'static str),
+    Url {
+        name: &'static str,
+        method: &'static str,
+        url: &'static str,
+    },
+    /// An egress of `module.yaml`.
+    Egress(&'static str),
+}
+
+impl<T> Output<T> {
+    /// Publishes to an MQTT topic, in which `{id}` is the object's id.
+    #[must_use]
+    #[track_caller]
+    pub const fn new(topic: &'static str) -> Self {
+        Self { destination: Destination::new(To::Topic(topic)), takes: PhantomData }
+    }
+
+    /// Posts to a URL. Waiting results are stored under `name`, such as `"home/webhook"`.
+    #[must_use]
+    #[track_caller]
+    pub const fn post(name: &'static str, url: &'static str) -> Self {
+        Self { destination: Destination::url(name, "POST", url), takes: PhantomData }
+    }
+
+    /// Sends to an egress that `module.yaml` declares, such as one for Kafka.
+    #[must_use]
+    #[track_caller]
+    pub const fn egress(id: &'static str) -> Self {
+        Self { destination: Destination::new(To::Egress(checked(id))), takes: PhantomData }
+    }
+
+    /// Has the broker keep the last value of the topic.
+    #[must_use]
+    pub const fn retain(mut self) -> Self {
+        self.destination.is_retained = true;
+        self
+    }
+
+    /// Fills a placeholder of the topic, the URL or a header, such as `{sensor}`.
+    pub fn fill(self, name: &'static str, value: impl Serialize) -> FilledOutput<T> {
+        FilledOutput::from(self).fill(name, value)
+    }
+}
+
+impl<T> FilledOutput<T> {
+    /// Fills a further placeholder.
+    pub fn fill(mut self, name: &'static str, value: impl Serialize) -> Self {
+        self.placeholders.push((name, serde_json::to_value(value).unwrap_or_default()));
+        self
+    }
+}
+
+impl<T> From<Output<T>> for FilledOutput<T> {
+    fn from(output: Output<T>) -> Self {
+        Self { destination: output.destination, placeholders: Vec::new(), takes: PhantomData }
+    }
+}
+
+impl<Q: Serialize, R> Service<Q, R> {
+    /// Asks a URL with POST. Waiting questions are stored under `name`, such as `"shop/bank"`.
+    #[must_use]
+    #[track_caller]
+    pub const fn post(name: &'static str, url: &'static str) -> Self {
+        Self { destination: Destination::url(name, "POST", url), types: PhantomData }
+    }
+
+    /// Asks an HTTP egress that `module.yaml` declares with `answers: true`.
+    #[must_use]
+    #[track_caller]
+    pub const fn egress(id: &'static str) -> Self {
+        Self { destination: Destination::new(To::Egress(checked(id))), types: PhantomData }
+    }
+
+    /// Makes the question with this body.
+    pub fn with(self, body: Q) -> Request<R> {
+        Request::new(Asked::Service(self.destination), &body)
+    }
+}
+
+impl<R> Service<(), R> {
+    /// Asks a URL with GET. Waiting questions are stored under `name`, such as `"home/weather"`.
+    #[must_use]
+    #[track_caller]
+    pub const fn get(name: &'static str, url: &'static str) -> Self {
+        Self { destination: Destination::url(name, "GET", url), types: PhantomData }
+    }
+}
+
+impl<Q: Serialize, R> Task<Q, R> {
+    /// Declares the work. Waiting requests are stored under `name`, such as `"home/read-port"`.
+    #[must_use]
+    pub const fn new(name: &'static str, work: fn(Q) -> Result<R>) -> Self {
+        Self { name: checked(name), work }
+    }
+
+    /// Makes the question with this argument for the work.
+    pub fn with(self, argument: Q) -> Request<R> {
+        Request::new(Asked::Task(self.name), &argument)
+    }
+}
+
+impl<R> Request<R> {
+    fn new(asked: Asked, body: &impl Serialize) -> Self {
+        Self { asked, body: to_raw_value(body), placeholders: Vec::new(), answer: PhantomData }
+    }
+
+    /// Fills a placeholder of a service's URL or headers, such as `{page}`. `None` leaves out its header, or
+    /// its part of the query.
+    pub fn fill(mut self, name: &'static str, value: impl Serialize) -> Self {
+        self.placeholders.push((name, serde_json::to_value(value).unwrap_or_default()));
+        self
+    }
+}
+
+impl Destination {
+    #[track_caller]
+    pub(crate) const fn new(to: To) -> Self {
+        Self { location: Location::caller(), to, is_retained: false }
+    }
+
+    #[track_caller]
+    const fn url(name: &'static str, method: &'static str, url: &'static str) -> Self {
+        Self::new(To::Url { name: checked(name), method, url })
+    }
+}
+
+/// Fails at compile time unless the name is `namespace/name`.
+const fn checked(name: &'static str) -> &'static str {
+    // A constant function cannot drop the checked name, which owns no memory.
+    std::mem::forget(TypeName::from_static(name));
+    name
+}

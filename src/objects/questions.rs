@@ -1,0 +1,29 @@
+//! Questions to objects, web services and tasks, with the messages and the state of Python's classes.
+//!
+//! ```text
+//! asker                                        asked
+//! ask ─────────────────── question ───────────► the method, the request of an egress, or the task
+//! is the ticket open? ◄─── answer ───────────── what it returns, or why it is rejected
+//! is the ticket open? ◄─── timeout (a timer)
+//! the last answer closes the ticket ─── continuation (to itself) ───► the `#[then]` method
+//! ```
+//! Invariants:
+//! - One call sends a question, sets its timer, and stores its ticket.
+//! - Only the call that closes a ticket sends its continuation. So that runs exactly once, and if it fails,
+//!   no timeout overtakes it.
+//! - An answer for which the state has no room is stored as a failure, so it is no dead letter.
+//!
+//! docs/internals/protocols/questions.md has the formats and the schedules.
+
+mod answers;
+mod asking;
+mod open;
+mod tasks;
+mod types;
+
+pub(crate) use answers::{on_answer, on_outcome, on_timeout};
+pub(crate) use asking::{Question, ask};
+pub(crate) use open::{Open, QUESTIONS_STATE, ReplyTo};
+pub(crate) use tasks::{TASK_TYPENAME, TASKS_STATE, TaskCall};
+pub use types::{Answer, Ask};
+pub(crate) use types::{Answers, Part};

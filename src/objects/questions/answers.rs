@@ -1,0 +1,97 @@
+//! Takes answers, the outcomes of tasks and timeouts, and closes a question that has all its answers.
+
+use fogfun_core::admin::questions::TOKEN_PREFIX;
+use fogfun_core::function::{OperationOutcome, OperationResult};
+use fogfun_core::state::key::SESSION_TYPE;
+use fogfun_core::value::question::RawAnswer;
+use fogfun_core::{Address, Context, FunctionError, TypedValue};
+use serde_json::Value;
+
+use super::open::OpenQuestions;
+use super::tasks::{self, TaskCall};
+use super::types::too_large;
+use crate::Result;
+
+const TIMED_OUT: &str = "the timeout has passed";
+const NOT_BEGUN: &str = "an earlier task of this object is still running";
+const INTERRUPTED: &str = "the node has stopped before the task's result was stored";
+
+pub(crate) fn on_answer(context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Result {
+    let mut answer =
+        RawAnswer::of(message).ok_or_else(|| FunctionError::terminal("the answer is malformed"))?;
+    let is_egress = *caller.function_type() == SESSION_TYPE;
+    answer.egress = is_egress.then(|| caller.id().to_owned());
+    take(context, if is_egress { caller.id() } else { caller.function_type().as_str() }, answer)
+}
+
+pub(crate) fn on_outcome(context: &mut Context<'_>, result: OperationResult) -> Result {
+    let TaskCall { ticket, task, .. } = serde_json::from_slice(result.request.bytes())?;
+    let refused = tasks::on_ended(context, &ticket)?;
+    let answer = RawAnswer { ticket, ..RawAnswer::default() };
+    let answer = match result.outcome {
+        OperationOutcome::Success(value) => {
+            RawAnswer { value: serde_json::from_slice(value.bytes())?, ..answer }
+        }
+        OperationOutcome::Failure(reason) => answer.unknown(&reason),
+        OperationOutcome::Unknown => answer.unknown(INTERRUPTED),
+    };
+    take(context, &task, answer)?;
+    for (TaskCall { ticket, task, .. }, error) in refused {
+        take(context, &task, RawAnswer { ticket, ..RawAnswer::default() }.rejected(&error.to_string()))?;
+    }
+    Ok(())
+}
+
+/// Flink fires a timer that was cancelled after it had fallen due, so the ticket may be closed.
+pub(crate) fn on_timeout(context: &mut Context<'_>, message: &TypedValue) -> Result {
+    let timer: Value = serde_json::from_slice(message.bytes())?;
+    let ticket = timer["ticket"].as_str().unwrap_or_default();
+    let mut questions = OpenQuestions::load(context)?;
+    let Some(mut open) = questions.0.remove(ticket) else { return Ok(()) };
+    let withdrawn = tasks::withdraw(context, ticket)?;
+    for (number, answer) in open.answers.iter_mut().enumerate().filter(|(_, answer)| answer.is_none()) {
+        let failure = RawAnswer::default();
+        let has_not_begun = withdrawn.contains(&format!("{ticket}.{number}"));
+        *answer = Some(if has_not_begun { failure.rejected(NOT_BEGUN) } else { failure.unknown(TIMED_OUT) });
+    }
+    questions.store(context)?;
+    open.send_continuation(context)
+}
+
+/// `asked` is the egress, the function type or the task that has answered.
+fn take(context: &mut Context<'_>, asked: &str, mut answer: RawAnswer) -> Result {
+    let whole_ticket = std::mem::take(&mut answer.ticket);
+    let quote = std::mem::take(&mut answer.question);
+    let (ticket, number) = whole_ticket.rsplit_once('.').unwrap_or_default();
+    let bytes = answer.to_value().bytes().len();
+    let mut questions = OpenQuestions::load(context)?;
+    let Some(slot @ None) = slot_of(&mut questions, ticket, number) else {
+        let question = if quote.is_empty() { "a question" } else { &quote };
+        context.note_skipped(format!(
+            "the answer of {asked} to {question} has come after its timeout, or after its object was removed"
+        ));
+        return Ok(());
+    };
+    *slot = Some(answer);
+    if questions.excess(context)? > 0
+        && let Some(slot) = slot_of(&mut questions, ticket, number)
+    {
+        *slot = Some(RawAnswer { bytes: Some(bytes), ..RawAnswer::default().unknown("too large") });
+        context.note_unread(asked, &too_large(bytes));
+    }
+    if questions.0[ticket].answers.iter().all(Option::is_some)
+        && let Some(open) = questions.0.remove(ticket)
+    {
+        context.cancel(&format!("{TOKEN_PREFIX}{ticket}"))?;
+        open.send_continuation(context)?;
+    }
+    questions.store(context)
+}
+
+fn slot_of<'a>(
+    questions: &'a mut OpenQuestions,
+    ticket: &str,
+    number: &str,
+) -> Option<&'a mut Option<RawAnswer>> {
+    questions.0.get_mut(ticket)?.answers.get_mut(number.parse::<usize>().ok()?)
+}

@@ -1,0 +1,152 @@
+//! Asks: sends the parts of a question, sets its timer, and notes it among the open questions.
+
+use std::time::Duration;
+
+use fogfun_core::admin::questions::{TIMEOUT_TYPENAME, TOKEN_PREFIX};
+use fogfun_core::value::HttpRequest;
+use fogfun_core::value::call::call_text;
+use fogfun_core::value::question::QUESTION_TYPENAME;
+use fogfun_core::{Context, FunctionError};
+use serde::Serialize;
+use serde_json::json;
+
+use super::open::{Open, OpenQuestions, ReplyTo};
+use super::tasks::{self, TaskCall};
+use super::types::{Part, PartKind};
+use crate::Result;
+use crate::call::StoredCall;
+use crate::egress::Egresses;
+use crate::encoding::json_value;
+use crate::outputs::Asked;
+
+/// The answers that one id may wait for. Chosen: that many open questions with small arguments fit a state.
+const AWAITED_MAX: usize = 1000;
+/// An egress ends its own questions, with the reason and in the commit that ends their retries. The timer is
+/// for an egress that cannot, so it leaves the egress this much time.
+const EGRESS_GRACE: Duration = Duration::from_secs(2);
+const TEXT_CHARACTERS_MAX: usize = 200;
+
+pub(crate) struct Question {
+    pub(crate) parts: Vec<Part>,
+    pub(crate) is_list: bool,
+    pub(crate) timeout: Duration,
+    pub(crate) then: StoredCall,
+    pub(crate) reply: Option<ReplyTo>,
+}
+
+#[derive(Serialize)]
+struct QuestionToObject<'a> {
+    ticket: &'a str,
+    call: &'a StoredCall,
+}
+
+pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Question) -> Result {
+    let Question { parts, is_list, timeout, then, reply } = question;
+    if timeout.is_zero() {
+        return Err(FunctionError::terminal("the timeout of a question must be above zero"));
+    }
+    let answers = parts.iter().map(|_| None).collect();
+    let open = Open { then, answers, is_list, reply };
+    if parts.is_empty() {
+        return open.send_continuation(context);
+    }
+    let mut questions = OpenQuestions::load(context)?;
+    let ticket = new_ticket(context, &questions, &open)?;
+    let is_of_service = |part: &Part| matches!(part.0, PartKind::Outside { asked: Asked::Service(_), .. });
+    let delay = if parts.iter().any(is_of_service) { timeout.saturating_add(EGRESS_GRACE) } else { timeout };
+    let mut texts = Vec::new();
+    for (number, part) in parts.into_iter().enumerate() {
+        texts.push(send(context, egresses, part, &format!("{ticket}.{number}"), timeout)?);
+    }
+    let timer = json!({"ticket": ticket, "waits_for": waits_for(&texts, &text_of(&open.then)?)});
+    let timer = json_value(TIMEOUT_TYPENAME, timer.to_string().as_bytes());
+    context.send_after_with_token(
+        delay,
+        context.self_address().clone(),
+        timer,
+        &format!("{TOKEN_PREFIX}{ticket}"),
+    )?;
+    questions.0.insert(ticket, open);
+    check_limits(context, &questions)?;
+    questions.store(context)
+}
+
+/// A ticket needs no stored counter, and a replay gives the same one. The function types of an id share
+/// their tokens, so the type has a part in it.
+fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &Open) -> Result<String> {
+    let time_us = context.now().timestamp().as_microsecond();
+    let of_type = crc32c::crc32c(context.self_address().function_type().as_str().as_bytes());
+    let mut checksum = u64::from(crc32c::crc32c_append(of_type, &serde_json::to_vec(open)?));
+    loop {
+        let ticket = format!("{time_us:x}-{checksum:x}");
+        if !questions.0.contains_key(&ticket) {
+            return Ok(ticket);
+        }
+        checksum += 1;
+    }
+}
+
+/// Returns what was asked, as text.
+fn send(
+    context: &mut Context<'_>,
+    egresses: &Egresses,
+    part: Part,
+    ticket: &str,
+    timeout: Duration,
+) -> Result<String> {
+    match part.0 {
+        PartKind::Object(message) => {
+            let text =
+                format!("{}/{} {}", message.to.function_type(), message.to.id(), text_of(&message.call)?);
+            let question = serde_json::to_vec(&QuestionToObject { ticket, call: &message.call })?;
+            context.send(message.to, json_value(QUESTION_TYPENAME, &question))?;
+            Ok(text)
+        }
+        PartKind::Outside { asked: Asked::Service(destination), body, placeholders } => {
+            let egress = egresses.find(&destination)?;
+            let value = egress.value(context.self_address().id(), body.get().as_bytes(), &placeholders)?;
+            let text = format!("{} {}", egress.id, HttpRequest::new(value.clone())?.text());
+            context.ask(&egress.id, value, ticket, timeout)?;
+            Ok(text)
+        }
+        PartKind::Outside { asked: Asked::Task(task), body, .. } => {
+            let text = format!("{task} {body}");
+            tasks::add(context, TaskCall { ticket: ticket.to_owned(), task: task.to_owned(), value: body })?;
+            Ok(text)
+        }
+    }
+}
+
+fn check_limits(context: &Context<'_>, questions: &OpenQuestions) -> Result {
+    let awaited = questions.awaited();
+    if awaited > AWAITED_MAX {
+        return Err(FunctionError::terminal(format!(
+            "this id would wait for {awaited} answers; the limit is {AWAITED_MAX}. Ask fewer at a time, shorten \
+             the timeout, or spread the work over more ids"
+        )));
+    }
+    match questions.excess(context)? {
+        0 => Ok(()),
+        excess => Err(FunctionError::terminal(format!(
+            "the open questions of this id would exceed the limit on a state by {excess} bytes. Ask fewer at a \
+             time, pass less to the continuation, or spread the work over more ids"
+        ))),
+    }
+}
+
+fn text_of(call: &StoredCall) -> Result<String> {
+    Ok(call_text(&serde_json::to_vec(call)?).unwrap_or_default())
+}
+
+fn waits_for(asked: &[String], then: &str) -> String {
+    let first = shortened(asked.first().map_or("", |text| text.trim_end()));
+    let more = if asked.len() > 1 { format!(" and {} more", asked.len() - 1) } else { String::new() };
+    format!("{first}{more}, then {}", shortened(then))
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(TEXT_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}

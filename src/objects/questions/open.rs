@@ -1,0 +1,120 @@
+//! The state `_questions`, which has each open question of an object under its ticket.
+//!
+//! Invariants:
+//! - An object without open questions has no such state.
+//! - The state keeps room for a short failure in place of each answer that has yet to come.
+
+use std::collections::BTreeMap;
+
+use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
+use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE};
+use fogfun_core::value::question::RawAnswer;
+use fogfun_core::{Address, Context, TypeName, TypedValue};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use smol_str::SmolStr;
+
+use crate::Result;
+use crate::call::StoredCall;
+use crate::encoding::{json_value, pack};
+
+pub(crate) const QUESTIONS_STATE: &str = "_questions";
+const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
+/// What the longest failure that the asker itself writes needs beyond `null`.
+const FAILURE_BYTES: usize = 100;
+
+pub(super) struct OpenQuestions(pub(super) BTreeMap<String, Open>);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Open {
+    /// The continuation, without its first argument.
+    pub(crate) then: StoredCall,
+    /// One entry for each that was asked, which is `None` until that has answered.
+    pub(crate) answers: Vec<Option<RawAnswer>>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_list: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reply: Option<ReplyTo>,
+}
+
+/// The object or the HTTP client that waits for what a method returns.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct ReplyTo {
+    /// The function type and the id.
+    to: [SmolStr; 2],
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    ticket: String,
+    /// The beginning of the question's text, for `why`.
+    #[serde(default)]
+    question: String,
+}
+
+impl OpenQuestions {
+    pub(super) fn load(context: &mut Context<'_>) -> Result<Self> {
+        let stored = context.stored(&STATE, |stored| serde_json::from_slice(&stored.value))?;
+        Ok(Self(stored.transpose()?.unwrap_or_default()))
+    }
+
+    pub(super) fn awaited(&self) -> usize {
+        self.0.values().flat_map(|open| &open.answers).filter(|answer| answer.is_none()).count()
+    }
+
+    /// The bytes by which the state would exceed the node's limit. A continuation has at most its size.
+    pub(super) fn excess(&self, context: &Context<'_>) -> Result<usize> {
+        let bytes = CONTINUATION_TYPENAME.len() + serde_json::to_vec(&self.0)?.len();
+        Ok((bytes + self.awaited() * FAILURE_BYTES).saturating_sub(context.value_bytes_max()))
+    }
+
+    pub(super) fn store(&self, context: &mut Context<'_>) -> Result {
+        let json = serde_json::to_vec(&self.0)?;
+        context.store(&STATE, (!self.0.is_empty()).then(|| json_value(STATE_TYPENAME, &json)))
+    }
+}
+
+impl Open {
+    /// Sends the question, which has all its answers, to its own object.
+    pub(crate) fn send_continuation(&self, context: &mut Context<'_>) -> Result {
+        let continuation = json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(self)?);
+        context.send(context.self_address().clone(), continuation)
+    }
+}
+
+impl ReplyTo {
+    /// `answer` has the ticket and the text of the question, unless the caller is a client.
+    pub(crate) fn new(caller: &Address, answer: RawAnswer) -> Self {
+        let to = [caller.function_type().as_str().into(), caller.id().into()];
+        Self { to, ticket: answer.ticket, question: answer.question }
+    }
+
+    pub(crate) fn is_client(&self) -> bool {
+        self.to[0] == REPLY_TYPE.as_str()
+    }
+
+    pub(crate) fn send_value(self, context: &mut Context<'_>, json: Box<RawValue>) -> Result {
+        let value = if self.is_client() {
+            pack(json.get().as_bytes())
+        } else {
+            RawAnswer { value: Some(json), ..self.answer() }.to_value()
+        };
+        self.send(context, value)
+    }
+
+    /// A client gets the status 500 without the reason, which may be a service's.
+    pub(crate) fn send_failure(self, context: &mut Context<'_>, reason: &str, is_rejected: bool) -> Result {
+        let value = if self.is_client() {
+            json_value(FAILURE_TYPENAME, b"")
+        } else {
+            RawAnswer { rejected: is_rejected, ..self.answer().unknown(reason) }.to_value()
+        };
+        self.send(context, value)
+    }
+
+    fn answer(&self) -> RawAnswer {
+        RawAnswer { ticket: self.ticket.clone(), question: self.question.clone(), ..RawAnswer::default() }
+    }
+
+    fn send(self, context: &mut Context<'_>, value: TypedValue) -> Result {
+        let [function_type, id] = self.to;
+        context.send(Address::new(TypeName::parse(&function_type)?, &id)?, value)
+    }
+}

@@ -1,0 +1,85 @@
+//! The state `_tasks`, which lets an object run one task at a time.
+//!
+//! The state lists the tasks in the order of their questions. Only the first is an operation of the node.
+//!
+//! Invariants:
+//! - The first task stays until its outcome has come, even after its timeout, since no timeout frees a
+//!   thread.
+//! - Any other task leaves at its timeout. So none begins later, and the open questions bound the list.
+
+use fogfun_core::{Context, FunctionError, TypeName};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use smol_str::SmolStr;
+
+use crate::Result;
+use crate::encoding::json_value;
+
+pub(crate) const TASKS_STATE: &str = "_tasks";
+/// The type of an operation's request.
+pub(crate) const TASK_TYPENAME: &str = "fogfun.types/task";
+const STATE: SmolStr = SmolStr::new_static(TASKS_STATE);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TaskCall {
+    pub(super) ticket: String,
+    pub(super) task: String,
+    pub(crate) value: Box<RawValue>,
+}
+
+pub(super) fn add(context: &mut Context<'_>, call: TaskCall) -> Result {
+    let mut calls = load(context)?;
+    if calls.is_empty() {
+        begin(context, &call)?;
+    }
+    calls.push(call);
+    store(context, &calls)
+}
+
+/// Begins the next task. Returns those that cannot begin, because an edit has removed them.
+pub(super) fn on_ended(context: &mut Context<'_>, ticket: &str) -> Result<Vec<(TaskCall, FunctionError)>> {
+    let mut calls = load(context)?;
+    let mut refused = Vec::new();
+    // The object may have been removed meanwhile.
+    if calls.first().is_some_and(|first| first.ticket == ticket) {
+        calls.remove(0);
+        while let Some(Err(error)) = calls.first().map(|next| begin(context, next)) {
+            refused.push((calls.remove(0), error));
+        }
+        store(context, &calls)?;
+    }
+    Ok(refused)
+}
+
+/// Removes the tasks of a question that have not begun, and returns their tickets.
+pub(super) fn withdraw(context: &mut Context<'_>, question: &str) -> Result<Vec<String>> {
+    let mut calls = load(context)?;
+    if calls.len() < 2 {
+        return Ok(Vec::new());
+    }
+    let is_its_part =
+        |call: &mut TaskCall| call.ticket.rsplit_once('.').is_some_and(|(of, _)| of == question);
+    let withdrawn = calls.extract_if(1.., is_its_part).map(|call| call.ticket).collect();
+    store(context, &calls)?;
+    Ok(withdrawn)
+}
+
+fn begin(context: &mut Context<'_>, call: &TaskCall) -> Result {
+    context.register_operation(
+        &TypeName::parse(&call.task)?,
+        json_value(TASK_TYPENAME, &serde_json::to_vec(call)?),
+    )
+}
+
+fn load(context: &mut Context<'_>) -> Result<Vec<TaskCall>> {
+    let stored = context.stored(&STATE, |stored| serde_json::from_slice(&stored.value))?;
+    Ok(stored.transpose()?.unwrap_or_default())
+}
+
+fn store(context: &mut Context<'_>, calls: &[TaskCall]) -> Result {
+    let json = serde_json::to_vec(calls)?;
+    context.store(
+        &STATE,
+        (!calls.is_empty()).then(|| json_value(fogfun_core::value::json::JSON_TYPENAME, &json)),
+    )
+}

@@ -1,0 +1,147 @@
+//! What can be asked, and the type in which a continuation takes the answers.
+
+use fogfun_core::value::question::RawAnswer;
+use fogfun_core::{Context, Failed, FunctionError};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use crate::Result;
+use crate::call::{Call, Message};
+use crate::outputs::{Asked, Placeholders, Request};
+
+/// What a `#[then]` method gets: the result of a question, or why it has none.
+pub type Answer<T> = std::result::Result<T, Failed>;
+
+/// What [`Cx::ask`](crate::Cx::ask) takes: a [`Call`] or a [`Request`], two or three of them as a tuple, or
+/// any number of one type in a `Vec`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be asked",
+    note = "ask a method as in `Stock::of(id).reserve(2)`, or a `Service` or `Task` as in `Self::BANK.with(value)`"
+)]
+pub trait Ask {
+    /// The first parameter of the continuation: an [`Answer`], or a tuple or a `Vec` of them.
+    type Answer;
+
+    #[doc(hidden)]
+    const IS_LIST: bool = true;
+
+    #[doc(hidden)]
+    fn into_parts(self) -> Result<Vec<Part>>;
+}
+
+/// The question to one object, service or task.
+pub struct Part(pub(super) PartKind);
+
+pub(super) enum PartKind {
+    Object(Message),
+    Outside { asked: Asked, body: Box<RawValue>, placeholders: Placeholders },
+}
+
+pub trait Single {
+    type Result;
+    fn into_part(self) -> Result<Part>;
+}
+
+impl<R> Single for Call<R> {
+    type Result = R;
+
+    fn into_part(self) -> Result<Part> {
+        Ok(Part(PartKind::Object(self.into_message()?)))
+    }
+}
+
+impl<R> Single for Request<R> {
+    type Result = R;
+
+    fn into_part(self) -> Result<Part> {
+        let Self { asked, body, placeholders, .. } = self;
+        Ok(Part(PartKind::Outside { asked, body: body?, placeholders }))
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<Q: Single> Ask for Q {
+    type Answer = Answer<Q::Result>;
+    const IS_LIST: bool = false;
+
+    fn into_parts(self) -> Result<Vec<Part>> {
+        Ok(vec![self.into_part()?])
+    }
+}
+
+impl<A: Single, B: Single> Ask for (A, B) {
+    type Answer = (Answer<A::Result>, Answer<B::Result>);
+
+    fn into_parts(self) -> Result<Vec<Part>> {
+        Ok(vec![self.0.into_part()?, self.1.into_part()?])
+    }
+}
+
+impl<A: Single, B: Single, C: Single> Ask for (A, B, C) {
+    type Answer = (Answer<A::Result>, Answer<B::Result>, Answer<C::Result>);
+
+    fn into_parts(self) -> Result<Vec<Part>> {
+        Ok(vec![self.0.into_part()?, self.1.into_part()?, self.2.into_part()?])
+    }
+}
+
+impl<Q: Single> Ask for Vec<Q> {
+    type Answer = Vec<Answer<Q::Result>>;
+
+    fn into_parts(self) -> Result<Vec<Part>> {
+        self.into_iter().map(Single::into_part).collect()
+    }
+}
+
+#[diagnostic::on_unimplemented(
+    message = "a `#[then]` method cannot take `{Self}` as its answer",
+    note = "a question can fail, so take an `Answer<T>`, or a tuple or a `Vec` of them",
+    note = "`T` must implement `serde::Deserialize`"
+)]
+pub trait Answers: Sized {
+    /// Takes as many of the answers as the type has.
+    fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: DeserializeOwned> Answers for Answer<T> {
+    fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
+        let mut answer = answers.next().ok_or_else(|| FunctionError::new("fewer were asked"))?;
+        if let Some(bytes) = answer.bytes {
+            answer.failure = Some(too_large(bytes));
+        }
+        if answer.failure.is_none() && answer.egress.is_none() {
+            return Ok(Ok(serde_json::from_str(answer.value.as_deref().map_or("null", RawValue::get))?));
+        }
+        let egress = answer.egress.take().unwrap_or_default();
+        Ok(fogfun_core::Answer::of_raw(answer, |reason| context.note_unread(&egress, reason)).result)
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<A: Answers, B: Answers> Answers for (A, B) {
+    fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
+        Ok((A::read(answers, context)?, B::read(answers, context)?))
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<A: Answers, B: Answers, C: Answers> Answers for (A, B, C) {
+    fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
+        Ok((A::read(answers, context)?, B::read(answers, context)?, C::read(answers, context)?))
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
+    fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
+        (0..answers.len()).map(|_| Answer::<T>::read(answers, context)).collect()
+    }
+}
+
+pub(super) fn too_large(bytes: usize) -> String {
+    format!(
+        "the answer has {bytes} bytes, and no longer fits into the state of the id that has asked. Ask for less \
+         at a time, or raise the board's limits on sizes"
+    )
+}

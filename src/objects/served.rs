@@ -1,0 +1,224 @@
+//! A class as an application serves it: with the shapes of its types, and checked for mistakes.
+
+use std::collections::BTreeSet;
+
+use fogfun_core::admin::objects::{FORGET_TOKEN, FORGET_TYPENAME};
+use fogfun_core::limits::STATE_NAME_BYTES_MAX;
+use fogfun_core::{Context, TypedValue};
+use serde_json::Value;
+use smol_str::SmolStr;
+
+use crate::Result;
+use crate::class::{Class, Field, InputKind, Method, Role};
+use crate::egress::{Egress, ValueKind, placeholders_in};
+use crate::encoding::Slot;
+use crate::fields::{State, StoredField};
+use crate::outputs::Output;
+use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
+use crate::shape::{Shape, Tracer};
+
+pub(crate) struct Served {
+    /// Its egresses include those of the fields.
+    pub(crate) class: Class,
+    pub(crate) fields: Vec<StoredField>,
+    /// Makes an object with its defaults.
+    pub(crate) make: fn() -> Box<dyn State>,
+}
+
+impl Served {
+    pub(crate) fn new(
+        class: Class,
+        fields: Vec<Field>,
+        make: fn() -> Box<dyn State>,
+        tracer: &mut Tracer,
+    ) -> Self {
+        let mut served = Self { class, fields: Vec::new(), make };
+        let mut object = make();
+        for (index, field) in fields.into_iter().enumerate() {
+            served.add_field(field, object.slot(index), tracer);
+        }
+        for method in &mut served.class.methods {
+            prepare(method, tracer);
+            let title = format!("{}: {}::{}", method.place, served.class.title, method.name);
+            served.class.mistakes.extend(mistake_of(method).map(|mistake| format!("{title} {mistake}")));
+        }
+        served.check_names();
+        served
+    }
+
+    fn add_field(&mut self, declared: Field, slot: &dyn Slot, tracer: &mut Tracer) {
+        let shape = slot.shape(tracer);
+        let mut json = Vec::new();
+        let written = slot.write(&mut json);
+        let is_none_absent = json == b"null" && (shape.is_optional() || shape == Shape::Any);
+        let is_json = shape.is_optional() && !is_none_absent || !is_scalar(shape.present());
+        let state = SmolStr::new_static(declared.state);
+        let mut field = StoredField {
+            declared,
+            state,
+            shape,
+            is_json,
+            is_none_absent,
+            default: None,
+            egress: None,
+            setter: None,
+        };
+        match written.map_err(Into::into).and_then(|()| field.stored_form(slot, &json)) {
+            Ok(default) => field.default = default,
+            Err(error) => {
+                self.add_mistake(field.declared.place, &format!("the default cannot be stored: {error}"))
+            }
+        }
+        self.add_egress_of(&mut field);
+        self.fields.push(field);
+    }
+
+    fn add_egress_of(&mut self, field: &mut StoredField) {
+        let Field { name, state, place, topic, entities } = &field.declared;
+        let Some((topic, mut keys)) = topic.clone() else {
+            if !entities.is_empty() {
+                self.add_mistake(place, "an entity needs a topic: add `#[publish(\"…\")]` to the field");
+            }
+            return;
+        };
+        if placeholders_in(topic).iter().any(|name| *name != "id") {
+            return self.add_mistake(place, "the only placeholder in the topic of a field is `{id}`");
+        }
+        if keys.as_object_mut().and_then(|keys| keys.remove("settable")) == Some(Value::Bool(true)) {
+            field.setter = Some(format!("_set_{state}"));
+        }
+        let index = self.class.egresses.len();
+        self.class.add_egress(Output::<()>::new(topic).retain(), name, place, keys, entities.clone());
+        if let Some(egress) = self.class.egresses.get_mut(index) {
+            egress.takes =
+                if field.shape.present().kind() == "bool" { ValueKind::Bool } else { ValueKind::Other };
+            field.egress = Some(egress.id.clone());
+        }
+    }
+
+    fn check_names(&mut self) {
+        let mut mistakes = Vec::new();
+        let Class { methods, windows, .. } = &self.class;
+        let of_fields = self.fields.iter().map(|field| (field.declared.state, field.declared.place));
+        let of_windows = methods.iter().filter_map(|method| Some((method.windows()?, method.place)));
+        let mut states = BTreeSet::from([QUESTIONS_STATE, TASKS_STATE]);
+        for (state, place) in of_fields.chain(of_windows) {
+            if !(1..=STATE_NAME_BYTES_MAX).contains(&state.len()) {
+                mistakes.push(format!("{place}: the name of a state has 1 to {STATE_NAME_BYTES_MAX} bytes"));
+            } else if !states.insert(state) {
+                mistakes.push(format!("{place}: the state `{state}` exists already: choose another name"));
+            }
+        }
+        let mut stored = BTreeSet::new();
+        for method in methods.iter().filter(|method| !stored.insert(method.stored)) {
+            mistakes
+                .push(format!("{}: two methods are stored as `{}`: rename one", method.place, method.stored));
+        }
+        for method in methods.iter().filter(|method| method.takes_any_message()).skip(1) {
+            mistakes.push(format!("{}: only one method can have `#[on_message]`", method.place));
+        }
+        for constant in
+            windows.iter().filter(|it| methods.iter().all(|method| method.windows() != Some(it.state)))
+        {
+            let remedy = format!("mark one with `#[on_window(Self::{})]`", constant.name);
+            mistakes.push(format!("{}: no method takes these windows: {remedy}", constant.place));
+        }
+        self.class.mistakes.extend(mistakes);
+    }
+
+    fn add_mistake(&mut self, place: &str, text: &str) {
+        self.class.mistakes.push(format!("{place}: {text}"));
+    }
+
+    /// The egresses whose retained topic or entities belong to this id alone.
+    pub(crate) fn own_egresses(&self, id: Option<&str>) -> impl Iterator<Item = &Egress> {
+        let is_only_object = id.is_some() && id == self.class.id.as_deref();
+        let is_of_field =
+            |egress: &Egress| self.fields.iter().any(|it| it.egress.as_ref() == Some(&egress.id));
+        self.class.egresses.iter().filter(move |egress| {
+            let has_id = egress.topic().is_some_and(|topic| topic.contains("{id}"));
+            egress.is_kept() && egress.levels.is_empty() && (has_id || is_only_object && is_of_field(egress))
+        })
+    }
+
+    fn states(&self) -> impl Iterator<Item = SmolStr> {
+        let others =
+            self.class.methods.iter().filter_map(Method::windows).chain([QUESTIONS_STATE, TASKS_STATE]);
+        self.fields.iter().map(|field| field.state.clone()).chain(others.map(SmolStr::new_static))
+    }
+
+    pub(crate) fn exists(&self, context: &mut Context<'_>) -> Result<bool> {
+        for state in self.states() {
+            if context.stored(&state, |_| ())?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Removes the object, after all else that its call has done. docs/internals/protocols/objects.md has
+    /// the steps.
+    pub(crate) fn forget(&self, context: &mut Context<'_>) -> Result {
+        for state in self.states() {
+            context.store(&state, None)?;
+        }
+        for egress in self.own_egresses(Some(context.self_address().id())) {
+            context.egress(
+                &egress.id,
+                TypedValue { typename: FORGET_TYPENAME.into(), ..TypedValue::default() },
+            )?;
+        }
+        context.cancel(FORGET_TOKEN)
+    }
+}
+
+fn is_scalar(shape: &Shape) -> bool {
+    matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != "None"
+}
+
+fn prepare(method: &mut Method, tracer: &mut Tracer) {
+    let captures: Vec<&str> = method.topics().flat_map(placeholders_in).collect();
+    for parameter in &mut method.parameters {
+        if let Role::Value(trace) | Role::Window(_, Some(trace)) = parameter.role {
+            parameter.shape = trace(tracer);
+        }
+        if captures.contains(&parameter.name) {
+            parameter.capture = Some(format!("capture.{}", parameter.name));
+        }
+    }
+}
+
+/// Says why an input could not fill the method's parameters.
+fn mistake_of(method: &Method) -> Option<String> {
+    let has_schedule = method.inputs.iter().any(|input| matches!(input.kind, InputKind::Schedule(_)));
+    let takes_records = method.topics().next().is_some() || method.takes_any_message();
+    let payloads: Vec<&str> = method.payloads().map(|parameter| parameter.name).collect();
+    if takes_records && payloads.len() > 1 {
+        return Some(format!(
+            "has the parameters `{}`, but only one can take the payload. Any other must have the name of a \
+             capture in the topic. For the fields of JSON, take a struct",
+            payloads.join("`, `")
+        ));
+    }
+    for parameter in &method.parameters {
+        let name = parameter.name;
+        let is_required = !parameter.shape.is_optional();
+        let is_always_captured = || method.topics().all(|topic| placeholders_in(topic).contains(&name));
+        return Some(match parameter.role {
+            Role::Value(_) if is_required && (has_schedule || method.windows().is_some()) => {
+                format!("gets no `{name}` from a schedule or a window: remove it, or make it an `Option`")
+            }
+            Role::Value(_) if is_required && parameter.capture.is_some() && !is_always_captured() => {
+                format!("gets `{name}` from only some of its topics: make it an `Option`")
+            }
+            Role::Tick if !has_schedule || takes_records || method.is_request() => {
+                "takes a `Tick`, so `#[on_schedule(…)]` must be its only input".to_owned()
+            }
+            Role::Answer | Role::Window(..) if !method.inputs.is_empty() => {
+                "takes an answer or a window, so it can have no other input".to_owned()
+            }
+            _ => continue,
+        });
+    }
+    None
+}

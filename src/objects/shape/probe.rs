@@ -1,0 +1,299 @@
+//! A deserializer that leads a type's `Deserialize` to one of its parts, and examines that part.
+//!
+//! serde has no reflection, and tells the form of a type only to a deserializer. A probe follows a path of
+//! [`Step`]s, notes what it finds at the end, and then fails. So it needs no values for the other parts,
+//! which a type such as a timestamp might refuse.
+
+use std::any::type_name;
+use std::cell::RefCell;
+use std::marker::PhantomData;
+
+use serde::de::value::{Error, StrDeserializer};
+use serde::de::{self, DeserializeOwned, DeserializeSeed, Error as _, Visitor};
+
+/// Leads from a type to a part. An `Option` and a newtype need no step.
+#[derive(Clone)]
+pub(super) enum Step {
+    Field(&'static str),
+    Variant(&'static str),
+    /// The item of a list or tuple that follows these samples, which are JSON.
+    Item(Vec<String>),
+    Key,
+    /// The value of a map under this sample of a key.
+    Entry(String),
+}
+
+/// What a type asks its deserializer for.
+#[derive(Clone, Default)]
+pub(super) enum Form {
+    #[default]
+    Any,
+    Scalar(&'static str),
+    Unit,
+    List,
+    Set,
+    Map,
+    Tuple(usize),
+    Struct(Named),
+    Enum(Named),
+}
+
+#[derive(Clone)]
+pub(super) struct Named {
+    pub(super) name: &'static str,
+    /// The fields or variants, with their aliases.
+    pub(super) members: &'static [&'static str],
+    /// Tells two uses of a generic type apart.
+    pub(super) identity: &'static str,
+}
+
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) form: Form,
+    pub(super) is_optional: bool,
+    /// Whether the part has accepted the sample, or why not.
+    pub(super) verdict: Option<Result<(), String>>,
+    /// How many options and newtypes the probe has passed.
+    wrappers: usize,
+}
+
+/// A type that only wraps itself would never end the probe.
+const WRAPPERS_MAX: usize = 64;
+
+/// Finds the form of the part at `path`. With a `sample` of JSON, finds whether the part accepts that.
+pub(super) fn probe<T: DeserializeOwned>(path: &[Step], sample: Option<&str>) -> Found {
+    let found = RefCell::default();
+    let _always_fails = Probe { path, sample, found: &found }.enter(PhantomData::<T>);
+    found.into_inner()
+}
+
+#[derive(Clone, Copy)]
+struct Probe<'a> {
+    path: &'a [Step],
+    sample: Option<&'a str>,
+    found: &'a RefCell<Found>,
+}
+
+impl<'a> Probe<'a> {
+    fn enter<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value, Error> {
+        let ([], Some(sample)) = (self.path, self.sample) else { return seed.deserialize(self) };
+        self.found.borrow_mut().verdict = Some(read(seed, sample).map(drop).map_err(|it| it.to_string()));
+        Err(ended())
+    }
+
+    /// Notes the form at the end of the path, or else takes the next step.
+    fn visit<V: Visitor<'a>>(self, form: Form, visitor: V) -> Result<V::Value, Error> {
+        let Some((step, path)) = self.path.split_first() else {
+            self.found.borrow_mut().form = form;
+            return Err(ended());
+        };
+        let access = Access { step, inner: Self { path, ..self }, position: 0 };
+        match step {
+            Step::Field(_) | Step::Key | Step::Entry(_) => visitor.visit_map(access),
+            Step::Variant(_) => visitor.visit_enum(access),
+            Step::Item(_) => visitor.visit_seq(access),
+        }
+    }
+
+    fn pass_wrapper(self) -> Result<Self, Error> {
+        let mut found = self.found.borrow_mut();
+        found.wrappers += 1;
+        if found.wrappers > WRAPPERS_MAX { Err(ended()) } else { Ok(self) }
+    }
+}
+
+fn read<'a, S: DeserializeSeed<'a>>(seed: S, json: &'a str) -> Result<S::Value, Error> {
+    seed.deserialize(&mut serde_json::Deserializer::from_str(json)).map_err(Error::custom)
+}
+
+fn ended() -> Error {
+    Error::custom("the probe has ended")
+}
+
+fn named<V>(name: &'static str, members: &'static [&'static str]) -> Named {
+    Named { name, members, identity: type_name::<V>() }
+}
+
+macro_rules! plain_forms {
+    ($($method:ident => $form:expr,)*) => {$(
+        fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+            self.visit($form, visitor)
+        }
+    )*};
+}
+
+impl<'a> de::Deserializer<'a> for Probe<'a> {
+    type Error = Error;
+
+    plain_forms! {
+        deserialize_any => Form::Any,
+        deserialize_identifier => Form::Any,
+        deserialize_ignored_any => Form::Any,
+        deserialize_bytes => Form::Any,
+        deserialize_byte_buf => Form::Any,
+        deserialize_unit => Form::Unit,
+        deserialize_map => Form::Map,
+        deserialize_bool => Form::Scalar("bool"),
+        deserialize_i8 => Form::Scalar("i8"),
+        deserialize_i16 => Form::Scalar("i16"),
+        deserialize_i32 => Form::Scalar("i32"),
+        deserialize_i64 => Form::Scalar("int"),
+        deserialize_i128 => Form::Scalar("i128"),
+        deserialize_u8 => Form::Scalar("u8"),
+        deserialize_u16 => Form::Scalar("u16"),
+        deserialize_u32 => Form::Scalar("u32"),
+        deserialize_u64 => Form::Scalar("u64"),
+        deserialize_u128 => Form::Scalar("u128"),
+        deserialize_f32 => Form::Scalar("f32"),
+        deserialize_f64 => Form::Scalar("float"),
+        deserialize_char => Form::Scalar("char"),
+        deserialize_str => Form::Scalar("str"),
+        deserialize_string => Form::Scalar("str"),
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.found.borrow_mut().is_optional |= self.path.is_empty();
+        visitor.visit_some(self.pass_wrapper()?)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self.pass_wrapper()?)
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'a>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+        self.visit(Form::Unit, visitor)
+    }
+
+    /// serde reads a set as a list. Only the name of its visitor tells them apart.
+    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        let owner = type_name::<V>().split("::deserialize::").next().unwrap_or_default();
+        self.visit(if owner.contains("Set<") { Form::Set } else { Form::List }, visitor)
+    }
+
+    fn deserialize_tuple<V: Visitor<'a>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
+        self.visit(Form::Tuple(length), visitor)
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'a>>(
+        self,
+        _: &str,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.visit(Form::Tuple(length), visitor)
+    }
+
+    fn deserialize_struct<V: Visitor<'a>>(
+        self,
+        name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.visit(Form::Struct(named::<V>(name, fields)), visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.visit(Form::Enum(named::<V>(name, variants)), visitor)
+    }
+}
+
+/// Presents a map, a list or a variant that has only the part of one step.
+struct Access<'a> {
+    step: &'a Step,
+    inner: Probe<'a>,
+    position: usize,
+}
+
+impl<'a> Access<'a> {
+    fn key<S: DeserializeSeed<'a>>(&self, seed: S) -> Result<S::Value, Error> {
+        match self.step {
+            Step::Field(name) | Step::Variant(name) => seed.deserialize(StrDeserializer::new(name)),
+            Step::Entry(sample) => read(seed, sample),
+            Step::Key | Step::Item(_) => self.inner.enter(seed),
+        }
+    }
+}
+
+impl<'a> de::MapAccess<'a> for Access<'a> {
+    type Error = Error;
+
+    fn next_key_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
+        self.key(seed).map(Some)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        // A type that ignores a failure must not ask for the same entry without end.
+        self.inner.enter(seed).and(Err(ended()))
+    }
+}
+
+impl<'a> de::SeqAccess<'a> for Access<'a> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
+        let Step::Item(samples) = self.step else { return Err(ended()) };
+        self.position += 1;
+        match samples.get(self.position - 1) {
+            Some(sample) => read(seed, sample).map(Some),
+            None => self.inner.enter(seed).and(Err(ended())),
+        }
+    }
+}
+
+impl<'a> de::EnumAccess<'a> for Access<'a> {
+    type Error = Error;
+    type Variant = Probe<'a>;
+
+    fn variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<(S::Value, Probe<'a>), Error> {
+        Ok((self.key(seed)?, self.inner))
+    }
+}
+
+/// The content of a variant is no type of its own, unless it is a newtype.
+impl<'a> de::VariantAccess<'a> for Probe<'a> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<(), Error> {
+        self.found.borrow_mut().form = Form::Unit;
+        Err(ended())
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'a>>(self, seed: S) -> Result<S::Value, Error> {
+        self.enter(seed)
+    }
+
+    fn tuple_variant<V: Visitor<'a>>(self, length: usize, visitor: V) -> Result<V::Value, Error> {
+        self.enter(Content { form: Form::Tuple(length), visitor })
+    }
+
+    fn struct_variant<V: Visitor<'a>>(
+        self,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.enter(Content { form: Form::Struct(named::<V>("variant", fields)), visitor })
+    }
+}
+
+/// Reads the content of a variant as a tuple or a struct.
+struct Content<V> {
+    form: Form,
+    visitor: V,
+}
+
+impl<'a, V: Visitor<'a>> DeserializeSeed<'a> for Content<V> {
+    type Value = V::Value;
+
+    fn deserialize<D: de::Deserializer<'a>>(self, deserializer: D) -> Result<V::Value, D::Error> {
+        match self.form {
+            Form::Struct(named) => deserializer.deserialize_struct(named.name, named.members, self.visitor),
+            Form::Tuple(length) => deserializer.deserialize_tuple(length, self.visitor),
+            _ => deserializer.deserialize_any(self.visitor),
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Finds the [`Shape`] of a Rust type, with one [`probe`] for each of its parts.
+//!
+//! Whether a field is required, and which names are aliases, shows only when the type reads a value. So each
+//! part also yields a *sample*, which is JSON that it accepts. What cannot be found out counts as
+//! [`Shape::Any`] or as optional, and so causes no warning.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::probe::{Form, Found, Named, Step, probe};
+use super::{Attribute, Shape, Structs};
+
+/// Collects the structs of all types that it traces.
+#[derive(Default)]
+pub struct Tracer {
+    pub(crate) structs: Structs,
+    /// The shape of each struct and enum by its identity. It has no sample yet while its parts are traced.
+    known: BTreeMap<&'static str, Traced>,
+}
+
+#[derive(Clone)]
+struct Traced {
+    shape: Shape,
+    sample: Option<String>,
+}
+
+/// One type, and the path to the part that is being traced.
+struct Walk<'a> {
+    tracer: &'a mut Tracer,
+    probe: fn(&[Step], Option<&str>) -> Found,
+    path: Vec<Step>,
+}
+
+/// Chosen: deeper than stored data is nested, and it ends a list that contains itself.
+const DEPTH_MAX: usize = 16;
+/// A longer tuple is an array, whose items all have the type of the first.
+const TUPLE_LENGTH_MAX: usize = 16;
+/// The kinds of types that are stored as text, each with a text that no earlier kind accepts.
+const TEXTS: [(&str, &str); 9] = [
+    ("str", "any text"),
+    ("date", "2000-01-01"),
+    ("time", "07:30:00"),
+    ("datetime", "2000-01-01T00:00:00Z"),
+    ("ZonedDateTime", "2000-01-01T00:00:00+00:00[UTC]"),
+    ("Span", "PT1S"),
+    ("Decimal", "1"),
+    ("IpAddr", "127.0.0.1"),
+    ("Uuid", "00000000-0000-0000-0000-000000000000"),
+];
+
+impl Tracer {
+    pub fn shape_of<T: DeserializeOwned>(&mut self) -> Shape {
+        Walk { tracer: self, probe: probe::<T>, path: Vec::new() }.trace().shape
+    }
+
+    /// Reserves a name that no struct of Python has either.
+    fn add_struct(&mut self, name: &str) -> String {
+        let unique = format!("{name}#r{}", self.structs.len());
+        self.structs.insert(unique.clone(), BTreeMap::new());
+        unique
+    }
+}
+
+impl Walk<'_> {
+    fn trace(&mut self) -> Traced {
+        let found = (self.probe)(&self.path, None);
+        let traced = match found.form {
+            _ if self.path.len() > DEPTH_MAX => self.any(),
+            Form::Any => self.any(),
+            Form::Unit => sampled(Shape::scalar("None"), "null"),
+            Form::Scalar("str") => self.text(),
+            Form::Scalar(name @ "bool") => sampled(Shape::scalar(name), "true"),
+            Form::Scalar(name @ "char") => sampled(Shape::scalar(name), "\"a\""),
+            Form::Scalar(name) => sampled(Shape::scalar(name), "1"),
+            Form::List => sampled(Shape::List(self.part(Step::Item(Vec::new())).shape.into()), "[]"),
+            Form::Set => sampled(Shape::Set(self.part(Step::Item(Vec::new())).shape.into()), "[]"),
+            Form::Map => self.map(),
+            Form::Tuple(length) => self.tuple(length),
+            Form::Struct(named) => self.once(&named, Self::structure),
+            Form::Enum(named) => self.once(&named, Self::enumeration),
+        };
+        if found.is_optional { sampled(Shape::Optional(traced.shape.into()), "null") } else { traced }
+    }
+
+    fn part(&mut self, step: Step) -> Traced {
+        self.path.push(step);
+        let traced = self.trace();
+        self.path.pop();
+        traced
+    }
+
+    /// Returns the error of the current part for this JSON.
+    fn refusal(&self, json: &str) -> Option<String> {
+        (self.probe)(&self.path, Some(json)).verdict.unwrap_or(Err(String::new())).err()
+    }
+
+    fn any(&self) -> Traced {
+        let sample = ["null", "1", "\"1\"", "{}", "[]"].into_iter().find(|it| self.refusal(it).is_none());
+        Traced { shape: Shape::Any, sample: sample.map(str::to_owned) }
+    }
+
+    fn text(&self) -> Traced {
+        let mut samples = TEXTS.iter().map(|(kind, text)| (kind, json!(text).to_string()));
+        match samples.find(|(_, sample)| self.refusal(sample).is_none()) {
+            Some((kind, sample)) => sampled(Shape::scalar(kind), &sample),
+            None => Traced { shape: Shape::scalar("parsed text"), sample: None },
+        }
+    }
+
+    /// A struct with a flattened field also asks for a map, but does not tell its keys.
+    fn map(&mut self) -> Traced {
+        match self.part(Step::Key) {
+            Traced { shape: key, sample: Some(sample) } if key != Shape::Any => {
+                sampled(Shape::Map(key.into(), self.part(Step::Entry(sample)).shape.into()), "{}")
+            }
+            _ => self.any(),
+        }
+    }
+
+    fn tuple(&mut self, length: usize) -> Traced {
+        let mut items: Vec<Traced> = Vec::new();
+        let samples = |items: &[Traced]| items.iter().map(|it| it.sample.clone()).collect::<Option<Vec<_>>>();
+        while items.len() < length {
+            items.push(match (items.first(), samples(&items)) {
+                (Some(first), _) if length > TUPLE_LENGTH_MAX => first.clone(),
+                (_, Some(earlier)) => self.part(Step::Item(earlier)),
+                (_, None) => Traced { shape: Shape::Any, sample: None },
+            });
+        }
+        let sample = samples(&items).map(|samples| format!("[{}]", samples.join(",")));
+        Traced { shape: Shape::Tuple(items.into_iter().map(|item| item.shape).collect()), sample }
+    }
+
+    fn once(&mut self, named: &Named, trace: fn(&mut Self, &Named) -> Traced) -> Traced {
+        if let Some(known) = self.tracer.known.get(named.identity) {
+            return known.clone();
+        }
+        let traced = trace(self, named);
+        self.tracer.known.insert(named.identity, traced.clone());
+        traced
+    }
+
+    fn structure(&mut self, named: &Named) -> Traced {
+        let name = self.tracer.add_struct(named.name);
+        let shape = Shape::Struct(name.clone());
+        self.tracer.known.insert(named.identity, Traced { shape: shape.clone(), sample: None });
+        let fields: BTreeMap<&str, Traced> =
+            named.members.iter().map(|key| (*key, self.part(Step::Field(key)))).collect();
+        let (required, sample) = self.required_fields(&fields);
+        let attributes = fields.into_iter().map(|(key, field)| {
+            let name = self.field_of_alias(key, &field).unwrap_or_else(|| key.to_owned());
+            (key.to_owned(), Attribute { is_required: required.contains(&name), name, shape: field.shape })
+        });
+        let attributes = attributes.collect();
+        self.tracer.structs.insert(name, attributes);
+        Traced { shape, sample }
+    }
+
+    /// Adds to an empty object each field that the struct misses. Also returns the sample that results.
+    fn required_fields(&self, fields: &BTreeMap<&str, Traced>) -> (Vec<String>, Option<String>) {
+        let mut required = Vec::new();
+        let mut pairs = Vec::new();
+        loop {
+            let object = format!("{{{}}}", pairs.join(","));
+            let Some(refusal) = self.refusal(&object) else { return (required, Some(object)) };
+            let missing = quoted_after("missing field `", &refusal).filter(|name| !required.contains(name));
+            let Some(missing) = missing else { return (required, None) };
+            let sample = fields.get(missing.as_str()).and_then(|field| field.sample.as_ref());
+            required.push(missing.clone());
+            let Some(sample) = sample else { return (required, None) };
+            pairs.push(format!("{}:{sample}", json!(missing)));
+        }
+    }
+
+    /// serde refuses a key that comes twice, and then names the field that the key fills.
+    fn field_of_alias(&self, key: &str, field: &Traced) -> Option<String> {
+        let pair = format!("{}:{}", json!(key), field.sample.as_ref()?);
+        quoted_after("duplicate field `", &self.refusal(&format!("{{{pair},{pair}}}"))?)
+    }
+
+    /// A variant with content is stored as an object with one key, so it counts as such a struct.
+    fn enumeration(&mut self, named: &Named) -> Traced {
+        self.tracer.known.insert(named.identity, Traced { shape: Shape::Any, sample: None });
+        let mut names: Vec<Value> = Vec::new();
+        let mut options = Vec::new();
+        let mut sample = None;
+        for &variant in named.members {
+            let content = self.part(Step::Variant(variant));
+            if content.shape == Shape::scalar("None") {
+                names.push(variant.into());
+                sample = sample.or(Some(json!(variant).to_string()));
+                continue;
+            }
+            sample = sample.or(content.sample.map(|content| format!("{{{}:{content}}}", json!(variant))));
+            let name = self.tracer.add_struct(&format!("{}::{variant}", named.name));
+            let attribute = Attribute { name: variant.to_owned(), shape: content.shape, is_required: true };
+            self.tracer.structs.insert(name.clone(), [(variant.to_owned(), attribute)].into());
+            options.push(Shape::Struct(name));
+        }
+        if options.is_empty() {
+            return Traced { shape: Shape::Choice(names), sample };
+        }
+        if !names.is_empty() {
+            options.push(Shape::Choice(names));
+        }
+        Traced { shape: Shape::Union(options), sample }
+    }
+}
+
+fn sampled(shape: Shape, sample: &str) -> Traced {
+    Traced { shape, sample: Some(sample.to_owned()) }
+}
+
+fn quoted_after(prefix: &str, error: &str) -> Option<String> {
+    Some(error.strip_prefix(prefix)?.split_once('`')?.0.to_owned())
+}

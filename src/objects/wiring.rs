@@ -1,0 +1,336 @@
+//! Writes the wiring of objects as documents of `module.yaml`, with the ids that Python's classes have.
+//!
+//! A comment names the line of Rust that each part comes from, for the node's errors. The node also checks
+//! the keys that the user has written in attributes.
+
+use std::fmt::Write;
+
+use fogfun_core::value::json::JSON_TYPENAME;
+use serde_json::{Map, Value, json};
+
+use crate::class::{Class, Input, InputKind, Method};
+use crate::egress::{Egress, ValueKind, placeholders_in};
+use crate::encoding::BYTES_TYPENAME;
+use crate::fields::StoredField;
+use crate::outputs::To;
+use crate::served::Served;
+use crate::shape::Shape;
+
+/// Home Assistant's own range is from 1 to 100, and it refuses any other value.
+const NUMBER_MAX: i64 = 1_000_000;
+/// The node itself announces `true` and `false` for a switch and a binary sensor.
+const ON_OFF_COMPONENTS: [&str; 4] = ["fan", "humidifier", "light", "siren"];
+
+/// What an [`App`](crate::App) says about all its objects.
+pub(crate) struct Settings {
+    pub(crate) name: String,
+    pub(crate) place: String,
+    pub(crate) zone: Option<String>,
+    /// The latitude and the longitude.
+    pub(crate) position: Option<(f64, f64)>,
+    pub(crate) port: u16,
+}
+
+/// The entries of an ingress's list, each with its place.
+type Entries = Vec<(Value, &'static str)>;
+
+#[derive(Default)]
+pub(crate) struct Wiring {
+    topics: Entries,
+    schedules: Entries,
+    requests: Entries,
+    /// The kind, the spec and the place of each egress.
+    egresses: Vec<(&'static str, Value, &'static str)>,
+    pub(crate) mistakes: Vec<String>,
+}
+
+impl Wiring {
+    pub(crate) fn add(&mut self, served: &Served) {
+        let class = &served.class;
+        for method in &class.methods {
+            for input in &method.inputs {
+                self.add_input(served, method, input);
+            }
+        }
+        for field in &served.fields {
+            self.add_setter(class, field);
+        }
+        for egress in &class.egresses {
+            let is_its_setter =
+                |field: &&StoredField| field.setter.is_some() && field.declared.name == egress.name;
+            self.add_egress(egress, served.fields.iter().find(is_its_setter));
+        }
+    }
+
+    fn add_input(&mut self, served: &Served, method: &Method, Input { kind, place }: &Input) {
+        let class = &served.class;
+        match kind {
+            InputKind::Topic(topic, keys) => {
+                let payload = method.payloads().next().map(|parameter| &parameter.shape);
+                self.add_topic(class, topic, module_keys(keys), payload, method.stored, place);
+            }
+            InputKind::Schedule(keys) => {
+                let mut entry = json!({"name": method.stored, "targets": [class.function_type.as_str()]});
+                let has_state =
+                    !served.fields.is_empty() || class.methods.iter().any(|it| it.windows().is_some());
+                match keys["id"].as_str().or(class.id.as_deref()) {
+                    Some(id) => entry["id"] = id.into(),
+                    None if has_state => entry["ids"] = "all".into(),
+                    None => self.add_mistake(
+                        place,
+                        "a struct without fields has no objects to call: add `id = \"…\"`",
+                    ),
+                }
+                self.schedules.push((merged(module_keys(keys), entry), place));
+            }
+            InputKind::Request => {
+                self.requests.push((json!(format!("{}/{}", class.function_type, method.stored)), place))
+            }
+            InputKind::Message => {}
+        }
+    }
+
+    fn add_setter(&mut self, class: &Class, field: &StoredField) {
+        if let (Some(setter), Some((topic, keys))) = (&field.setter, &field.declared.topic) {
+            let keys = json!({"retained": "ignored", "broker": keys["broker"]});
+            self.add_topic(
+                class,
+                &format!("{topic}/set"),
+                keys,
+                Some(&field.shape),
+                setter,
+                field.declared.place,
+            );
+        }
+    }
+
+    fn add_topic(
+        &mut self,
+        class: &Class,
+        topic: &str,
+        keys: Value,
+        payload: Option<&Shape>,
+        method: &str,
+        place: &'static str,
+    ) {
+        let id = match (keys["id"].as_str(), &class.id, &placeholders_in(topic)[..]) {
+            (Some(id), ..) => id.to_owned(),
+            (.., captures) if captures.contains(&"id") => "{id}".to_owned(),
+            (_, Some(id), _) => id.clone(),
+            (.., [capture]) => format!("{{{capture}}}"),
+            _ => {
+                let remedy = "write `{id}` in it, or add `id = \"…\"` here or to `#[function]`";
+                return self.add_mistake(place, &format!("the topic chooses no object: {remedy}"));
+            }
+        };
+        let (format, value_type) = if id.contains("{/") { ("json", None) } else { decoding(payload) };
+        let mut entry =
+            json!({"topic": topic, "id": id, "targets": [class.function_type.as_str()], "method": method});
+        if keys["format"].is_null() {
+            entry = merged(entry, json!({"format": format, "valueType": value_type}));
+        }
+        self.topics.push((merged(entry, keys), place));
+    }
+
+    /// Equal outputs share an egress.
+    fn add_egress(&mut self, egress: &Egress, settable: Option<&StoredField>) {
+        let (kind, spec) = match egress.destination.to {
+            To::Egress(_) => return,
+            To::Topic(topic) => ("fogfun.mqtt.v1/egress", mqtt_spec(egress, topic)),
+            To::Url { method, url, .. } => ("fogfun.http.v1/egress", http_spec(egress, method, url)),
+        };
+        let mut spec = merged(spec, json!({"retain": egress.destination.is_retained.then_some(true)}));
+        if !egress.entities.is_empty() {
+            let controls = [settable].into_iter().chain(std::iter::repeat(None));
+            let entities =
+                egress.entities.iter().zip(controls).map(|(keys, field)| entity(egress, keys, field));
+            spec["homeAssistant"] = entities.collect();
+        }
+        let spec = with_caller(merged(spec, module_keys(&egress.keys)));
+        match self.egresses.iter().find(|(_, other, _)| other["id"] == spec["id"]) {
+            None => self.egresses.push((kind, spec, egress.place)),
+            Some((_, other, _)) if *other == spec => {}
+            Some((.., place)) => {
+                let text = format!(
+                    "this output differs from that of {place}, but both would be the egress {}: make them equal, \
+                     or give one `#[egress(id = \"…\")]`",
+                    egress.id
+                );
+                self.add_mistake(egress.place, &text);
+            }
+        }
+    }
+
+    fn add_mistake(&mut self, place: &str, text: &str) {
+        self.mistakes.push(format!("{place}: {text}"));
+    }
+
+    pub(crate) fn text(&self, settings: &Settings) -> String {
+        let Settings { name, place, zone, position, port } = settings;
+        let mut documents = Vec::new();
+        if let Some(zone) = zone {
+            documents.push(document("fogfun.time.v1/settings", &json!({"timeZone": zone}), place));
+        }
+        documents.extend(self.mqtt_ingresses(settings));
+        if !self.schedules.is_empty() {
+            let (latitude, longitude) = position.unzip();
+            let spec =
+                json!({"id": format!("{name}/schedules"), "latitude": latitude, "longitude": longitude});
+            documents.push(
+                document("fogfun.schedule.v1/ingress", &spec, place) + &list("schedules", &self.schedules),
+            );
+        }
+        if !self.requests.is_empty() {
+            let paths = self.requests.iter().filter_map(|(path, _)| path.as_str()?.rsplit_once('/'));
+            let mut targets: Vec<&str> = paths.map(|(function_type, _)| function_type).collect();
+            targets.dedup();
+            let spec = json!({"id": format!("{name}/http"), "port": port, "targets": targets});
+            documents
+                .push(document("fogfun.http.v1/ingress", &spec, place) + &list("methods", &self.requests));
+        }
+        documents.extend(self.egresses.iter().map(|(kind, spec, place)| document(kind, spec, place)));
+        documents.join("---\n")
+    }
+
+    /// Each broker has one ingress.
+    fn mqtt_ingresses(&self, Settings { name, place, .. }: &Settings) -> Vec<String> {
+        let mut by_broker = std::collections::BTreeMap::<Option<String>, Entries>::new();
+        for (mut entry, place) in self.topics.clone() {
+            let broker = entry["broker"].take().as_str().map(str::to_owned);
+            by_broker.entry(broker).or_default().push((merged(json!({}), entry), place));
+        }
+        let ingress = |(broker, topics): (Option<String>, Entries)| {
+            let spec =
+                json!({"id": format!("{name}/{}", broker.as_deref().unwrap_or("mqtt")), "broker": broker});
+            let place = if broker.is_some() { topics[0].1 } else { place };
+            document("fogfun.mqtt.v1/ingress", &spec, place) + &list("topics", &topics)
+        };
+        by_broker.into_iter().map(ingress).collect()
+    }
+}
+
+/// Returns the format and the value type in which the node reads a payload of this shape.
+fn decoding(payload: Option<&Shape>) -> (&'static str, Option<&'static str>) {
+    match payload {
+        Some(shape) if !shape.is_bytes() => match shape.present() {
+            // As JSON, an integer of any size stays exact.
+            _ if shape.kind() == "int" => ("number", Some(JSON_TYPENAME)),
+            _ if shape.kind() == "float" => ("number", None),
+            Shape::Scalar(_) | Shape::Choice(_) => ("text", None),
+            _ => ("json", None),
+        },
+        _ => ("raw", Some(BYTES_TYPENAME)),
+    }
+}
+
+/// An egress without a topic gets records that have their own.
+fn mqtt_spec(egress: &Egress, topic: &str) -> Value {
+    if !egress.levels.is_empty() {
+        return json!({"id": egress.id.as_str()});
+    }
+    let format = if egress.takes == ValueKind::Bytes { "raw" } else { "text" };
+    json!({"id": egress.id.as_str(), "topic": topic, "format": format})
+}
+
+fn http_spec(egress: &Egress, method: &str, url: &str) -> Value {
+    let format = match egress.takes {
+        ValueKind::Text => "text",
+        ValueKind::Bytes => "raw",
+        ValueKind::Bool | ValueKind::Other => "json",
+    };
+    let answers = egress.has_answers.then_some(true);
+    json!({"id": egress.id.as_str(), "url": url, "method": method, "format": format, "answers": answers})
+}
+
+/// Completes an entity with what its type implies. The user's keys win.
+fn entity(egress: &Egress, keys: &Value, settable: Option<&StoredField>) -> Value {
+    let keys = module_keys(keys);
+    let name =
+        keys["suffix"].as_str().map_or_else(|| egress.name.replace('_', " ").to_lowercase(), str::to_owned);
+    let component = if egress.takes == ValueKind::Bool { "binary_sensor" } else { "sensor" };
+    let mut entity = json!({"component": component, "name": name});
+    if let (Some(field), Some(topic)) = (settable, egress.topic()) {
+        entity = merged(entity, control(field.shape.present(), topic, &keys));
+    }
+    let discovery = merged(entity["discovery"].take(), keys["discovery"].clone());
+    merged(merged(entity, keys), json!({"discovery": discovery}))
+}
+
+fn control(shape: &Shape, topic: &str, keys: &Value) -> Value {
+    let component = keys["component"].as_str().unwrap_or(match shape.kind() {
+        "bool" => "switch",
+        "int" | "float" | "Decimal" => "number",
+        "choice" => "select",
+        _ => "text",
+    });
+    let further = match (component, shape) {
+        ("number", _) => {
+            json!({"min": -NUMBER_MAX, "max": NUMBER_MAX, "step": if shape.kind() == "int" { 1.0 } else { 0.01 }})
+        }
+        ("select", Shape::Choice(options)) => json!({"options": options}),
+        _ if shape.kind() == "bool" && ON_OFF_COMPONENTS.contains(&component) => {
+            json!({"payload_on": "true", "payload_off": "false"})
+        }
+        _ => Value::Null,
+    };
+    json!({"component": component, "discovery": merged(json!({"command_topic": format!("{topic}/set")}), further)})
+}
+
+/// Spells the keys of an attribute as `module.yaml` does: `give_up_after` becomes `giveUpAfter`, and a
+/// `Duration` a text. The keys within `headers` or `discovery` stay.
+fn module_keys(keys: &Value) -> Value {
+    let mut spelled = Map::new();
+    for (key, value) in keys.as_object().into_iter().flatten() {
+        let mut words = key.split('_');
+        let mut name = words.next().unwrap_or_default().to_owned();
+        for word in words {
+            let mut letters = word.chars();
+            name.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+            name.extend(letters);
+        }
+        let duration =
+            serde_json::from_value::<std::time::Duration>(value.clone()).ok().filter(|_| value.is_object());
+        spelled.insert(
+            name,
+            duration.map_or_else(|| value.clone(), |it| format!("{} ms", it.as_millis()).into()),
+        );
+    }
+    spelled.into()
+}
+
+/// Adds the keys of `winning` to `base`. `null` stands for no key, and for no keys.
+fn merged(base: Value, winning: Value) -> Value {
+    let mut all = Map::new();
+    for part in [base, winning] {
+        if let Value::Object(keys) = part {
+            all.extend(keys.into_iter().filter(|(_, value)| !value.is_null()));
+        }
+    }
+    if all.is_empty() { Value::Null } else { all.into() }
+}
+
+fn with_caller(value: Value) -> Value {
+    match value {
+        Value::Object(keys) => keys.into_iter().map(|(key, value)| (key, with_caller(value))).collect(),
+        Value::Array(items) => items.into_iter().map(with_caller).collect(),
+        Value::String(text) => text.replace("{id}", "{caller.id}").into(),
+        other => other,
+    }
+}
+
+/// JSON is YAML.
+fn document(kind: &str, spec: &Value, place: &str) -> String {
+    let mut text = format!("kind: {kind}  # {place}\nspec:\n");
+    for (key, value) in spec.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+        let _always = writeln!(text, "  {key}: {value}");
+    }
+    text
+}
+
+fn list(key: &str, entries: &Entries) -> String {
+    let mut text = format!("  {key}:\n");
+    for (entry, place) in entries {
+        let _always = writeln!(text, "    - {entry}  # {place}");
+    }
+    text
+}

@@ -1,0 +1,176 @@
+//! Objects for the tests that run them on a node. The variable `OBJECTS` chooses the application.
+//!
+//! The counter is for benches/objects.py. The others have a counterpart in tests/functions/classes.
+
+use fogfun::jiff::civil::Date;
+use fogfun::objects::prelude::*;
+use fogfun::{Context, Module, PersistedValue, TypeName};
+use serde::{Deserialize, Serialize};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn main() -> std::process::ExitCode {
+    let app = match std::env::var("OBJECTS").as_deref() {
+        Ok("parcel") => App::new("post").with::<Parcel>(),
+        Ok("mixed") => App::new("fast").with::<Stock>(),
+        Ok("counter") => App::new("bench").with::<Counter>(),
+        Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
+        _ => App::new("city").with::<Meter>(),
+    };
+    fogfun::run(app.into())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Place {
+    street: String,
+}
+
+#[derive(State)]
+struct Meter {
+    #[publish("out/{id}/litres")]
+    #[home_assistant]
+    litres: i64,
+    #[publish("out/{id}/open", settable)]
+    #[home_assistant]
+    is_open: bool,
+    tariff: f64,
+    note: String,
+    checked: Option<Date>,
+    mean: Option<f64>,
+    places: Vec<Place>,
+}
+
+impl Default for Meter {
+    fn default() -> Self {
+        let note = String::new();
+        Self { litres: 0, is_open: true, tariff: 0.3, note, checked: None, mean: None, places: Vec::new() }
+    }
+}
+
+#[function("city/meter")]
+impl Meter {
+    const VALVE: Output<bool> = Output::new("out/{id}/valve").retain();
+    const HOURS: Windows = Windows::tumbling("hours", HOUR);
+
+    #[on("in/{id}")]
+    fn reading(&mut self, cx: &mut Cx<Self>, litres: i32) -> Result {
+        self.litres += i64::from(litres);
+        Self::HOURS.add(cx, litres.into())?;
+        cx.publish(Self::VALVE, self.is_open);
+        cx.after(HOUR, cx.me().reading(0));
+        Ok(())
+    }
+
+    #[on_window(Self::HOURS)]
+    fn hours(&mut self, hour: Window) {
+        self.mean = Some(hour.value.mean());
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Scan {
+    grams: f64,
+    seconds: i64,
+}
+
+#[derive(Default, State)]
+struct Parcel {
+    scans: Vec<Scan>,
+}
+
+#[function("post/parcel")]
+impl Parcel {
+    const DEPOT: Service<String, String> = Service::post("post/depot", "${DEPOT}");
+    const REPORT: Output<String> = Output::new("out/{id}");
+    const HOURS: Windows = Windows::tumbling("hours", HOUR).with_silence(HOUR);
+
+    #[on("scan/{id}")]
+    fn scanned(&mut self, cx: &mut Cx<Self>, scan: Scan) -> Result {
+        Self::HOURS.add_at(cx, fogfun::jiff::Timestamp::from_second(scan.seconds)?, scan.grams)?;
+        self.scans.push(scan);
+        Ok(())
+    }
+
+    #[on_window(Self::HOURS)]
+    fn hours(&self, cx: &mut Cx<Self>, hour: Window) {
+        cx.publish(Self::REPORT, format!("Rust: {} of {} scans", hour.value.count, self.scans.len()));
+    }
+
+    /// Leaves a timer to cancel, one to fire, and an open question.
+    #[on("leave/{id}")]
+    fn leave(&self, cx: &mut Cx<Self>, key: String) {
+        cx.after(HOUR, cx.me().remind("never".to_owned()).key(&key));
+        cx.after(HOUR, Self::of("Köln").remind("never".to_owned()).key(&key));
+        cx.after(Duration::from_secs(2), cx.me().remind("timer of Rust".to_owned()));
+        cx.ask(Self::DEPOT.with(key), HOUR, cx.me().routed("question of Rust".to_owned()));
+    }
+
+    #[on("cancel/{id}")]
+    fn cancel_reminders(&self, cx: &mut Cx<Self>, key: String) {
+        cx.cancel(cx.me().remind(String::new()).key(&key));
+        cx.cancel(Self::of("Köln").remind(String::new()).key(&key));
+    }
+
+    fn remind(&self, cx: &mut Cx<Self>, text: String) {
+        cx.publish(Self::REPORT, format!("Rust: {text}"));
+    }
+
+    #[then]
+    fn routed(&self, cx: &mut Cx<Self>, route: Answer<String>, text: String) -> Result {
+        cx.publish(Self::REPORT, format!("Rust: {text}, {}", route?));
+        Ok(())
+    }
+}
+
+/// Python asks it, and it asks Python for the price.
+#[derive(Default, State)]
+struct Stock {
+    sold: u32,
+}
+
+#[function("shop/stock")]
+impl Stock {
+    const SCALE: Task<u32, u32> = Task::new("shop/scale", |count| Ok(count * 250));
+
+    fn reserve(&mut self, cx: &mut Cx<Self>, count: u32) -> Result<Reply<String>> {
+        if self.sold + count > 5 {
+            return reject("sold out");
+        }
+        self.sold += count;
+        let price = Call::<u32>::to("shop/prices", "all", "price").with(cx.id()).with(count);
+        Ok(cx.ask_and_reply((price, Self::SCALE.with(count)), HOUR, cx.me().priced()))
+    }
+
+    #[then]
+    fn priced(&self, (cents, grams): (Answer<u32>, Answer<u32>)) -> Result<String> {
+        Ok(format!("{} cents, {} grams", cents?, grams?))
+    }
+}
+
+#[derive(Default, State)]
+struct Counter {
+    count: i64,
+    sum: f64,
+}
+
+#[function("bench/counter")]
+impl Counter {
+    const OUT: Output<i64> = Output::new("out/{id}");
+
+    #[on("in/{id}")]
+    fn reading(&mut self, cx: &mut Cx<Self>, celsius: f64) {
+        self.count += 1;
+        self.sum += celsius;
+        cx.publish(Self::OUT, self.count);
+    }
+}
+
+/// Does the work of `Counter` as a handler.
+fn count(context: &mut Context<'_>, celsius: f64) -> Result {
+    const COUNT: PersistedValue<i64> = PersistedValue::new("count");
+    const SUM: PersistedValue<f64> = PersistedValue::new("sum");
+    const OUT: TypeName = TypeName::from_static("bench/out.id");
+    let count = COUNT.update(context, |count| count.unwrap_or(0) + 1)?;
+    SUM.update(context, |sum| sum.unwrap_or(0.0) + celsius)?;
+    context.egress(&OUT, count)
+}

@@ -1,0 +1,27 @@
+//! Promise: objects in Rust do what classes in Python do, and store the same.
+
+mod edits;
+mod inputs;
+mod nodes;
+mod questions;
+mod storage;
+
+use fogfun::objects::prelude::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn harness<F: Object>() -> Harness {
+    Harness::new(App::new("home").with::<F>()).unwrap()
+}
+
+/// Returns the text of the error, for which a node would make a dead letter.
+#[track_caller]
+fn failure<T>(result: Result<T>) -> String {
+    result.err().expect("it should fail").to_string()
+}
+
+#[track_caller]
+fn assert_says(text: &str, words: &str) {
+    assert!(text.contains(words), "`{words}` is not in: {text}");
+}

@@ -1,0 +1,267 @@
+//! Topics, requests, schedules, windows and timers reach their methods, and outputs their topics.
+
+use fogfun::Module;
+use fogfun::objects::prelude::*;
+use serde::{Deserialize, Serialize};
+
+use super::{HOUR, SECOND, assert_says, failure, harness};
+
+#[derive(Default, Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Mode {
+    #[default]
+    Eco,
+    Boost,
+}
+
+#[derive(Deserialize)]
+struct Report {
+    celsius: f64,
+    action: Option<String>,
+}
+
+#[derive(Default, State)]
+struct Room {
+    #[publish("room/{id}/mode", settable)]
+    #[home_assistant(device_class = "enum", discovery(icon = "mdi:fan"))]
+    mode: Mode,
+    #[publish("room/{id}/celsius")]
+    #[home_assistant(unit = "°C")]
+    celsius: Option<f32>,
+}
+
+#[function("home/room")]
+impl Room {
+    const ECHO: Output<String> = Output::new("echo/{id}");
+    const LEVEL: Output<Option<u32>> = Output::new("level/{id}/{sensor}");
+    const RAW: Output<Vec<u8>> = Output::new("raw/{id}");
+    const HOURS: Windows = Windows::tumbling("hours", HOUR);
+
+    #[on("sensor/{id}/{sensor}/{channel}")]
+    fn level(&self, cx: &mut Cx<Self>, channel: u8, level: u32, sensor: String) {
+        cx.publish(Self::LEVEL.fill("sensor", sensor), level.checked_sub(channel.into()));
+    }
+
+    #[on("zigbee/{room}", qos = 1)]
+    fn report(&mut self, cx: &mut Cx<Self>, report: Report) -> Result {
+        self.celsius = Some(0.1);
+        cx.publish(Self::ECHO, format!("{:?}", report.action));
+        Ok(Self::HOURS.add(cx, report.celsius)?)
+    }
+
+    #[on("switch/{id}")]
+    fn switched(&self, cx: &mut Cx<Self>, is_on: bool) {
+        cx.publish(Self::ECHO, is_on.to_string());
+    }
+
+    #[on("frame/{id}")]
+    fn frame(&self, cx: &mut Cx<Self>) {
+        cx.publish(Self::RAW, &cx.payload()[1..]);
+    }
+
+    #[on_window(Self::HOURS)]
+    fn hour(&self, cx: &mut Cx<Self>, hour: Window) {
+        cx.publish(Self::ECHO, format!("{} h: {}", hour.start.hour(), hour.value.mean()));
+    }
+
+    #[on_schedule(at = "07:30")]
+    fn morning(&self, cx: &mut Cx<Self>, tick: Tick) {
+        cx.publish(Self::ECHO, format!("morning at {}", tick.time.time()));
+    }
+
+    #[on_request]
+    fn heat(&mut self, mode: Mode, minutes: Option<u32>) -> (Mode, u32) {
+        self.mode = mode;
+        (mode, minutes.unwrap_or(30))
+    }
+
+    #[on("remind/{id}")]
+    fn remind(&self, cx: &mut Cx<Self>, key: String) {
+        match key.strip_prefix('-') {
+            Some(key) => cx.cancel(cx.me().ring(String::new()).key(key)),
+            None => cx.after(10 * SECOND, cx.me().ring(key.clone()).key(key)),
+        }
+    }
+
+    fn ring(&self, cx: &mut Cx<Self>, text: String) {
+        cx.publish(Self::ECHO, text);
+    }
+
+    #[on("gone/{id}")]
+    fn gone(&self, cx: &mut Cx<Self>) {
+        cx.forget();
+    }
+}
+
+/// Returns a harness whose room `a` has published its defaults.
+fn with_room() -> Harness {
+    let mut harness = Harness::new(App::new("home").zone("Europe/Berlin").with::<Room>()).unwrap();
+    let effects = harness.publish("switch/a", "ON").unwrap();
+    assert_eq!(effects.published, [("echo/a", "true"), ("room/a/mode", "eco")]);
+    harness
+}
+
+#[test]
+fn captures_and_the_payload_fill_the_parameters_by_name() -> Result {
+    let mut harness = with_room();
+    assert_eq!(harness.publish("sensor/a/tank/2", "12.0")?.published, [("level/a/tank", "10")]);
+    assert_eq!(harness.publish("sensor/a/tank/2", "1")?.published, [("level/a/tank", "")]);
+    assert_says(&failure(harness.publish("sensor/a/tank/two", "1")), "Room::level cannot read `channel`");
+    assert_says(&failure(harness.publish("sensor/a/tank/2", "1.5")), "Room::level cannot read `level`");
+    assert_eq!(harness.publish("frame/a", b"\xffraw")?.published, [("raw/a", "raw")]);
+    assert_says(&failure(harness.publish("lamp/a", "1")), "no method takes the topic");
+    Ok(())
+}
+
+#[test]
+fn a_record_without_a_value_is_skipped_and_one_without_a_field_fails() -> Result {
+    let mut harness = with_room();
+    assert!(harness.publish("switch/a", "")?.published.is_empty());
+    assert!(harness.publish("zigbee/a", "null")?.published.is_empty());
+    assert_says(&failure(harness.publish("zigbee/a", "{}")), "make it an `Option`");
+    Ok(())
+}
+
+#[test]
+fn a_field_is_published_when_it_changes_and_its_topic_sets_it() -> Result {
+    let mut harness = with_room();
+    let first = harness.publish("zigbee/a", r#"{"celsius": 20}"#)?;
+    assert_eq!(first.published, [("echo/a", "None"), ("room/a/celsius", "0.1")]);
+    assert_eq!(harness.publish("zigbee/a", r#"{"celsius": 20}"#)?.published, [("echo/a", "None")]);
+    assert_eq!(harness.publish("room/a/mode/set", "boost")?.published, [("room/a/mode", "boost")]);
+    assert_says(&failure(harness.publish("room/a/mode/set", "hot")), "expected `eco` or `boost`");
+    assert_eq!(harness.object::<Room>("a")?.mode, Mode::Boost);
+    Ok(())
+}
+
+#[test]
+fn an_entity_follows_the_type_of_its_field() {
+    let wiring = Module::from(App::new("home").with::<Room>()).with_wiring("");
+    let select = r#"{"component":"select","deviceClass":"enum","discovery":{"command_topic":"room/{caller.id}/mode/set","icon":"mdi:fan","options":["eco","boost"]},"name":"mode"}"#;
+    assert_says(&wiring, select);
+    assert_says(&wiring, r#"[{"component":"sensor","name":"celsius","unit":"°C"}]"#);
+}
+
+#[test]
+fn windows_and_schedules_run_in_the_zone_and_for_the_objects_that_exist() -> Result {
+    let mut harness = with_room();
+    harness.publish("zigbee/a", r#"{"celsius": 20}"#)?;
+    harness.publish("zigbee/a", r#"{"celsius": 23}"#)?;
+    harness.publish("zigbee/b", r#"{"celsius": 23}"#)?;
+    let cleared = harness.publish("gone/b", "")?;
+    assert_eq!(cleared.published, [("room/b/mode", ""), ("room/b/celsius", "")]);
+    let effects = harness.advance(24 * HOUR)?;
+    assert_eq!(effects.published, [("echo/a", "1 h: 21.5"), ("echo/a", "morning at 07:30:00")]);
+    Ok(())
+}
+
+#[test]
+fn a_timer_replaces_or_cancels_only_the_one_with_its_key() -> Result {
+    let mut harness = with_room();
+    let long = "x".repeat(200);
+    for key in ["tea", "egg", &long, "-egg"] {
+        harness.publish("remind/a", key)?;
+    }
+    harness.advance(5 * SECOND)?;
+    harness.publish("remind/a", "tea")?;
+    assert_eq!(harness.advance(5 * SECOND)?.published, [("echo/a", long.as_str())]);
+    assert_eq!(harness.advance(5 * SECOND)?.published, [("echo/a", "tea")]);
+    Ok(())
+}
+
+#[test]
+fn the_fields_of_a_request_fill_the_parameters() -> Result {
+    let mut harness = with_room();
+    let mut heat = |json| harness.request("/home/room/a/heat", json);
+    assert_eq!(heat(r#"{"mode": "boost", "minutes": "5"}"#)?.reply.unwrap(), r#"["boost",5]"#);
+    assert_eq!(heat(r#"{"mode": "eco"}"#)?.reply.unwrap(), r#"["eco",30]"#);
+    assert_says(&failure(heat("{}")), "cannot read `mode`: it is missing");
+    assert_says(
+        &failure(harness.request("/home/room/a/ring", "{}")),
+        "no method `ring` with `#[on_request]`",
+    );
+    Ok(())
+}
+
+#[derive(Default, State)]
+struct Mistaken {
+    #[home_assistant]
+    unpublished: u32,
+    #[stored("unpublished")]
+    twin: u32,
+    #[publish("a/{id}", retian = true)]
+    misspelt: u32,
+}
+
+#[function("home/mistaken")]
+impl Mistaken {
+    const LOST: Windows = Windows::tumbling("lost", HOUR);
+
+    #[on("a/{id}/{sensor}")]
+    fn two_payloads(&self, _sensro: String, _level: u32) {}
+
+    #[on("a/b")]
+    fn no_id(&self) {}
+
+    #[on_schedule(every = HOUR)]
+    fn unfilled(&self, _count: u32) {}
+}
+
+#[test]
+fn a_mistake_in_a_declaration_names_its_line_and_its_remedy() {
+    let errors = failure(Harness::new(App::new("home").with::<Mistaken>()));
+    assert_says(&errors, "unknown key `retian`");
+    let source = include_str!("inputs.rs");
+    let line_of = |text| 1 + source.lines().position(|line| line.contains(text)).unwrap();
+    assert_says(&errors, &format!("inputs.rs:{}", line_of("misspelt: u32")));
+
+    #[derive(Default, State)]
+    struct Linked {
+        #[home_assistant]
+        unpublished: u32,
+    }
+    #[function("home/linked")]
+    impl Linked {}
+    assert_says(&failure(Harness::new(App::new("home").with::<Linked>())), "an entity needs a topic");
+
+    let printed = Module::from(App::new("home").with::<Mistaken>()).built_in().objects.unwrap();
+    for (code, words) in [
+        ("twin: u32", "the state `unpublished` exists already"),
+        ("const LOST", "no method takes these windows: mark one with `#[on_window(Self::LOST)]`"),
+        ("fn two_payloads", "Mistaken::two_payloads has the parameters `sensro`, `level`"),
+        ("#[on(\"a/b\")]", "the topic chooses no object"),
+        ("fn unfilled", "Mistaken::unfilled gets no `count` from a schedule"),
+        ("#[function(\"home/room\")]", "Room never runs, because the `App` lacks it: add `.with::<Room>()`"),
+    ] {
+        assert_says(&printed, &format!("inputs.rs:{}: {words}", line_of(code)));
+    }
+}
+
+const STRAY: Output<u32> = Output::new("stray");
+
+#[derive(Default, State)]
+struct Careless;
+
+#[function("home/careless")]
+impl Careless {
+    const LEVEL: Output<u32> = Output::new("level/{sensor}");
+
+    #[on("careless/{id}")]
+    fn act(&self, cx: &mut Cx<Self>, how: String) {
+        match how.as_str() {
+            "stray" => cx.publish(STRAY, 1_u32),
+            "unfilled" => cx.publish(Self::LEVEL, 1_u32),
+            _ => cx.send(Room::of(how).ring(String::new())),
+        }
+    }
+}
+
+#[test]
+fn an_impossible_effect_fails_the_call() {
+    let mut harness = harness::<Careless>();
+    let mut act = |how: &str| failure(harness.publish("careless/a", how));
+    assert_says(&act("stray"), "make it a constant in the `impl`");
+    assert_says(&act("unfilled"), "write `Self::LEVEL.fill(\"sensor\", …)`");
+    assert_says(&act("a"), "unknown function type `home/room`");
+    assert_says(&act(&"x".repeat(1000)), "cannot call `ring`");
+}

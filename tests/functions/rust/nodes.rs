@@ -1,0 +1,230 @@
+//! Objects on real nodes: beside Python, after Python, under an operator, and on three boards.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::{fs, thread};
+
+use crate::functions::classes::{Home, wait_subscribed};
+use crate::functions::objects::{expect, import_of, run, topics, wait_topic};
+use crate::support::mosquitto::free_port;
+use crate::support::node::{self, Node, PATIENCE};
+use crate::support::publisher::{Pace, ToPublish, publish};
+use crate::support::{boards, http, ingress, wait_until};
+
+/// Returns a node of tests/applications/objects.rs without a `module.yaml`.
+fn node_of(home: &Home) -> Node {
+    let mut node = Node::new(&node::example("objects"), "", &[]);
+    fs::remove_file(node.module_path()).unwrap();
+    home.prepare(&mut node);
+    node
+}
+
+fn start(node: &mut Node, variables: &[(&str, &str)]) {
+    node.start_with(variables);
+    node.wait_ready();
+    wait_subscribed(node);
+}
+
+/// A web service that handles each `Idempotency-Key` once. While it is closed, it answers 503.
+#[derive(Clone, Default)]
+struct WebService {
+    is_open: Arc<AtomicBool>,
+    /// The body of each request, by its key.
+    handled: Arc<Mutex<BTreeMap<String, String>>>,
+}
+
+impl WebService {
+    /// Returns the URL. `answer` gets the body.
+    fn serve(&self, answer: fn(&str) -> (u16, &str)) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let service = self.clone();
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let service = service.clone();
+                thread::spawn(move || while service.respond(&stream, answer).is_some() {});
+            }
+        });
+        url
+    }
+
+    fn respond(&self, mut stream: &TcpStream, answer: fn(&str) -> (u16, &str)) -> Option<()> {
+        let mut reader = BufReader::new(stream);
+        let lines = reader.by_ref().lines().map_while(Result::ok);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let header = |name| head.iter().find_map(|line| line.strip_prefix(name));
+        let mut body = vec![0; header("Content-Length: ")?.parse().ok()?];
+        reader.read_exact(&mut body).ok()?;
+        let body = String::from_utf8(body).ok()?;
+        let (status, text) = if self.is_open.load(Ordering::SeqCst) {
+            self.handled.lock().unwrap().insert(header("Idempotency-Key: ")?.to_owned(), body.clone());
+            answer(&body)
+        } else {
+            (503, "")
+        };
+        stream.write_all(&http::response(status, "text/plain", text.as_bytes())).ok()
+    }
+}
+
+#[test]
+fn an_operator_corrects_exports_imports_and_removes_an_object() {
+    let Some(home) = Home::new("#") else { return };
+    let mut node = node_of(&home);
+    start(&mut node, &[]);
+    ingress::send(home.broker.port, "in/007", "5", false);
+    wait_until("three values and two entities are there", PATIENCE, || topics(&home.out).len() == 5);
+    ingress::send(home.broker.port, "out/007/open/set", "", false);
+    wait_until("why has the skip", PATIENCE, || run(&node, "why city/meter/007").1.contains("skipped"));
+
+    expect(&node, "state set city/meter/007 tariff 12,50", 2, "`tariff` cannot take this value");
+    expect(&node, "state set city/meter/007 litres 70", 0, "set to 70; it was 5");
+    wait_topic(&home.out, "out/007/litres", "70");
+    expect(&node, "timers city/meter", 0, "reading(0)");
+    expect(&node, &import_of(&node, "id;checked\n1;\n2;soon\n"), 1, "line 3, column `checked`");
+    let table =
+        "ID;Tariff;Checked;Places;litres\n007;0,35;31.12.2026;\"[{\"\"street\"\": \"\"a\"\"}]\";\n08;;;;9\n";
+    expect(&node, &import_of(&node, table), 0, "new: 1 object (08)\nchanged: tariff of 1 object");
+    wait_topic(&home.out, "out/08/litres", "9");
+    let (_, exported) = run(&node, "state export city/meter");
+    assert!(exported.contains(r#"007,70,true,0.35,,2026-12-31,,"[{""street"":""a""}]""#), "{exported}");
+
+    for id in ["007", "08"] {
+        expect(&node, &format!("state delete city/meter {id} --yes"), 0, "removed");
+    }
+    wait_until("all topics are cleared", PATIENCE, || topics(&home.out).is_empty());
+    assert_eq!(node.ask(&["timers"])["timers"], serde_json::json!([]));
+    expect(&node, &import_of(&node, &exported), 0, "new: 2 objects");
+    assert_eq!(run(&node, "state export city/meter").1, exported);
+}
+
+#[test]
+fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
+    let Some(home) = Home::new("out/#") else { return };
+    let depot = WebService::default();
+    let url = depot.serve(|_| (200, "north"));
+    let variables = [("OBJECTS", "parcel"), ("DEPOT", url.as_str())];
+    let mut node = node_of(&home);
+    let app = node.module_path().with_file_name("app.py");
+    let switch_to = |language: &str, node: &mut Node| {
+        let is_python = language == "Python";
+        node.set_binary(&if is_python {
+            env!("CARGO_BIN_EXE_fogfun").into()
+        } else {
+            node::example("objects")
+        });
+        if is_python { fs::write(&app, include_str!("../classes/parcel.py")) } else { fs::remove_file(&app) }
+            .unwrap();
+        start(node, &variables);
+    };
+    let send = |topic: &str, payload: &str| ingress::send(home.broker.port, topic, payload, false);
+    let timers = |node: &Node| run(node, "timers").1;
+    // The digest of a long key must be the same too.
+    let key = "ü".repeat(40);
+
+    switch_to("Python", &mut node);
+    for (id, former, language) in [("a", "Python", "Rust"), ("b", "Rust", "Python")] {
+        let scan =
+            |seconds: i64| send(&format!("scan/{id}"), &format!(r#"{{"grams": 1, "seconds": {seconds}}}"#));
+        depot.is_open.store(false, Ordering::SeqCst);
+        scan(1_700_000_000);
+        send(&format!("leave/{id}"), &key);
+        wait_until("the timers wait", PATIENCE, || timers(&node).matches("never").count() == 2);
+        node.kill();
+
+        switch_to(language, &mut node);
+        depot.is_open.store(true, Ordering::SeqCst);
+        scan(1_700_000_001);
+        scan(1_700_003_600);
+        send(&format!("cancel/{id}"), &key);
+        let texts = || home.out.records().iter().map(|it| it.text().to_owned()).collect::<Vec<_>>();
+        let has = |text: &str| texts().iter().filter(|it| it.ends_with(text)).count() == 1;
+        wait_until("all has been continued", PATIENCE, || {
+            // On a slow machine, the former language has fired its timer itself.
+            has(&format!("timer of {former}"))
+                && has(&format!("{language}: question of {former}, north"))
+                && has(&format!("{language}: 2 of 3 scans"))
+                && !timers(&node).contains("never")
+        });
+    }
+    assert!(node.dead_letters().is_empty(), "{}", node.log_tail());
+    assert!(!node.log().contains("is gone"), "{}", node.log_tail());
+}
+
+#[test]
+fn python_and_rust_ask_each_other_in_one_module_and_a_rejection_raises_no_alarm() {
+    let Some(home) = Home::new("out/#") else { return };
+    let mut node = node_of(&home);
+    node.write_file("app.py", include_str!("../classes/mixed.py"));
+    start(&mut node, &[("OBJECTS", "mixed")]);
+    ingress::send(home.broker.port, "order/1", "4", false);
+    wait_topic(&home.out, "out/1", "1200 cents, 1000 grams");
+    ingress::send(home.broker.port, "order/2", "4", false);
+    wait_topic(&home.out, "out/2", "rejected: sold out");
+    expect(&node, "status", 0, "All is well");
+    expect(&node, "state export shop/stock", 0, "id,sold\ntea,4");
+}
+
+#[test]
+fn the_orders_are_paid_once_on_three_boards_through_kills() {
+    pay_orders_through_kills("leader");
+}
+
+#[test]
+fn the_orders_are_paid_once_while_all_boards_compute() {
+    pay_orders_through_kills("all");
+}
+
+/// Each fourth order has three articles, which the bank declines. The stock of 100 suffices for all.
+fn pay_orders_through_kills(compute: &str) {
+    const ORDERS: usize = 60;
+    let Some(home) = Home::new("order/+/report") else { return };
+    let bank = WebService::default();
+    bank.is_open.store(true, Ordering::SeqCst);
+    let url = bank.serve(|cents| if ["2700", "3000"].contains(&cents) { (402, "") } else { (200, "7") });
+    let places = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let mut boards = boards::of_binary(Path::new(&node::example("order")), "", &places);
+    for board in &mut boards {
+        home.prepare(board);
+        board.add_arguments(&["--compute", compute]);
+        board.start_with(&[("BANK_URL", &url)]);
+    }
+    boards.iter_mut().for_each(Node::wait_ready);
+    boards::wait_for_equal_copies(&boards);
+    wait_subscribed(&boards[boards::serving(&boards, None)]);
+    let order = |number: usize| {
+        let count = if number.is_multiple_of(4) { 3 } else { 1 };
+        let payload = format!(r#"{{"article": "tea", "count": {count}, "customer": "c{}"}}"#, number % 5);
+        ToPublish { topic: format!("order/{number}/place"), payload: payload.into(), properties: Vec::new() }
+    };
+    for half in [0..ORDERS / 2, ORDERS / 2..ORDERS] {
+        let before = home.out.count();
+        let publisher = publish(Pace::new(home.broker.port, 100), half.map(order).collect());
+        wait_until("an order is reported", PATIENCE, || home.out.count() > before);
+        let active = boards::serving(&boards, None);
+        boards[active].kill();
+        publisher.join().unwrap();
+        boards::serving(&boards, Some(active));
+        boards[active].start_with(&[("BANK_URL", &url)]);
+        boards[active].wait_ready();
+    }
+
+    let reports = home.out.wait_for(ORDERS, PATIENCE, std::time::Duration::from_millis(300));
+    let paid = reports.iter().filter(|report| report.text() == "paid with 7").count();
+    assert_eq!(
+        (reports.len(), topics(&home.out).len(), paid),
+        (ORDERS, ORDERS, 45),
+        "{}",
+        boards::logs(&boards)
+    );
+    assert_eq!(bank.handled.lock().unwrap().len(), ORDERS);
+    // A kill can hide a refusal, after which the order keeps its articles.
+    let sold = paid + 3 * reports.iter().filter(|report| report.text() == "unknown").count();
+    let active = &boards[boards::serving(&boards, None)];
+    let stock = || run(active, "state export shop/stock").1;
+    wait_until("the stock matches the orders", PATIENCE, || stock().contains(&format!("tea,{sold}")));
+    assert_eq!(run(active, "state export shop/customer").1.matches(",12").count(), 5);
+}
