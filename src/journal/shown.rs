@@ -144,7 +144,8 @@ impl Shown {
 fn changed_fields(before: Option<&StateValue>, after: Option<&StateValue>) -> Vec<FieldChange> {
     match before.zip(after) {
         Some((before, after))
-            if ![windows::STATE_TYPENAME, questions::STATE_TYPENAME].contains(&&*after.typename) =>
+            if ![windows::STATE_TYPENAME, questions::STATE_TYPENAME, questions::TASKS_TYPENAME]
+                .contains(&&*after.typename) =>
         {
             let [before, after] = [before, after].map(|state| text_of(&state.typename, &state.value));
             fields::changed(before.as_bytes(), after.as_bytes())

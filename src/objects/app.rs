@@ -7,7 +7,7 @@ use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{TypeName, TypedValue};
 use fogfun_module::{Module, Objects};
 
-use crate::class::{Compiled, Work};
+use crate::class::Work;
 use crate::describe::declarations;
 use crate::dispatch::{Dispatcher, Run, run};
 use crate::egress::Egresses;
@@ -16,6 +16,7 @@ use crate::object::Object;
 use crate::questions::TaskCall;
 use crate::served::Served;
 use crate::shape::Tracer;
+use crate::warnings;
 use crate::wiring::{Settings, Wiring};
 
 /// The objects of a program. `into()` makes the `Module` that `fogfun::run` takes.
@@ -74,6 +75,8 @@ impl App {
             all.iter().map(|served| served.class.function_type.clone()).collect();
         let egresses = all.iter().flat_map(|served| &served.class.egresses);
         let filled = egresses.filter(|egress| !egress.levels.is_empty());
+        let mut warnings = warnings::left_out(&function_types);
+        warnings.extend(all.iter().flat_map(|served| warnings::of_object(served, all.len() == 1)));
         Objects {
             wiring: wiring.text(&self.settings),
             declarations: declarations(&self.settings, &all, std::mem::take(&mut self.tracer.structs)),
@@ -82,7 +85,7 @@ impl App {
                 .flat_map(|served| served.class.mistakes.clone())
                 .chain(wiring.mistakes)
                 .collect(),
-            warnings: left_out(&function_types),
+            warnings,
             topics: filled
                 .filter_map(|egress| Some((egress.id.to_string(), egress.topic()?.to_owned())))
                 .collect(),
@@ -114,18 +117,4 @@ impl From<App> for Module {
 fn run_task(work: &Work, request: &TypedValue) -> crate::Result<TypedValue> {
     let call: TaskCall = serde_json::from_slice(request.bytes())?;
     work.run(&json_value(JSON_TYPENAME, call.value.get().as_bytes()))
-}
-
-/// Warns of each object of the program that the application lacks. The compiler cannot find those.
-fn left_out(function_types: &[TypeName]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for Compiled { name, title, place } in inventory::iter::<Compiled> {
-        if function_types.iter().all(|bound| bound.as_str() != *name) {
-            warnings.push(format!(
-                "{place}: {title} never runs, because the `App` lacks it: add `.with::<{title}>()`"
-            ));
-        }
-    }
-    warnings.sort();
-    warnings
 }

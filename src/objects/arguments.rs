@@ -18,7 +18,7 @@ pub type Called = Result<Option<Box<RawValue>>, Stop>;
 
 /// Why a call has no result.
 pub enum Stop {
-    /// The method has returned this error.
+    /// The method has returned this error, or a request does not fit its parameters.
     Error(FunctionError),
     /// The method could not run, or one of its effects has failed. That is never a rejection by the method.
     Fault(FunctionError),
@@ -122,7 +122,8 @@ impl<'a> Arguments<'a> {
             }
             _ => "",
         };
-        Stop::Fault(FunctionError::terminal(format!("{method} cannot read `{name}`: {error}{remedy}")))
+        let error = FunctionError::terminal(format!("{method} cannot read `{name}`: {error}{remedy}"));
+        if matches!(self.source, Source::Request(_)) { Stop::Error(error) } else { Stop::Fault(error) }
     }
 
     pub fn answer<A: Answers>(&mut self, context: &mut Context<'_>) -> Result<A, Stop> {

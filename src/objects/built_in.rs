@@ -119,6 +119,9 @@ impl<'a> BuiltInCall<'a, '_> {
     fn assign(&mut self, index: usize, text: Option<&str>) -> Result<Vec<u8>> {
         let field = &self.served.fields[index];
         let slot = self.object.slot(index);
+        if let Some(key) = text.and_then(|text| slot.unknown_key(text)) {
+            return Err(format!("`{}` has no field `{key}`", field.declared.name).into());
+        }
         let assigned = match text {
             None => slot.load(JSON_TYPENAME, b"null"),
             Some(json) if field.is_json && slot.load(JSON_TYPENAME, json.as_bytes()).is_ok() => Ok(()),

@@ -157,6 +157,17 @@ impl Class {
         }
     }
 
+    /// Returns the template of the id for a record on this topic, whose attribute has these keys.
+    pub(crate) fn id_of_topic(&self, topic: &str, keys: &Value) -> Option<String> {
+        match (keys["id"].as_str(), &self.id, &placeholders_in(topic)[..]) {
+            (Some(id), ..) => Some(id.to_owned()),
+            (.., captures) if captures.contains(&"id") => Some("{id}".to_owned()),
+            (_, Some(id), _) => Some(id.clone()),
+            (.., [capture]) => Some(format!("{{{capture}}}")),
+            _ => None,
+        }
+    }
+
     pub fn add_method(&mut self, method: Method) {
         self.methods.push(method);
     }

@@ -13,6 +13,7 @@
 //!
 //! Only the node writes those headers and the caller. So a record's payload never chooses a method.
 
+use std::error::Error;
 use std::sync::Arc;
 
 use fogfun_core::admin::objects::OPERATOR_HEADER;
@@ -23,7 +24,7 @@ use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
-use fogfun_core::{Address, Context, FunctionError, Headers, StatefulFunction, TypedValue};
+use fogfun_core::{Address, Context, Failed, FunctionError, Headers, StatefulFunction, TypedValue};
 use serde::Deserialize;
 
 use crate::arguments::{Arguments, Called, Source, Stop};
@@ -32,7 +33,7 @@ use crate::call::StoredCall;
 use crate::class::{InputKind, Method};
 use crate::cx::{Cx, Effects};
 use crate::egress::Egresses;
-use crate::fields::{Snapshot, State};
+use crate::fields::{Access, Snapshot, State};
 use crate::object::Object;
 use crate::questions::{self, Open, ReplyTo, TASK_TYPENAME};
 use crate::served::Served;
@@ -61,19 +62,23 @@ pub(crate) struct MethodCall<'a, 'c> {
 
 pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> Handled {
     let MethodCall { served, index, snapshot, mut arguments, effects } = call;
-    let is_mutating = served.class.methods[index].is_mutating;
+    let method = &served.class.methods[index];
+    let access = match method.is_mutating {
+        true => Access::Change,
+        false if effects.reply.is_some() || method.is_request() => Access::Answer,
+        false => Access::Read,
+    };
     let mut object = F::default();
-    snapshot.load(effects.context, &served.fields, &mut object, is_mutating).map_err(Stop::Fault)?;
+    snapshot.load(effects.context, &served.fields, &mut object, access).map_err(Stop::Fault)?;
     let mut cx = Cx::new(effects);
     let called = object.call(index, &mut cx, &mut arguments);
-    finish(served, snapshot, &mut object, is_mutating, cx.effects, called)
+    finish(served, snapshot, &mut object, cx.effects, called)
 }
 
 fn finish(
     served: &Served,
     snapshot: &mut Snapshot,
     object: &mut dyn State,
-    is_mutating: bool,
     effects: Effects<'_, '_>,
     called: Called,
 ) -> Handled {
@@ -87,7 +92,7 @@ fn finish(
     if is_forgotten {
         return Ok(served.forget(context)?);
     }
-    Ok(snapshot.store(context, &served.fields, object, is_mutating)?)
+    Ok(snapshot.store(context, &served.fields, object)?)
 }
 
 impl From<FunctionError> for Stop {
@@ -148,7 +153,10 @@ impl Dispatcher {
             return self.call(context, index, message, Source::Record(message, Some(headers)), None);
         }
         let reply = context.caller().map(|client| ReplyTo::new(client, RawAnswer::default()));
-        self.call(context, index, message, Source::Request(message), reply)
+        match (self.call(context, index, message, Source::Request(message), reply.clone()), reply) {
+            (Err(Stop::Error(error)), Some(reply)) if is_rejection(&error) => refuse(context, reply, &error),
+            (other, _) => other,
+        }
     }
 
     fn set_field(&mut self, context: &mut Context<'_>, setter: &str, message: &TypedValue) -> Handled {
@@ -156,7 +164,7 @@ impl Dispatcher {
         let index = fields.iter().position(|field| field.setter.as_deref() == Some(setter));
         let index = index.ok_or_else(|| self.no_method(setter))?;
         let mut object = (self.served.make)();
-        self.snapshot.load(context, fields, &mut *object, true)?;
+        self.snapshot.load(context, fields, &mut *object, Access::Change)?;
         if let Err(error) = object.slot(index).assign_payload(message, &fields[index].shape) {
             let reason = format!("`{}` cannot take this value: {error}", fields[index].declared.name);
             return Err(if message.bytes().is_empty() {
@@ -165,7 +173,7 @@ impl Dispatcher {
                 FunctionError::terminal(reason).into()
             });
         }
-        Ok(self.snapshot.store(context, fields, &mut *object, true)?)
+        Ok(self.snapshot.store(context, fields, &mut *object)?)
     }
 
     fn on_tick(&mut self, context: &mut Context<'_>, schedule: &str, message: &TypedValue) -> Handled {
@@ -241,6 +249,9 @@ impl Dispatcher {
         let Open { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
+            (Err(Stop::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
+                refuse(context, reply, &error)
+            }
             (Err(Stop::Error(error)), Some(reply)) if error.is_terminal() => {
                 context.forget_effects();
                 if reply.is_client() {
@@ -323,6 +334,17 @@ impl Dispatcher {
             self.served.class.title
         ))
     }
+}
+
+/// A failed question that `?` has passed on is not a rejection, and its reason may be a service's.
+fn is_rejection(error: &FunctionError) -> bool {
+    let mut causes = std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
+    error.is_terminal() && !causes.any(|cause| cause.is::<Failed>())
+}
+
+fn refuse(context: &mut Context<'_>, client: ReplyTo, error: &FunctionError) -> Handled {
+    context.forget_effects();
+    Ok(client.send_refusal(context, &error.to_string())?)
 }
 
 #[cold]

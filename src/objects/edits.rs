@@ -207,7 +207,8 @@ impl ClassEdit<'_> {
     }
 
     fn comparison<'a>(&'a self, remedy: &'a str) -> Comparison<'a> {
-        Comparison::new(&self.edit.before.dataclasses, &self.edit.now.dataclasses, self.now.language, remedy)
+        let languages = [self.before.language, self.now.language];
+        Comparison::new(&self.edit.before.dataclasses, &self.edit.now.dataclasses, languages, remedy)
     }
 }
 
@@ -227,6 +228,12 @@ fn of_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<S
         && now.topic != before.topic
     {
         problems.push(format!("the stored values of {title} reach `{topic}` only when they change"));
+    }
+    if let (Some(topic), None) = (&before.topic, &now.topic) {
+        problems.push(format!(
+            "{title} is no longer published, but the broker keeps its values on `{topic}`, and Home Assistant \
+             any entity. Clear each of these topics with an empty retained message"
+        ));
     }
     problems
 }

@@ -31,6 +31,8 @@ pub trait Slot {
     /// Appends the value as JSON. An `f64` that JSON lacks is written as Rust displays it.
     fn write(&self, out: &mut Vec<u8>) -> Result<(), Error>;
     fn check(&self, json: &[u8]) -> Result<(), Error>;
+    /// Returns the path of a key in the JSON that the type would ignore.
+    fn unknown_key(&self, json: &str) -> Option<String>;
     fn shape(&self, tracer: &mut Tracer) -> Shape;
 }
 
@@ -55,6 +57,14 @@ impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
 
     fn check(&self, json: &[u8]) -> Result<(), Error> {
         serde_json::from_slice::<T>(json).map(drop)
+    }
+
+    fn unknown_key(&self, json: &str) -> Option<String> {
+        let mut unknown = None;
+        let note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
+        let _read: T = serde_ignored::deserialize(serde_json::from_str::<Value>(json).ok()?, note).ok()?;
+        // The library writes `?` for an `Option` on the way.
+        unknown.map(|path| path.replace("?.", ""))
     }
 
     fn shape(&self, tracer: &mut Tracer) -> Shape {

@@ -6,7 +6,8 @@
 //! Invariants:
 //! - A field that no method has changed is not written again. So it keeps what an edit no longer reads.
 //! - The first call of a method with `&mut self` stores all fields, so that the object exists.
-//! - Any call stores and publishes a published field that has no state yet, so that its entity shows.
+//! - A call stores and publishes a published field that has no state yet, so that its entity shows. One that
+//!   only answers does not, so a misspelt id creates no object.
 
 use std::ops::Range;
 
@@ -49,9 +50,22 @@ pub(crate) struct StoredField {
     pub(crate) setter: Option<String>,
 }
 
+/// What a call does with the fields.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// The method takes `&mut self`.
+    #[default]
+    Change,
+    /// It takes `&self`.
+    Read,
+    /// It takes `&self`, and serves a request or a question.
+    Answer,
+}
+
 /// How the fields were before a method.
 #[derive(Default)]
 pub(crate) struct Snapshot {
+    access: Access,
     json: Vec<u8>,
     fields: Vec<Before>,
 }
@@ -68,15 +82,16 @@ impl Snapshot {
         context: &mut Context<'_>,
         fields: &[StoredField],
         object: &mut dyn State,
-        is_mutating: bool,
+        access: Access,
     ) -> Result {
+        self.access = access;
         self.json.clear();
         self.fields.clear();
         for (index, field) in fields.iter().enumerate() {
             let slot = object.slot(index);
             let is_stored = field.load(context, slot)?;
             let start = self.json.len();
-            if is_mutating {
+            if access == Access::Change {
                 field.write(slot, &mut self.json)?;
             }
             self.fields.push(Before { is_stored, json: start..self.json.len() });
@@ -89,8 +104,11 @@ impl Snapshot {
         context: &mut Context<'_>,
         fields: &[StoredField],
         object: &mut dyn State,
-        is_mutating: bool,
     ) -> Result {
+        if self.access == Access::Answer {
+            return Ok(());
+        }
+        let is_mutating = self.access == Access::Change;
         let is_created = is_mutating && !self.fields.iter().any(|before| before.is_stored);
         let start = self.json.len();
         for (index, (field, before)) in fields.iter().zip(&self.fields).enumerate() {
@@ -124,8 +142,8 @@ impl StoredField {
     fn unreadable(&self, error: &serde_json::Error) -> FunctionError {
         let Field { name, state, .. } = self.declared;
         FunctionError::terminal(format!(
-            "the stored value of `{name}` does not fit its type: {error}. Correct the type, or delete the state \
-             `{state}` with `fogfun state delete`. Then run `fogfun dlq retry`"
+            "the stored value of `{name}` does not fit its type: {error}. Correct the type, or correct the state \
+             `{state}` with `fogfun state set`. Then run `fogfun dlq retry`"
         ))
     }
 

@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use fogfun_core::admin::objects::FORGET_TOKEN;
+use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::compute::helper::Provider;
 use fogfun_core::connector::format::Format;
-use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, Outgoing, REPLY_TYPE};
+use fogfun_core::connector::{FAILURE_TYPENAME, MessageId, Outgoing, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::function::effects::{self as of_call, DelayedEffect, OperationEffect};
 use fogfun_core::function::testing::{AnyDirectory, FIRST_UNIX_MS, MemoryState};
 use fogfun_core::function::{CallClock, OperationOutcome, OperationResult};
@@ -91,7 +92,8 @@ impl Harness {
     /// If `fogfun check` would fail.
     pub fn with_module(app: impl Into<Module>, yaml: &str) -> Result<Self> {
         let module = app.into();
-        let specification = Specification::parse("module.yaml", &module.with_wiring(yaml), &|_| None);
+        let name = if yaml.is_empty() { "App" } else { "module.yaml" };
+        let specification = Specification::parse(name, &module.with_wiring(yaml), &|_| None);
         let linked = specification.and_then(|specification| Application::link(module, specification));
         Ok(Self {
             application: linked.map_err(|errors| errors.to_string())?,
@@ -130,7 +132,7 @@ impl Harness {
     /// Posts JSON to a path such as `/shop/order/17/place`, as a client that waits for the reply.
     ///
     /// # Errors
-    /// If no method has the path, or a method fails.
+    /// If no method has the path, or a method fails or refuses the request.
     pub fn request(&mut self, path: &str, json: &str) -> Result<Effects> {
         self.messages.push_back(inputs::request(&self.application, path, json)?);
         self.finish_step()
@@ -223,9 +225,23 @@ impl Harness {
         {
             self.messages.push_back(self.open.remove(position).answer(None)?);
         } else if let Some(position) = self.timers.iter().position(|timer| timer.due_ms <= now_ms) {
-            self.messages.push_back(self.timers.remove(position).message);
+            let Timer { message, token, .. } = self.timers.remove(position);
+            let asker = message.target.clone();
+            self.messages.push_back(message);
+            if let Some(question) = token.as_deref().and_then(|token| token.strip_prefix(TOKEN_PREFIX)) {
+                self.end_task(&asker, question)?;
+            }
         }
         self.deliver_all()
+    }
+
+    /// A task that the test has not answered gives up after its timeout, so that the next one can begin.
+    fn end_task(&mut self, asker: &Address, question: &str) -> Result {
+        let position = self.open.iter().position(|it| it.asker == *asker && it.is_task_of(question));
+        if let Some(position) = position {
+            self.messages.push_back(self.open.remove(position).answer(None)?);
+        }
+        Ok(())
     }
 
     fn finish_step(&mut self) -> Result<Effects> {
@@ -252,6 +268,9 @@ impl Harness {
     }
 
     fn note_reply(&mut self, reply: &TypedValue) -> Result {
+        if reply.typename == REFUSAL_TYPENAME {
+            return crate::reject(String::from_utf8_lossy(reply.bytes()));
+        }
         if reply.typename != FAILURE_TYPENAME {
             let body = Format::Text.encode(reply).map_err(|error| error.to_string())?;
             self.effects.reply = Some(String::from_utf8_lossy(&body).into_owned());
@@ -357,6 +376,11 @@ impl OpenQuestion {
             QuestionKind::Service(_, timeout_ms) => Some(timeout_ms),
             QuestionKind::Task(_) => None,
         }
+    }
+
+    fn is_task_of(&self, question: &str) -> bool {
+        let QuestionKind::Task(request) = &self.kind else { return false };
+        serde_json::from_slice::<TaskCall>(request.bytes()).is_ok_and(|call| call.is_part_of(question))
     }
 
     /// `response` has the status and the body, or is `None` for a timeout.

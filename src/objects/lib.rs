@@ -47,6 +47,7 @@ mod outputs;
 mod questions;
 mod served;
 mod shape;
+mod warnings;
 mod wiring;
 
 pub use app::App;
@@ -63,8 +64,9 @@ pub use questions::{Answer, Ask};
 /// What a method or a task returns if it can fail.
 pub type Result<T = (), E = FunctionError> = std::result::Result<T, E>;
 
-/// Refuses a message, and undoes what its method has done. An object that has asked gets the reason, and
-/// `status` raises no alarm. Any other message becomes a dead letter at once.
+/// Refuses a message, and undoes what its method has done. An object that has asked gets the reason, as
+/// does an HTTP client that waits, and `status` raises no alarm. Any other message becomes a dead letter at
+/// once.
 ///
 /// # Errors
 /// Always.

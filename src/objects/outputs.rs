@@ -161,6 +161,11 @@ impl<R> Service<(), R> {
     pub const fn get(name: &'static str, url: &'static str) -> Self {
         Self { destination: Destination::url(name, "GET", url), types: PhantomData }
     }
+
+    /// Makes the question, and fills [a placeholder](Request::fill). Without one, ask the service itself.
+    pub fn fill(self, name: &'static str, value: impl Serialize) -> Request<R> {
+        self.with(()).fill(name, value)
+    }
 }
 
 impl<Q: Serialize, R> Task<Q, R> {

@@ -40,7 +40,8 @@ impl Served {
         for method in &mut served.class.methods {
             prepare(method, tracer);
             let title = format!("{}: {}::{}", method.place, served.class.title, method.name);
-            served.class.mistakes.extend(mistake_of(method).map(|mistake| format!("{title} {mistake}")));
+            let mistake = tracer.take_mistake().map(str::to_owned).or_else(|| mistake_of(method));
+            served.class.mistakes.extend(mistake.map(|mistake| format!("{title} {mistake}")));
         }
         served.check_names();
         served
@@ -48,6 +49,9 @@ impl Served {
 
     fn add_field(&mut self, declared: Field, slot: &dyn Slot, tracer: &mut Tracer) {
         let shape = slot.shape(tracer);
+        if let Some(mistake) = tracer.take_mistake() {
+            self.add_mistake(declared.place, &format!("`{}` {mistake}", declared.name));
+        }
         let mut json = Vec::new();
         let written = slot.write(&mut json);
         let is_none_absent = json == b"null" && (shape.is_optional() || shape == Shape::Any);

@@ -71,6 +71,7 @@ impl Shape {
             Self::Any => "Any",
             Self::Scalar(name) if integer_range(name).is_some() => "int",
             Self::Scalar(name) if name == "f32" => "float",
+            Self::Scalar(name) if name == "DateTime" => "datetime",
             Self::Scalar(name) => name,
             Self::Optional(_) => "optional",
             Self::List(_) => "list",

@@ -9,7 +9,7 @@ use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::{Map, Value, json};
 
 use crate::class::{Class, Input, InputKind, Method};
-use crate::egress::{Egress, ValueKind, placeholders_in};
+use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
 use crate::outputs::To;
@@ -47,13 +47,14 @@ pub(crate) struct Wiring {
 impl Wiring {
     pub(crate) fn add(&mut self, served: &Served) {
         let class = &served.class;
+        // The setters come first, so that a method on the same topic sees the new value.
+        for field in &served.fields {
+            self.add_setter(class, field);
+        }
         for method in &class.methods {
             for input in &method.inputs {
                 self.add_input(served, method, input);
             }
-        }
-        for field in &served.fields {
-            self.add_setter(class, field);
         }
         for egress in &class.egresses {
             let is_its_setter =
@@ -113,15 +114,9 @@ impl Wiring {
         method: &str,
         place: &'static str,
     ) {
-        let id = match (keys["id"].as_str(), &class.id, &placeholders_in(topic)[..]) {
-            (Some(id), ..) => id.to_owned(),
-            (.., captures) if captures.contains(&"id") => "{id}".to_owned(),
-            (_, Some(id), _) => id.clone(),
-            (.., [capture]) => format!("{{{capture}}}"),
-            _ => {
-                let remedy = "write `{id}` in it, or add `id = \"…\"` here or to `#[function]`";
-                return self.add_mistake(place, &format!("the topic chooses no object: {remedy}"));
-            }
+        let Some(id) = class.id_of_topic(topic, &keys) else {
+            let remedy = "write `{id}` in it, or add `id = \"…\"` here or to `#[function]`";
+            return self.add_mistake(place, &format!("the topic chooses no object: {remedy}"));
         };
         let (format, value_type) = if id.contains("{/") { ("json", None) } else { decoding(payload) };
         let mut entry =

@@ -68,7 +68,9 @@ impl Zone {
 
     /// Takes the rules from the content of [`file`](Self::file). Returns whether that is a zone.
     pub fn load(&mut self, content: &[u8]) -> bool {
-        TimeZone::tzif("", content).map(|rules| self.rules = rules).is_ok()
+        TimeZone::tzif(self.name.as_deref().unwrap_or("Local"), content)
+            .map(|rules| self.rules = rules)
+            .is_ok()
     }
 
     pub fn name(&self) -> Option<&str> {

@@ -183,6 +183,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     Some(Remark::Unread { asked, reason }) => {
                         journal.next_call().unread = vec![Unread { position: 0, asked, reason }];
                     }
+                    Some(Remark::Unanswered { asked, reason }) => {
+                        self.connectors.note_unanswered(now, &asked, &reason);
+                    }
                     Some(Remark::Skipped(reason)) => {
                         self.outputs.count(if is_answer() {
                             Counter::AnswersLate

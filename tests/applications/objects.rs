@@ -1,6 +1,6 @@
 //! Objects for the tests that run them on a node. The variable `OBJECTS` chooses the application.
 //!
-//! The counter is for benches/objects.py. The others have a counterpart in tests/functions/classes.
+//! The counter is for benches/python/objects.py. Most others have a counterpart in tests/functions/classes.
 
 use fogfun::jiff::civil::Date;
 use fogfun::objects::prelude::*;
@@ -13,11 +13,16 @@ fn main() -> std::process::ExitCode {
     let app = match std::env::var("OBJECTS").as_deref() {
         Ok("parcel") => App::new("post").with::<Parcel>(),
         Ok("mixed") => App::new("fast").with::<Stock>(),
+        Ok("desk") => App::new("hotel").port(port()).with::<Desk>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         _ => App::new("city").with::<Meter>(),
     };
     fogfun::run(app.into())
+}
+
+fn port() -> u16 {
+    std::env::var("PORT").ok().and_then(|port| port.parse().ok()).expect("the test sets PORT")
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,6 +149,38 @@ impl Stock {
     #[then]
     fn priced(&self, (cents, grams): (Answer<u32>, Answer<u32>)) -> Result<String> {
         Ok(format!("{} cents, {} grams", cents?, grams?))
+    }
+}
+
+#[derive(Default, State)]
+struct Desk {
+    #[publish("out/{id}/guests")]
+    guests: u32,
+}
+
+#[function("hotel/desk")]
+impl Desk {
+    const PRINTER: Task<(), String> = Task::new("hotel/printer", |()| Err("out of paper".into()));
+
+    #[on_request]
+    fn check_in(&mut self, guests: u32) -> Result<u32> {
+        self.guests += guests;
+        if self.guests > 3 { reject("the house is full") } else { Ok(self.guests) }
+    }
+
+    #[on_request]
+    fn guests(&self) -> u32 {
+        self.guests
+    }
+
+    #[on_request]
+    fn receipt(&self, cx: &mut Cx<Self>) -> Reply<String> {
+        cx.ask_and_reply(Self::PRINTER, HOUR, cx.me().printed())
+    }
+
+    #[then]
+    fn printed(&self, receipt: Answer<String>) -> Result<String> {
+        Ok(receipt?)
     }
 }
 

@@ -6,13 +6,23 @@ mod nodes;
 mod questions;
 mod storage;
 
+use fogfun::compute::helper::Provider as _;
+use fogfun::module::{Application, Specification};
 use fogfun::objects::prelude::*;
+use fogfun::{Module, StatefulFunction};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn harness<F: Object>() -> Harness {
     Harness::new(App::new("home").with::<F>()).unwrap()
+}
+
+/// The function of an object, for a test that delivers its messages by hand.
+fn function_of<F: Object>() -> Box<dyn StatefulFunction> {
+    let module = Module::from(App::new("home").with::<F>());
+    let specification = Specification::parse("module.yaml", &module.with_wiring(""), &|_| None).unwrap();
+    Application::link(module, specification).unwrap().make_function(&F::NAME).unwrap()
 }
 
 /// Returns the text of the error, for which a node would make a dead letter.

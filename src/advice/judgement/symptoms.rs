@@ -41,7 +41,7 @@ fn of_late(queue: &QueueStatus) -> Need {
         ),
         QueueKind::Operations => (
             AlarmKind::FunctionBehind,
-            "They wait for running operations to end. Give each operation a timeout, or start fewer.",
+            "They wait for running operations to end. Make each operation or task give up by itself after a while, or start fewer.",
         ),
         QueueKind::Results | QueueKind::Questions => (
             AlarmKind::ResultsLate,

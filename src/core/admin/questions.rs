@@ -8,6 +8,7 @@ use crate::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAn
 use crate::value::request::{HttpRequest, REQUEST_TYPENAME};
 
 pub const STATE_TYPENAME: &str = "fogfun.types/questions";
+pub const TASKS_TYPENAME: &str = "fogfun.types/tasks";
 pub const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
 pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The tokens of the questions' timers begin with this.
@@ -65,6 +66,7 @@ pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {
         TIMEOUT_TYPENAME => (json().and_then(|it| timeout(&it)), "a timeout"),
         CONTINUATION_TYPENAME => (json().and_then(|it| continuation(&it)), "a continuation"),
         STATE_TYPENAME => (json().and_then(|it| state(&it)), "open questions"),
+        TASKS_TYPENAME => (json().and_then(|it| tasks(&it)), "tasks"),
         _ => return None,
     };
     let text = text.unwrap_or_else(|| kind.to_owned());
@@ -104,6 +106,12 @@ fn timeout(timeout: &Value) -> Option<String> {
 
 fn continuation(question: &Value) -> Option<String> {
     Some(format!("continues with {}", text_of_call(&question["then"])?))
+}
+
+fn tasks(tasks: &Value) -> Option<String> {
+    let (first, waiting) = tasks.as_array()?.split_first()?;
+    let more = if waiting.is_empty() { String::new() } else { format!(", then {} more", waiting.len()) };
+    Some(format!("runs {} {}{more}", first["task"].as_str()?, first["value"]))
 }
 
 fn state(state: &Value) -> Option<String> {

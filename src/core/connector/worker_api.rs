@@ -254,6 +254,8 @@ pub const REPLY_TYPE: TypeName = TypeName::from_static("fogfun/http");
 
 /// The type name of the reply that tells a waiting client that its request has become a dead letter.
 pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
+/// The type name of the reply that tells a waiting client why its request was refused. The value is text.
+pub const REFUSAL_TYPENAME: &str = "fogfun.types/request-refused";
 /// The type name of an undecoded payload.
 pub const UNDECODED_TYPENAME: &str = "fogfun.types/payload";
 /// What is remembered and used, but not changed, is rewritten once in this time, to postpone its expiry.

@@ -89,6 +89,8 @@ pub struct Context<'a> {
 pub enum Remark {
     /// The function could not read the answer of this egress or function type.
     Unread { asked: String, reason: String },
+    /// This task has failed, or has not ended in time.
+    Unanswered { asked: String, reason: String },
     /// The function has had no use for the message, for this reason.
     Skipped(String),
 }
@@ -133,6 +135,11 @@ impl<'a> Context<'a> {
     #[doc(hidden)]
     pub fn note_unread(&mut self, asked: &str, reason: &str) {
         self.remark = Some(Remark::Unread { asked: asked.to_owned(), reason: reason.to_owned() });
+    }
+
+    #[doc(hidden)]
+    pub fn note_unanswered(&mut self, asked: &str, reason: &str) {
+        self.remark = Some(Remark::Unanswered { asked: asked.to_owned(), reason: reason.to_owned() });
     }
 
     #[doc(hidden)]

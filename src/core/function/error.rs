@@ -125,7 +125,8 @@ impl fmt::Display for FunctionError {
 
 impl fmt::Debug for FunctionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FunctionError").field("text", &self.0.text).field("source", &self.0.source).finish()
+        // The text includes that of the source. A test that returns the error prints it in this form.
+        fmt::Display::fmt(self, f)
     }
 }
 

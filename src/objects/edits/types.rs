@@ -8,6 +8,8 @@ use crate::shape::{Attribute, Shape, Structs, integer_range};
 pub(super) struct Comparison<'a> {
     before: &'a Structs,
     now: &'a Structs,
+    /// The language of the old code.
+    former: Language,
     /// The language of the new code.
     pub(super) language: Language,
     /// The remedy for a type that no longer fits.
@@ -17,8 +19,14 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn new(before: &'a Structs, now: &'a Structs, language: Language, remedy: &'a str) -> Self {
-        Self { before, now, language, remedy, open: Vec::new() }
+    pub(super) fn new(
+        before: &'a Structs,
+        now: &'a Structs,
+        languages: [Language; 2],
+        remedy: &'a str,
+    ) -> Self {
+        let [former, language] = languages;
+        Self { before, now, former, language, remedy, open: Vec::new() }
     }
 
     /// `path` names the value.
@@ -41,6 +49,12 @@ impl<'a> Comparison<'a> {
             }
             (_, Shape::Union(options)) if !old.is_optional() => self.of_union(old, new, options, path),
             (Shape::Struct(old), Shape::Struct(new)) => self.of_struct(old, new, path),
+            // JSON has each key as a text.
+            (Shape::Map(_, old), Shape::Map(key, new))
+                if key.kind() == "str" && self.language == Language::Rust =>
+            {
+                self.problems(old, new, &inner)
+            }
             (Shape::Map(old_key, old), Shape::Map(new_key, new)) => {
                 [self.problems(old_key, new_key, &inner), self.problems(old, new, &inner)].concat()
             }
@@ -111,6 +125,7 @@ impl<'a> Comparison<'a> {
             (Some(old), ..) => old.iter().all(|value| is_of_kind(value, new.kind())),
             (.., Shape::Struct(_), Shape::Map(key, item)) => key.kind() == "str" && **item == Shape::Any,
             (.., Shape::Scalar(old), Shape::Scalar(new)) => self.is_wider_scalar(old, new),
+            (.., Shape::Scalar(old), _) => old == "bytes" && new.is_bytes(),
             _ => old == new,
         }
     }
@@ -123,7 +138,9 @@ impl<'a> Comparison<'a> {
         match (old, new) {
             ("f32" | "timedelta", "float") | ("f32" | "float", "Decimal") => true,
             ("date", "datetime") => self.language == Language::Python,
-            ("ZonedDateTime", "datetime") => self.language == Language::Rust,
+            ("date", "DateTime") => true,
+            // Rust has no types for these.
+            ("str", "Decimal") | ("float", "timedelta") => self.former == Language::Rust,
             ("bool" | "f32" | "float" | "timedelta" | "bytes" | "base64" | "None", "str") => false,
             _ => old == new || new == "str",
         }
@@ -136,8 +153,15 @@ impl<'a> Comparison<'a> {
             ("int" | "float", "float") => "would lose digits",
             _ => "make dead letters unless they fit",
         };
+        let has_variants = |shape: &Shape| matches!(shape, Shape::Choice(_) | Shape::Union(_));
+        let remedy = match self.language {
+            Language::Rust if has_variants(new) && (has_variants(old) || old.kind() == "dataclass") => {
+                "If you have renamed a variant, give it its old name with `#[serde(alias = \"…\")]`"
+            }
+            _ => self.remedy,
+        };
         let [old, new] = [old, new].map(|shape| self.language.type_text(shape));
-        format!("{path} was `{old}` and is now `{new}`, so stored values {harm}. {}", self.remedy)
+        format!("{path} was `{old}` and is now `{new}`, so stored values {harm}. {remedy}")
     }
 }
 

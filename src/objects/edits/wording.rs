@@ -72,7 +72,7 @@ impl Language {
     pub(super) fn default_of_attribute(self) -> &'static str {
         match self {
             Python => "Give it a default",
-            Rust => "Mark it with `#[serde(default)]`",
+            Rust => "If it is new, mark it with `#[serde(default)]`",
         }
     }
 

@@ -32,7 +32,10 @@ pub(crate) fn on_outcome(context: &mut Context<'_>, result: OperationResult) -> 
         OperationOutcome::Success(value) => {
             RawAnswer { value: serde_json::from_slice(value.bytes())?, ..answer }
         }
-        OperationOutcome::Failure(reason) => answer.unknown(&reason),
+        OperationOutcome::Failure(reason) => {
+            context.note_unanswered(&task, &reason);
+            answer.unknown(&reason)
+        }
         OperationOutcome::Unknown => answer.unknown(INTERRUPTED),
     };
     take(context, &task, answer)?;
@@ -48,7 +51,7 @@ pub(crate) fn on_timeout(context: &mut Context<'_>, message: &TypedValue) -> Res
     let ticket = timer["ticket"].as_str().unwrap_or_default();
     let mut questions = OpenQuestions::load(context)?;
     let Some(mut open) = questions.0.remove(ticket) else { return Ok(()) };
-    let withdrawn = tasks::withdraw(context, ticket)?;
+    let withdrawn = tasks::on_timeout(context, ticket)?;
     for (number, answer) in open.answers.iter_mut().enumerate().filter(|(_, answer)| answer.is_none()) {
         let failure = RawAnswer::default();
         let has_not_begun = withdrawn.contains(&format!("{ticket}.{number}"));

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
-use fogfun_core::connector::{FAILURE_TYPENAME, REPLY_TYPE};
+use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, TypeName, TypedValue};
 use serde::{Deserialize, Serialize};
@@ -97,6 +97,11 @@ impl ReplyTo {
             RawAnswer { value: Some(json), ..self.answer() }.to_value()
         };
         self.send(context, value)
+    }
+
+    /// A client gets the status 422 with the reason.
+    pub(crate) fn send_refusal(self, context: &mut Context<'_>, reason: &str) -> Result {
+        self.send(context, json_value(REFUSAL_TYPENAME, reason.as_bytes()))
     }
 
     /// A client gets the status 500 without the reason, which may be a service's.

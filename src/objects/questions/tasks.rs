@@ -7,6 +7,7 @@
 //!   thread.
 //! - Any other task leaves at its timeout. So none begins later, and the open questions bound the list.
 
+use fogfun_core::admin::questions::TASKS_TYPENAME;
 use fogfun_core::{Context, FunctionError, TypeName};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -25,6 +26,12 @@ pub(crate) struct TaskCall {
     pub(super) ticket: String,
     pub(super) task: String,
     pub(crate) value: Box<RawValue>,
+}
+
+impl TaskCall {
+    pub(crate) fn is_part_of(&self, question: &str) -> bool {
+        self.ticket.rsplit_once('.').is_some_and(|(of, _)| of == question)
+    }
 }
 
 pub(super) fn add(context: &mut Context<'_>, call: TaskCall) -> Result {
@@ -51,15 +58,16 @@ pub(super) fn on_ended(context: &mut Context<'_>, ticket: &str) -> Result<Vec<(T
     Ok(refused)
 }
 
-/// Removes the tasks of a question that have not begun, and returns their tickets.
-pub(super) fn withdraw(context: &mut Context<'_>, question: &str) -> Result<Vec<String>> {
+/// Removes the tasks of a question that have not begun by its timeout, and returns their tickets.
+pub(super) fn on_timeout(context: &mut Context<'_>, question: &str) -> Result<Vec<String>> {
     let mut calls = load(context)?;
-    if calls.len() < 2 {
+    if !calls.iter().any(|call| call.is_part_of(question)) {
         return Ok(Vec::new());
     }
-    let is_its_part =
-        |call: &mut TaskCall| call.ticket.rsplit_once('.').is_some_and(|(of, _)| of == question);
-    let withdrawn = calls.extract_if(1.., is_its_part).map(|call| call.ticket).collect();
+    let running =
+        format!("it is still running for the id `{}` after the timeout", context.self_address().id());
+    context.note_unanswered(&calls[0].task, &running);
+    let withdrawn = calls.extract_if(1.., |call| call.is_part_of(question)).map(|call| call.ticket).collect();
     store(context, &calls)?;
     Ok(withdrawn)
 }
@@ -78,8 +86,5 @@ fn load(context: &mut Context<'_>) -> Result<Vec<TaskCall>> {
 
 fn store(context: &mut Context<'_>, calls: &[TaskCall]) -> Result {
     let json = serde_json::to_vec(calls)?;
-    context.store(
-        &STATE,
-        (!calls.is_empty()).then(|| json_value(fogfun_core::value::json::JSON_TYPENAME, &json)),
-    )
+    context.store(&STATE, (!calls.is_empty()).then(|| json_value(TASKS_TYPENAME, &json)))
 }

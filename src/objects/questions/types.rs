@@ -7,13 +7,13 @@ use serde_json::value::RawValue;
 
 use crate::Result;
 use crate::call::{Call, Message};
-use crate::outputs::{Asked, Placeholders, Request};
+use crate::outputs::{Asked, Placeholders, Request, Service, Task};
 
 /// What a `#[then]` method gets: the result of a question, or why it has none.
 pub type Answer<T> = std::result::Result<T, Failed>;
 
 /// What [`Cx::ask`](crate::Cx::ask) takes: a [`Call`] or a [`Request`], two or three of them as a tuple, or
-/// any number of one type in a `Vec`.
+/// any number of one type in a `Vec`. A [`Service`] or a [`Task`] that takes `()` is its own request.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be asked",
     note = "ask a method as in `Stock::of(id).reserve(2)`, or a `Service` or `Task` as in `Self::BANK.with(value)`"
@@ -56,6 +56,22 @@ impl<R> Single for Request<R> {
     fn into_part(self) -> Result<Part> {
         let Self { asked, body, placeholders, .. } = self;
         Ok(Part(PartKind::Outside { asked, body: body?, placeholders }))
+    }
+}
+
+impl<R> Single for Service<(), R> {
+    type Result = R;
+
+    fn into_part(self) -> Result<Part> {
+        self.with(()).into_part()
+    }
+}
+
+impl<R> Single for Task<(), R> {
+    type Result = R;
+
+    fn into_part(self) -> Result<Part> {
+        self.with(()).into_part()
     }
 }
 

@@ -147,8 +147,14 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
         deserialize_f32 => Form::Scalar("f32"),
         deserialize_f64 => Form::Scalar("float"),
         deserialize_char => Form::Scalar("char"),
-        deserialize_str => Form::Scalar("str"),
         deserialize_string => Form::Scalar("str"),
+    }
+
+    /// No sample tells these two of jiff's times from the others. The name of the visitor does.
+    fn deserialize_str<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
+        let is_of = |owner: &str| type_name::<V>().contains(&format!("::deserialize::{owner}Visitor"));
+        let name = ["DateTime", "ZonedDateTime"].into_iter().find(|name| is_of(name));
+        self.visit(Form::Scalar(name.unwrap_or("str")), visitor)
     }
 
     fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -18,6 +18,7 @@ pub struct Tracer {
     pub(crate) structs: Structs,
     /// The shape of each struct and enum by its identity. It has no sample yet while its parts are traced.
     known: BTreeMap<&'static str, Traced>,
+    has_found_zone: bool,
 }
 
 #[derive(Clone)]
@@ -38,12 +39,11 @@ const DEPTH_MAX: usize = 16;
 /// A longer tuple is an array, whose items all have the type of the first.
 const TUPLE_LENGTH_MAX: usize = 16;
 /// The kinds of types that are stored as text, each with a text that no earlier kind accepts.
-const TEXTS: [(&str, &str); 9] = [
+const TEXTS: [(&str, &str); 8] = [
     ("str", "any text"),
     ("date", "2000-01-01"),
     ("time", "07:30:00"),
     ("datetime", "2000-01-01T00:00:00Z"),
-    ("ZonedDateTime", "2000-01-01T00:00:00+00:00[UTC]"),
     ("Span", "PT1S"),
     ("Decimal", "1"),
     ("IpAddr", "127.0.0.1"),
@@ -53,6 +53,14 @@ const TEXTS: [(&str, &str); 9] = [
 impl Tracer {
     pub fn shape_of<T: DeserializeOwned>(&mut self) -> Shape {
         Walk { tracer: self, probe: probe::<T>, path: Vec::new() }.trace().shape
+    }
+
+    /// Says what is wrong with the types that were traced since the last call.
+    pub(crate) fn take_mistake(&mut self) -> Option<&'static str> {
+        std::mem::take(&mut self.has_found_zone).then_some(
+            "has a `ZonedDateTime`, whose zone could not be read back. Take a `Timestamp`, as from \
+             `cx.now().timestamp()`",
+        )
     }
 
     /// Reserves a name that no struct of Python has either.
@@ -71,6 +79,11 @@ impl Walk<'_> {
             Form::Any => self.any(),
             Form::Unit => sampled(Shape::scalar("None"), "null"),
             Form::Scalar("str") => self.text(),
+            Form::Scalar(name @ "DateTime") => sampled(Shape::scalar(name), "\"2000-01-01T00:00:00\""),
+            Form::Scalar("ZonedDateTime") => {
+                self.tracer.has_found_zone = true;
+                self.any()
+            }
             Form::Scalar(name @ "bool") => sampled(Shape::scalar(name), "true"),
             Form::Scalar(name @ "char") => sampled(Shape::scalar(name), "\"a\""),
             Form::Scalar(name) => sampled(Shape::scalar(name), "1"),

@@ -53,6 +53,13 @@ impl Failures {
     }
 }
 
+impl super::Connectors {
+    #[cold]
+    pub(crate) fn note_unanswered(&mut self, now: Instant, asked: &str, reason: &str) {
+        self.failures.add(now, asked, QuestionFailure::Unanswered, reason, false);
+    }
+}
+
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn failed_questions(&self) -> Vec<FailedQuestions> {
         self.connectors.failures.0.clone()

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use fogfun::Module;
 use fogfun::jiff::Timestamp;
-use fogfun::jiff::civil::Date;
+use fogfun::jiff::civil::{Date, DateTime};
 use fogfun::objects::edits::{Rename, warnings};
 use fogfun::objects::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -179,6 +179,14 @@ fn of_fields() -> Vec<Case> {
         ),
         quiet().python("Optional[date] = None", "datetime = datetime.min", ""),
         warns("was `Date`").rust(&meter!({ day: Option<Date> }), meter!({ day: Option<Timestamp> }), ""),
+        warns("was `DateTime` and is now `Date`").rust(&meter!({ day: DateTime }), meter!({ day: Date }), ""),
+        quiet().rust(&meter!({ day: Date }), meter!({ day: DateTime }), ""),
+        quiet().rust(&meter!({ by: BTreeMap<u8, u8> }), meter!({ by: BTreeMap<String, u8> }), ""),
+        warns("the broker keeps its values on `kept`").rust(
+            &meter!({ #[publish("kept")] count: i64 }),
+            count.clone(),
+            "",
+        ),
         warns("Meter.kept still expire 60 s").python("Field(0, expires=60)", "0", ""),
         warns("reach `kept` only when they change")
             .python("expires=60", "expires=60, publish='kept'", "")
@@ -228,6 +236,8 @@ fn of_inner_types() -> Vec<Case> {
         quiet()
             .python(", \"hot\"]", ", \"hot\", \"off\"]", "")
             .rust(&mode, mode!(Off, Eco, Hot { celsius: f64 }), ""),
+        warns("renamed a variant").rust(&mode!(Eco, Hot), mode!(Eco, Warm), ""),
+        quiet().rust(&mode!(Eco, Hot), mode!(Eco, #[serde(alias = "Hot")] Warm), ""),
         warns("Meter.mode.Hot.celsius was `f64`").rust(&mode, mode!(Eco, Hot { celsius: u8 }), ""),
         warns("the member `HIGH` of Meter.level has another value").python("LOW HIGH", "LOW MID HIGH", ""),
         quiet().python("LOW HIGH", "LOW HIGH TOP", ""),

@@ -191,6 +191,11 @@ struct Mistaken {
     twin: u32,
     #[publish("a/{id}", retian = true)]
     misspelt: u32,
+    #[publish("a/{id}")]
+    rival: u32,
+    #[publish("a")]
+    shared: u32,
+    seen: Vec<fogfun::jiff::ZonedDateTime>,
 }
 
 #[function("home/mistaken")]
@@ -230,11 +235,53 @@ fn a_mistake_in_a_declaration_names_its_line_and_its_remedy() {
         ("const LOST", "no method takes these windows: mark one with `#[on_window(Self::LOST)]`"),
         ("fn two_payloads", "Mistaken::two_payloads has the parameters `sensro`, `level`"),
         ("#[on(\"a/b\")]", "the topic chooses no object"),
+        ("seen: Vec", "`seen` has a `ZonedDateTime`"),
+        ("rival: u32", "another field is published on `a/{id}`"),
+        ("shared: u32", "all ids publish this field on `a`"),
+        ("#[on(\"a/{id}/{sensor}", "no parameter of Mistaken::two_payloads takes `{sensor}`"),
         ("fn unfilled", "Mistaken::unfilled gets no `count` from a schedule"),
         ("#[function(\"home/room\")]", "Room never runs, because the `App` lacks it: add `.with::<Room>()`"),
     ] {
         assert_says(&printed, &format!("inputs.rs:{}: {words}", line_of(code)));
     }
+}
+
+#[test]
+fn a_schedule_that_would_never_call_an_object_is_a_warning() {
+    #[derive(Default, State)]
+    struct Poller {
+        polls: u32,
+    }
+    #[function("home/poller")]
+    impl Poller {
+        #[on_schedule(every = HOUR)]
+        fn poll(&mut self) {
+            self.polls += 1;
+        }
+    }
+    let printed = Module::from(App::new("home").with::<Poller>()).built_in().objects.unwrap();
+    assert_says(&printed, "calls each Poller that has stored something, but no input creates one");
+}
+
+#[test]
+fn a_method_on_the_topic_of_a_settable_field_sees_the_new_value() -> Result {
+    #[derive(Default, State)]
+    struct Heater {
+        #[publish("heater/{id}", settable)]
+        target: u8,
+    }
+    #[function("home/heater")]
+    impl Heater {
+        const VALVE: Output<u8> = Output::new("valve/{id}");
+
+        #[on("heater/{id}/set")]
+        fn changed(&self, cx: &mut Cx<Self>) {
+            cx.publish(Self::VALVE, self.target);
+        }
+    }
+    let effects = harness::<Heater>().publish("heater/a/set", "21")?;
+    assert_eq!(effects.published, [("heater/a", "21"), ("valve/a", "21")]);
+    Ok(())
 }
 
 const STRAY: Output<u32> = Output::new("stray");

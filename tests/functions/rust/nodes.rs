@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
+use super::assert_says;
 use crate::functions::classes::{Home, wait_subscribed};
 use crate::functions::objects::{expect, import_of, run, topics, wait_topic};
 use crate::support::mosquitto::free_port;
@@ -81,6 +82,7 @@ fn an_operator_corrects_exports_imports_and_removes_an_object() {
     wait_until("why has the skip", PATIENCE, || run(&node, "why city/meter/007").1.contains("skipped"));
 
     expect(&node, "state set city/meter/007 tariff 12,50", 2, "`tariff` cannot take this value");
+    expect(&node, r#"state set city/meter/007 places [{"street":"a","no":1}]"#, 2, "has no field `0.no`");
     expect(&node, "state set city/meter/007 litres 70", 0, "set to 70; it was 5");
     wait_topic(&home.out, "out/007/litres", "70");
     expect(&node, "timers city/meter", 0, "reading(0)");
@@ -166,6 +168,37 @@ fn python_and_rust_ask_each_other_in_one_module_and_a_rejection_raises_no_alarm(
     wait_topic(&home.out, "out/2", "rejected: sold out");
     expect(&node, "status", 0, "All is well");
     expect(&node, "state export shop/stock", 0, "id,sold\ntea,4");
+}
+
+#[test]
+fn a_client_gets_the_reason_of_a_rejection_and_status_names_a_failed_task() {
+    let Some(home) = Home::new("out/#") else { return };
+    let mut node = node_of(&home);
+    let port = free_port();
+    node.start_with(&[("OBJECTS", "desk"), ("PORT", &port.to_string())]);
+    node.wait_ready();
+    let post = |path: &str, json: &str| {
+        let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        let head = "host: a\r\nconnection: close\r\nprefer: wait=60\r\ncontent-type: application/json";
+        let length = json.len();
+        write!(
+            client,
+            "POST /hotel/desk/{path} HTTP/1.1\r\n{head}\r\ncontent-length: {length}\r\n\r\n{json}"
+        )
+        .unwrap();
+        let response = std::io::read_to_string(client).unwrap();
+        format!("{} {}", &response[9..12], response.split_once("\r\n\r\n").unwrap().1.trim_end())
+    };
+    assert_eq!(post("a/check_in", "2"), "200 2");
+    assert_eq!(post("a/check_in", "2"), "422 the house is full");
+    assert_says(&post("a/check_in", "{}"), "422 Desk::check_in cannot read `guests`");
+    assert_eq!(post("typo/guests", "{}"), "200 0");
+    assert_eq!(run(&node, "state export hotel/desk").1.trim_end(), "id,guests\na,2");
+    assert_eq!(node.ask(&["dlq", "list"])["letters"], serde_json::json!([]));
+
+    assert_says(&post("a/receipt", "{}"), "500 the request has failed");
+    assert_says(&run(&node, "status").1, "A question to hotel/printer has failed: out of paper");
+    assert_says(&run(&node, "why hotel/desk/a").1, "runs hotel/printer null");
 }
 
 #[test]

@@ -1,9 +1,15 @@
 //! Each question gets exactly one continuation. The P numbers are those of protocols/questions.md.
 
+use fogfun::function::{OperationOutcome, OperationResult};
 use fogfun::objects::prelude::*;
+use fogfun::remote::method::CALL_TYPENAME;
+use fogfun::testing::Harness as OneFunction;
 use fogfun::testing::Run;
+use fogfun::value::json::JSON_TYPENAME;
+use fogfun::value::message::Message;
+use fogfun::{Address, Context, TypedValue};
 
-use super::{HOUR, SECOND, assert_says, failure};
+use super::{HOUR, SECOND, assert_says, failure, function_of};
 
 #[derive(Default, State)]
 struct Stock {
@@ -79,7 +85,7 @@ impl Order {
 
     #[on_request]
     fn offer(&self, cx: &mut Cx<Self>) -> Reply<String> {
-        let pages = Self::PAGES.with(()).fill("page", 2).fill("t", "top").fill("login", "secret");
+        let pages = Self::PAGES.fill("page", 2).fill("t", "top").fill("login", "secret");
         let three = (Stock::of("tea").price(cx.id().to_owned()), pages, Self::PORT.with(1));
         cx.ask_and_reply(three, HOUR, cx.me().offered())
     }
@@ -178,12 +184,34 @@ fn an_object_runs_one_task_at_a_time_and_none_after_its_timeout() -> Result {
     let expected = "read: 10, unknown (the timeout has passed), rejected (an earlier task of this object is still running)";
     assert_eq!(harness.advance(10 * SECOND)?.published, [("log/1", expected)]);
 
-    // P1: the late result is dropped, and only then does the next task begin.
-    assert!(harness.send(Order::of("1").read(vec![4]))?.asked.is_empty());
-    let late = harness.answer("shop/port", "20")?;
-    assert!(late.published.is_empty());
-    assert_eq!(late.asked, [("shop/port", "4")]);
+    assert_eq!(harness.send(Order::of("1").read(vec![4]))?.asked, [("shop/port", "4")]);
     assert_eq!(harness.answer("shop/port", "40")?.published, [("log/1", "read: 40")]);
+    Ok(())
+}
+
+#[test]
+fn p1_a_task_that_outlives_its_timeout_holds_up_the_next_and_its_result_is_dropped() -> Result {
+    let mut function = function_of::<Order>();
+    let mut order = OneFunction::new(move |context: &mut Context<'_>, message: &TypedValue| {
+        function.invoke(context, message)
+    });
+    let address = Address::new(Order::NAME, "1")?;
+    let message = |argument| Message {
+        target: address.clone(),
+        caller: Some(address.clone()),
+        argument,
+        headers: None,
+    };
+    let read = message(TypedValue::new(CALL_TYPENAME, &br#"{"method": "read", "args": [[1]]}"#[..]));
+    let first = order.deliver(&read)?.operations[0].clone();
+    order.advance_timers(10 * SECOND)?;
+    assert!(order.deliver(&read)?.operations.is_empty());
+
+    let outcome = OperationOutcome::Success(TypedValue::new(JSON_TYPENAME, &b"2"[..]));
+    let result = OperationResult { operation: first.operation, request: first.request, outcome };
+    let late = order.deliver(&message(result.into()))?;
+    assert_eq!(late.operations.len(), 1);
+    assert!(late.messages.is_empty());
     Ok(())
 }
 

@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use fogfun::compute::helper::Provider as _;
 use fogfun::function::effects::Effects;
-use fogfun::module::{Application, Specification};
 use fogfun::objects::prelude::*;
 use fogfun::testing::Harness as OneFunction;
 use fogfun::value::message::Message;
-use fogfun::{Address, Context, Headers, Module, PersistedValue, StatefulFunction, TypeName, TypedValue};
+use fogfun::{Address, Context, Headers, PersistedValue, StatefulFunction, TypeName, TypedValue};
 use serde::{Deserialize, Serialize};
 
-use super::assert_says;
+use super::{assert_says, function_of};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Month {
@@ -72,13 +70,6 @@ impl Counter {
     }
 
     fn off(&self) {}
-}
-
-/// The function of an object, which a `PersistedValue` may precede.
-fn function_of<F: Object>() -> Box<dyn StatefulFunction> {
-    let module = Module::from(App::new("home").with::<F>());
-    let specification = Specification::parse("module.yaml", &module.with_wiring(""), &|_| None).unwrap();
-    Application::link(module, specification).unwrap().make_function(&F::NAME).unwrap()
 }
 
 fn record(function_type: TypeName, method: &str, value: impl Into<TypedValue>) -> Message {

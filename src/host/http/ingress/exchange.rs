@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::connector::FAILURE_TYPENAME;
 use fogfun_core::connector::Taken;
 use fogfun_core::connector::io::Parcel;
+use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::{TypedValue, suggest};
 use fogfun_http::Whole;
@@ -153,6 +153,10 @@ async fn take(
             // The reason quotes the program's code, and the port has no password.
             let text = "the request has failed, and is a dead letter: `fogfun dlq list` says why";
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
+        }
+        Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {
+            counters.replied += 1;
+            Ok(answer::text(StatusCode::UNPROCESSABLE_ENTITY, &String::from_utf8_lossy(value.bytes())))
         }
         Answer::Replied(value) => {
             counters.replied += 1;

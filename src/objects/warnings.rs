@@ -1,0 +1,82 @@
+//! What `check` warns of: objects that run, but probably not as their author has meant.
+//!
+//! Each warning begins with its place. `served` finds the mistakes that keep an application from starting.
+
+use fogfun_core::TypeName;
+
+use crate::class::{Class, Compiled, Input, InputKind, Method};
+use crate::egress::placeholders_in;
+use crate::served::Served;
+
+/// Warns of each object of the program that the application lacks. The compiler cannot find those.
+pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for Compiled { name, title, place } in inventory::iter::<Compiled> {
+        if function_types.iter().all(|bound| bound.as_str() != *name) {
+            warnings.push(format!(
+                "{place}: {title} never runs, because the `App` lacks it: add `.with::<{title}>()`"
+            ));
+        }
+    }
+    warnings.sort();
+    warnings
+}
+
+/// `is_alone` says that the application has no other type of object, which could call this one.
+pub(crate) fn of_object(served: &Served, is_alone: bool) -> Vec<String> {
+    let class = &served.class;
+    let mut warnings = of_published(served);
+    for method in &class.methods {
+        warnings.extend(method.inputs.iter().filter_map(|input| of_captures(class, method, input)));
+    }
+    if is_alone {
+        warnings.extend(of_idle_schedule(served));
+    }
+    warnings
+}
+
+/// A parameter whose name is misspelt would get the payload.
+fn of_captures(class: &Class, method: &Method, input: &Input) -> Option<String> {
+    let InputKind::Topic(topic, keys) = &input.kind else { return None };
+    let id = class.id_of_topic(topic, keys)?;
+    let is_used = |name: &str| {
+        placeholders_in(&id).contains(&name) || method.parameters.iter().any(|it| it.name == name)
+    };
+    let unused = placeholders_in(topic).into_iter().find(|name| !is_used(name))?;
+    Some(format!(
+        "{}: no parameter of {}::{} takes `{{{unused}}}`: name one `{unused}`, or write `+` in the topic",
+        input.place, class.title, method.name
+    ))
+}
+
+fn of_published(served: &Served) -> Vec<String> {
+    let has_many_ids = served.class.methods.iter().flat_map(Method::topics).any(|it| it.contains("{id}"));
+    let mut warnings = Vec::new();
+    let mut earlier = Vec::new();
+    for field in served.fields.iter().map(|field| &field.declared) {
+        let Some((topic, keys)) = &field.topic else { continue };
+        let place = field.place;
+        if earlier.contains(&(topic, &keys["broker"])) {
+            warnings.push(format!("{place}: another field is published on `{topic}`: choose another topic"));
+        } else if has_many_ids && !topic.contains("{id}") {
+            warnings.push(format!("{place}: all ids publish this field on `{topic}`: write `{{id}}` in it"));
+        }
+        earlier.push((topic, &keys["broker"]));
+    }
+    warnings
+}
+
+fn of_idle_schedule(Served { class, fields, .. }: &Served) -> Option<String> {
+    let mut inputs = class.methods.iter().flat_map(|method| &method.inputs);
+    let lacks_id = |input: &Input| matches!(&input.kind, InputKind::Schedule(keys) if keys["id"].is_null());
+    let is_settable = fields.iter().any(|field| field.setter.is_some());
+    if class.id.is_some() || is_settable || !inputs.clone().all(lacks_id) {
+        return None;
+    }
+    Some(format!(
+        "{}: this schedule calls each {} that has stored something, but no input creates one: add \
+         `id = \"main\"` to `#[function]`",
+        inputs.next()?.place,
+        class.title
+    ))
+}
