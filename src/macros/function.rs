@@ -34,6 +34,9 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
         const _: () = {
             use ::fogfun::objects::generated;
 
+            // Unlike an associated constant, this one is checked before it is used.
+            const _: ::fogfun::TypeName = #function_type;
+
             generated::inventory::submit!(generated::Compiled { name: #name, title: #title, place: #place });
 
             pub struct #handle(generated::Target);

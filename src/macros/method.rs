@@ -97,7 +97,7 @@ impl<'a> Method<'a> {
 
     /// Reads the arguments, calls the method, and passes on what it returns.
     pub(crate) fn call(&self) -> TokenStream {
-        let [cx, arguments, returned] = ["cx", "arguments", "returned"].map(local);
+        let [cx, arguments, mut returned] = ["cx", "arguments", "returned"].map(local);
         let names: Vec<Ident> = (0..self.parameters.len()).map(|at| local(&format!("value{at}"))).collect();
         let values = self.parameters.iter().map(Parameter::value);
         let passed_cx = self.takes_cx.then(|| quote!(#cx,));
@@ -105,6 +105,7 @@ impl<'a> Method<'a> {
         let ident = &signature.ident;
         let shape = Returned::of(&signature.output);
         let span = shape.value.span();
+        returned.set_span(returned.span().located_at(span));
         let unwrap =
             shape.can_fail.then(|| quote_spanned!(span=> let #returned = generated::succeeded(#returned)?;));
         let finish = if shape.is_reply { quote_spanned!(span=> reply) } else { quote_spanned!(span=> value) };
