@@ -22,17 +22,14 @@ def text(content: bytes) -> bytes:
     return len(content).to_bytes(2, "big") + content
 
 
-READINGS = [
-    packet(
-        PUBLISH,
-        text(b"in/%d" % (at % IDS)) + (at + 1).to_bytes(2, "big") + b'{"celsius": 21.5, "battery": 87}',
-    )
-    for at in range(PACKET_IDS)
-]
+def readings(payload: bytes) -> list[bytes]:
+    heads = (text(b"in/%d" % (at % IDS)) + (at + 1).to_bytes(2, "big") for at in range(PACKET_IDS))
+    return [packet(PUBLISH, head + payload) for head in heads]
 
 
 class Load:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, payload: bytes = b'{"celsius": 21.5, "battery": 87}') -> None:
+        self.readings = readings(payload)
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.sent = 0
@@ -74,7 +71,7 @@ class Load:
 
     def publish(self, count: int) -> None:
         self.socket.sendall(
-            b"".join([READINGS[at % PACKET_IDS] for at in range(self.sent, self.sent + count)])
+            b"".join([self.readings[at % PACKET_IDS] for at in range(self.sent, self.sent + count)])
         )
         self.sent += count
 

@@ -245,6 +245,24 @@ def aarch64(site: Site, release: Release) -> None:
         user.type("fogfun deploy")
 
 
+def rust_aarch64(site: Site, release: Release) -> None:
+    """The laptop has this machine's Rust and its crates, and no network."""
+    user = User(site, "laptop", release.environment)
+    user.create_in_rust()
+    with user.books("°C", "objects in Rust are built for arm64, and run on a board without FogFun"):
+        user.expect("fogfun deploy pi@attic", "aarch64-unknown-linux-gnu", "Deployed.")
+    with user.books(
+        "degrees", "their update warns of a renamed field, and keeps the counts with its old name"
+    ):
+        user.edit("count: u64", "readings: u64")
+        user.edit("self.count", "self.readings")
+        user.edit("°C", "degrees")
+        user.expect("fogfun deploy --dry-run", "the field Room.count is gone")
+        user.edit("readings: u64", '#[stored("count")] readings: u64')
+        assert "warning" not in user.expect("fogfun deploy", "Deployed.")
+    user.expect("fogfun state export home/room --on attic", "id,readings", "kitchen,")
+
+
 def awkward_login(user: User) -> None:
     """The laptop's SSH has a RemoteCommand, the board counts failed logins, and the user mistypes once."""
     settings = user.site.ssh_settings.read_text()
@@ -430,6 +448,7 @@ TRIALS = {
     "upgraded-services": (upgraded_services, Booted),
     "upgraded-swarm": (upgraded_swarm, WithDocker),
     "aarch64": (aarch64, Booted),
+    "rust-aarch64": (rust_aarch64, Booted),
 }
 
 
@@ -439,9 +458,10 @@ def main() -> None:
     trial, kind = TRIALS[sys.argv[1]]
     root, *folders = (Path(path).resolve() for path in sys.argv[2:])
     releases = map(Release, folders[::2], folders[1::2])
-    if trial is aarch64:
+    if trial in (aarch64, rust_aarch64):
         pose_as_arm64(root)
     others = {"replicas": (*NAMES, "garage", "shed"), "interrupted": NAMES[:1], "sites": SHOPS}
+    others["rust-aarch64"] = NAMES[:1]
     names = others.get(sys.argv[1], NAMES)
     with boards(kind, root, names) as site:
         trial(site, *releases)

@@ -5,6 +5,7 @@ exactly that many.
 """
 
 import contextlib
+import os
 import re
 import time
 from collections.abc import Iterator
@@ -38,6 +39,20 @@ class User:
     def create_with_classes(self, release: Path) -> None:
         self.type(f"fogfun new --app home; echo release={release} >home/deploy.conf")
         self.code = "app.py"
+
+    def create_in_rust(self) -> None:
+        """Gives the laptop a clone and a compiler, which optimises little to save time."""
+        (self.laptop.home / "fogfun").symlink_to(Path(__file__).resolve().parents[2])
+        self.laptop.variables |= {
+            "CARGO_HOME": os.environ.get("CARGO_HOME", str(Path.home() / ".cargo")),
+            "RUSTUP_HOME": os.environ.get("RUSTUP_HOME", str(Path.home() / ".rustup")),
+            "CARGO_NET_OFFLINE": "true",
+            "CARGO_PROFILE_RELEASE_OPT_LEVEL": "1",
+            "CARGO_PROFILE_RELEASE_LTO": "off",
+        }
+        self.type("fogfun new --rust --app home; cp fogfun/Cargo.lock home")
+        self.code = "src/main.rs"
+        self.edit("{celsius} ", "{celsius:.1} ")
 
     def follow(self, page: str, heading: str, number: int = 1) -> str:
         """Types a block of a section."""
