@@ -39,7 +39,8 @@ pub struct Arguments<'a> {
 }
 
 pub(crate) enum Source<'a> {
-    Record(&'a TypedValue, Option<&'a Headers>),
+    /// A record, and the index of the field that it assigns before the method runs.
+    Record(&'a TypedValue, Option<&'a Headers>, Option<usize>),
     Request(&'a TypedValue),
     /// A call, and the answers if it is a continuation.
     Call(&'a StoredCall, Option<Vec<RawAnswer>>),
@@ -50,6 +51,10 @@ pub(crate) enum Source<'a> {
 impl<'a> Arguments<'a> {
     pub(crate) fn new(title: &'static str, method: &'a Method, source: Source<'a>, is_awaited: bool) -> Self {
         Self { title, method, source, filled: 0, is_awaited }
+    }
+
+    pub(crate) fn assigned_field(&self) -> Option<usize> {
+        if let Source::Record(.., field) = self.source { field } else { None }
     }
 
     pub fn next<T: Argument>(&mut self) -> Result<T, Stop> {
@@ -64,8 +69,8 @@ impl<'a> Arguments<'a> {
     fn read<T: DeserializeOwned>(&self, parameter: &Parameter) -> serde_json::Result<T> {
         let absent = || T::deserialize(Value::Null).or(Err(serde::de::Error::custom("it is missing")));
         match (&self.source, &parameter.capture) {
-            (Source::Record(payload, _), None) => decode_payload(payload, &parameter.shape),
-            (Source::Record(_, headers), Some(header)) => match headers.and_then(|it| it.text(header)) {
+            (Source::Record(payload, ..), None) => decode_payload(payload, &parameter.shape),
+            (Source::Record(_, headers, _), Some(header)) => match headers.and_then(|it| it.text(header)) {
                 Some(text) => decode_text(text, &parameter.shape),
                 None => absent(),
             },
@@ -105,7 +110,7 @@ impl<'a> Arguments<'a> {
         let method = format!("{}::{}", self.title, self.method.name);
         let name = parameter.name;
         let remedy = match self.source {
-            Source::Record(payload, Some(headers))
+            Source::Record(payload, Some(headers), _)
                 if is_empty(payload)
                     && parameter.capture.is_none()
                     && let Some(topic) = headers.text("topic") =>

@@ -63,13 +63,17 @@ pub(crate) struct MethodCall<'a, 'c> {
 pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> Handled {
     let MethodCall { served, index, snapshot, mut arguments, effects } = call;
     let method = &served.class.methods[index];
-    let access = match method.is_mutating {
+    let assigned = arguments.assigned_field();
+    let access = match method.is_mutating || assigned.is_some() {
         true => Access::Change,
         false if effects.reply.is_some() || method.is_request() => Access::Answer,
         false => Access::Read,
     };
     let mut object = F::default();
     snapshot.load(effects.context, &served.fields, &mut object, access).map_err(Stop::Fault)?;
+    if let Some(index) = assigned {
+        assign(&mut object, served, index, effects.message)?;
+    }
     let mut cx = Cx::new(effects);
     let called = object.call(index, &mut cx, &mut arguments);
     finish(served, snapshot, &mut object, cx.effects, called)
@@ -86,13 +90,27 @@ fn finish(
     if let Some(fault) = fault {
         return Err(Stop::Fault(fault));
     }
-    if let (Some(returned), Some(reply)) = (called?, reply) {
-        reply.send_value(context, returned)?;
-    }
-    if is_forgotten {
-        return Ok(served.forget(context)?);
-    }
-    Ok(snapshot.store(context, &served.fields, object)?)
+    let outcome = match (called, reply) {
+        (Ok(Some(returned)), Some(reply)) => Ok(reply.send_value(context, returned)?),
+        (Ok(_), _) => Ok(()),
+        // The caller decides whether the changes outlast this error.
+        (Err(error @ Stop::Error(_)), _) => Err(error),
+        (Err(stop), _) => return Err(stop),
+    };
+    let stored =
+        if is_forgotten { served.forget(context) } else { snapshot.store(context, &served.fields, object) };
+    stored.map_err(Stop::Fault).and(outcome)
+}
+
+fn assign(object: &mut dyn State, served: &Served, index: usize, payload: &TypedValue) -> Handled {
+    let field = &served.fields[index];
+    let Err(error) = object.slot(index).assign_payload(payload, &field.shape) else { return Ok(()) };
+    let reason = format!("`{}` cannot take this value: {error}", field.declared.name);
+    Err(if payload.bytes().is_empty() {
+        Stop::Skipped(reason)
+    } else {
+        FunctionError::terminal(reason).into()
+    })
 }
 
 impl From<FunctionError> for Stop {
@@ -150,11 +168,14 @@ impl Dispatcher {
             return self.set_field(context, name, message);
         };
         if !self.served.class.methods[index].is_request() || headers.bytes("qos").is_some() {
-            return self.call(context, index, message, Source::Record(message, Some(headers)), None);
+            return self.call(context, index, message, Source::Record(message, Some(headers), None), None);
         }
         let reply = context.caller().map(|client| ReplyTo::new(client, RawAnswer::default()));
         match (self.call(context, index, message, Source::Request(message), reply.clone()), reply) {
-            (Err(Stop::Error(error)), Some(reply)) if is_rejection(&error) => refuse(context, reply, &error),
+            (Err(Stop::Error(error)), Some(reply)) if is_rejection(&error) => {
+                context.forget_effects();
+                Ok(reply.send_refusal(context, &error.to_string())?)
+            }
             (other, _) => other,
         }
     }
@@ -163,16 +184,18 @@ impl Dispatcher {
         let fields = &self.served.fields;
         let index = fields.iter().position(|field| field.setter.as_deref() == Some(setter));
         let index = index.ok_or_else(|| self.no_method(setter))?;
+        if let Some(method) = fields[index].on_set {
+            return self.call(
+                context,
+                method,
+                message,
+                Source::Record(message, context.headers(), Some(index)),
+                None,
+            );
+        }
         let mut object = (self.served.make)();
         self.snapshot.load(context, fields, &mut *object, Access::Change)?;
-        if let Err(error) = object.slot(index).assign_payload(message, &fields[index].shape) {
-            let reason = format!("`{}` cannot take this value: {error}", fields[index].declared.name);
-            return Err(if message.bytes().is_empty() {
-                Stop::Skipped(reason)
-            } else {
-                FunctionError::terminal(reason).into()
-            });
-        }
+        assign(&mut *object, &self.served, index, message)?;
         Ok(self.snapshot.store(context, fields, &mut *object)?)
     }
 
@@ -244,19 +267,20 @@ impl Dispatcher {
         }
     }
 
-    /// The method that has asked keeps its effects, so a failure that is passed on is no rejection.
+    /// The method that has asked keeps its effects, and only its continuation can clean up after it. So one
+    /// whose error becomes the answer keeps its effects too, and an object that waits gets no rejection.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
         let Open { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(Stop::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
-                refuse(context, reply, &error)
+                Ok(reply.send_refusal(context, &error.to_string())?)
             }
             (Err(Stop::Error(error)), Some(reply)) if error.is_terminal() => {
-                context.forget_effects();
                 if reply.is_client() {
                     // A client does not get the reason, so the continuation runs again to become a dead
                     // letter.
+                    context.forget_effects();
                     let mut open: Open = parse(message)?;
                     open.reply = None;
                     open.send_continuation(context)?;
@@ -288,7 +312,7 @@ impl Dispatcher {
                 self.served.class.title
             ))
         })?;
-        self.call(context, index, message, Source::Record(message, context.headers()), None)
+        self.call(context, index, message, Source::Record(message, context.headers(), None), None)
     }
 
     /// A test message from the live page has no topic.
@@ -340,11 +364,6 @@ impl Dispatcher {
 fn is_rejection(error: &FunctionError) -> bool {
     let mut causes = std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
     error.is_terminal() && !causes.any(|cause| cause.is::<Failed>())
-}
-
-fn refuse(context: &mut Context<'_>, client: ReplyTo, error: &FunctionError) -> Handled {
-    context.forget_effects();
-    Ok(client.send_refusal(context, &error.to_string())?)
 }
 
 #[cold]

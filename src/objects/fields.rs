@@ -48,6 +48,8 @@ pub(crate) struct StoredField {
     pub(crate) egress: Option<TypeName>,
     /// The stored name of the method that the topic `…/set` calls.
     pub(crate) setter: Option<String>,
+    /// The index of the user's method on that topic, which runs in the same call.
+    pub(crate) on_set: Option<usize>,
 }
 
 /// What a call does with the fields.

@@ -249,27 +249,36 @@ impl Harness {
         Ok(std::mem::take(&mut self.effects))
     }
 
+    /// Goes on after a failure as a node would, so that nothing of this step shows in the next.
     fn deliver_all(&mut self) -> Result {
+        let mut outcome = Ok(());
         for _ in 0..MESSAGES_MAX {
-            let Some(message) = self.messages.pop_front() else { return Ok(()) };
-            let target = &message.target;
-            if *target.function_type() == REPLY_TYPE {
-                self.note_reply(&message.argument)?;
-                continue;
-            }
-            let failed = |error| {
-                FunctionError::caused_by(format!("{} {}", target.function_type(), target.id()), error)
+            let Some(message) = self.messages.pop_front() else {
+                return outcome.inspect_err(|_| self.effects = Effects::default());
             };
-            let effects = self.invoke(&message).map_err(failed)?;
-            self.apply(target, effects).map_err(failed)?;
+            outcome = outcome.and(self.deliver(&message));
         }
         Err(format!("more than {MESSAGES_MAX} messages have followed from one step, so they seem to loop")
             .into())
     }
 
+    fn deliver(&mut self, message: &Message) -> Result {
+        let target = &message.target;
+        if *target.function_type() == REPLY_TYPE {
+            return self.note_reply(&message.argument);
+        }
+        let failed =
+            |error| FunctionError::caused_by(format!("{} {}", target.function_type(), target.id()), error);
+        let effects = self.invoke(message).map_err(failed)?;
+        self.apply(target, effects).map_err(failed)
+    }
+
     fn note_reply(&mut self, reply: &TypedValue) -> Result {
         if reply.typename == REFUSAL_TYPENAME {
-            return crate::reject(String::from_utf8_lossy(reply.bytes()));
+            return crate::reject(format!(
+                "the request is refused: {}",
+                String::from_utf8_lossy(reply.bytes())
+            ));
         }
         if reply.typename != FAILURE_TYPENAME {
             let body = Format::Text.encode(reply).map_err(|error| error.to_string())?;

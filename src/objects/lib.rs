@@ -68,6 +68,9 @@ pub type Result<T = (), E = FunctionError> = std::result::Result<T, E>;
 /// does an HTTP client that waits, and `status` raises no alarm. Any other message becomes a dead letter at
 /// once.
 ///
+/// A `#[then]` method that refuses such an asker keeps its changes, because it must clean up after the method
+/// that has asked.
+///
 /// # Errors
 /// Always.
 pub fn reject<T>(reason: impl Into<String>) -> Result<T> {
@@ -78,7 +81,9 @@ pub fn reject<T>(reason: impl Into<String>) -> Result<T> {
 pub mod prelude {
     pub use std::time::Duration;
 
-    pub use fogfun_core::{ErrorContext, Failed, Tick, Window, Windows};
+    pub use fogfun_core::{
+        ErrorContext, Failed, PersistedAppendingBuffer, PersistedTable, Tick, Window, Windows,
+    };
 
     pub use crate::{Answer, App, Call, Cx, Harness, Object, Output, Reply, Result, Service, State, Task};
     pub use crate::{function, reject};

@@ -66,6 +66,7 @@ impl Served {
             default: None,
             egress: None,
             setter: None,
+            on_set: None,
         };
         match written.map_err(Into::into).and_then(|()| field.stored_form(slot, &json)) {
             Ok(default) => field.default = default,
@@ -90,6 +91,9 @@ impl Served {
         }
         if keys.as_object_mut().and_then(|keys| keys.remove("settable")) == Some(Value::Bool(true)) {
             field.setter = Some(format!("_set_{state}"));
+            let is_on_set =
+                |method: &Method| method.topics().any(|it| it.strip_suffix("/set") == Some(topic));
+            field.on_set = self.class.methods.iter().position(is_on_set);
         }
         let index = self.class.egresses.len();
         self.class.add_egress(Output::<()>::new(topic).retain(), name, place, keys, entities.clone());

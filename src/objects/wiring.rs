@@ -8,7 +8,7 @@ use std::fmt::Write;
 use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::{Map, Value, json};
 
-use crate::class::{Class, Input, InputKind, Method};
+use crate::class::{Class, Input, InputKind};
 use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
@@ -47,14 +47,13 @@ pub(crate) struct Wiring {
 impl Wiring {
     pub(crate) fn add(&mut self, served: &Served) {
         let class = &served.class;
-        // The setters come first, so that a method on the same topic sees the new value.
-        for field in &served.fields {
-            self.add_setter(class, field);
-        }
-        for method in &class.methods {
+        for (index, method) in class.methods.iter().enumerate() {
             for input in &method.inputs {
-                self.add_input(served, method, input);
+                self.add_input(served, index, input);
             }
+        }
+        for field in served.fields.iter().filter(|field| field.on_set.is_none()) {
+            self.add_setter(class, field, Value::Null);
         }
         for egress in &class.egresses {
             let is_its_setter =
@@ -63,9 +62,19 @@ impl Wiring {
         }
     }
 
-    fn add_input(&mut self, served: &Served, method: &Method, Input { kind, place }: &Input) {
+    fn add_input(&mut self, served: &Served, index: usize, Input { kind, place }: &Input) {
         let class = &served.class;
+        let method = &class.methods[index];
+        let set_by = |topic: &str| {
+            let is_set = |field: &&StoredField| {
+                field.declared.topic.as_ref().map(|it| it.0) == topic.strip_suffix("/set")
+            };
+            served.fields.iter().filter(|field| field.on_set == Some(index)).find(is_set)
+        };
         match kind {
+            InputKind::Topic(topic, keys) if let Some(field) = set_by(topic) => {
+                self.add_setter(class, field, module_keys(keys));
+            }
             InputKind::Topic(topic, keys) => {
                 let payload = method.payloads().next().map(|parameter| &parameter.shape);
                 self.add_topic(class, topic, module_keys(keys), payload, method.stored, place);
@@ -91,9 +100,10 @@ impl Wiring {
         }
     }
 
-    fn add_setter(&mut self, class: &Class, field: &StoredField) {
+    /// `of_method` has the keys of the user's own method on the topic.
+    fn add_setter(&mut self, class: &Class, field: &StoredField, of_method: Value) {
         if let (Some(setter), Some((topic, keys))) = (&field.setter, &field.declared.topic) {
-            let keys = json!({"retained": "ignored", "broker": keys["broker"]});
+            let keys = merged(json!({"retained": "ignored", "broker": keys["broker"]}), of_method);
             self.add_topic(
                 class,
                 &format!("{topic}/set"),

@@ -264,7 +264,7 @@ fn a_schedule_that_would_never_call_an_object_is_a_warning() {
 }
 
 #[test]
-fn a_method_on_the_topic_of_a_settable_field_sees_the_new_value() -> Result {
+fn a_method_on_the_topic_of_a_settable_field_sees_the_new_value_and_can_refuse_it() -> Result {
     #[derive(Default, State)]
     struct Heater {
         #[publish("heater/{id}", settable)]
@@ -275,12 +275,17 @@ fn a_method_on_the_topic_of_a_settable_field_sees_the_new_value() -> Result {
         const VALVE: Output<u8> = Output::new("valve/{id}");
 
         #[on("heater/{id}/set")]
-        fn changed(&self, cx: &mut Cx<Self>) {
+        fn changed(&self, cx: &mut Cx<Self>) -> Result {
             cx.publish(Self::VALVE, self.target);
+            if self.target > 30 { reject("too hot") } else { Ok(()) }
         }
     }
-    let effects = harness::<Heater>().publish("heater/a/set", "21")?;
-    assert_eq!(effects.published, [("heater/a", "21"), ("valve/a", "21")]);
+    let mut harness = harness::<Heater>();
+    assert_eq!(harness.publish("heater/a/set", "21")?.published, [("valve/a", "21"), ("heater/a", "21")]);
+    assert_says(&failure(harness.publish("heater/a/set", "31")), "too hot");
+    assert_says(&failure(harness.publish("heater/a/set", "300")), "`target` cannot take this value");
+    assert_eq!(harness.object::<Heater>("a")?.target, 21);
+    assert_eq!(harness.publish("heater/a/set", "21")?.published, [("valve/a", "21")]);
     Ok(())
 }
 

@@ -216,6 +216,32 @@ fn p1_a_task_that_outlives_its_timeout_holds_up_the_next_and_its_result_is_dropp
 }
 
 #[test]
+fn a_continuation_that_refuses_its_client_keeps_what_it_has_cleaned_up() -> Result {
+    #[derive(Default, State)]
+    struct Cart {
+        is_reserving: bool,
+    }
+    #[function("shop/cart")]
+    impl Cart {
+        #[on_request]
+        fn add(&mut self, cx: &mut Cx<Self>) -> Reply<u32> {
+            self.is_reserving = true;
+            cx.ask_and_reply(Stock::of("tea").take(1), HOUR, cx.me().taken())
+        }
+
+        #[then]
+        fn taken(&mut self, left: Answer<u32>) -> Result<u32> {
+            self.is_reserving = false;
+            left.or_else(|failed| reject(failed.reason))
+        }
+    }
+    let mut harness = Harness::new(app().with::<Cart>())?;
+    assert_eq!(failure(harness.request("/shop/cart/1/add", "")), "the request is refused: sold out");
+    assert!(!harness.object::<Cart>("1")?.is_reserving);
+    Ok(())
+}
+
+#[test]
 fn the_answer_to_a_removed_object_is_dropped() -> Result {
     let mut harness = Harness::new(app())?;
     harness.publish("pay/1", "990")?;
