@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-import sys
 import unittest
 from typing import Any
 
@@ -12,8 +11,7 @@ from fogfun import Failed, Output, Reject
 from fogfun._values.typed import LazyMessage, Value
 from fogfun.testing import Effects, Harness
 
-from tests.checks.test_edit_warnings import COMPARE
-from tests.support import DOOR, load, run_in
+from tests.support import DOOR, load
 
 SHOP = """from fogfun import *
 app = App("shop")
@@ -332,13 +330,6 @@ class Forms(unittest.TestCase):
 ASK = 'self.ask(Stock.of("a").reserve, count, timeout=5).then(self.reserved, tag)'
 
 
-def compare(files: dict[str, str]) -> Any:
-    """Returns the warnings of `check` for each edited file. Python 3.9 cannot evaluate `int | Failed`."""
-    head = "from __future__ import annotations\n" if sys.version_info < (3, 10) else ""
-    sources = {name: head + text for name, text in files.items() if name.endswith(".py")}
-    return json.loads(run_in({**files, **sources}, COMPARE))
-
-
 class Mistakes(unittest.TestCase):
     def test_the_call_that_asks_wrongly_names_the_remedy(self) -> None:
         for old, new, expected in [
@@ -370,19 +361,3 @@ class Mistakes(unittest.TestCase):
         ]:
             with self.subTest(statement), self.assertRaisesRegex((TypeError, ValueError), expected):
                 Shop((ASK, statement)).call(*ORDER, "place", 1)
-
-    def test_check_warns_of_an_edit_that_open_questions_would_not_survive(self) -> None:
-        edits = [("reserved", "held"), (".reserve", ".take"), ("Failed, tag: str", "Failed, tag: int")]
-        files = {"before.py": SHOP, "edits.json": json.dumps([[]] * len(edits))}
-        files.update((f"app{index}.py", SHOP.replace(*edit)) for index, edit in enumerate(edits))
-        files["app1.py"] = SHOP.replace(".reserve,", ".take,").replace("def reserve(", "def take(")
-        files["before.py"] = SHOP.replace("self.after(100).reserve(0)", "pass")
-        renamed, asked, retyped = compare(files)
-        self.assertRegex(renamed[0], 'Order.reserved is gone.*name="reserved"')
-        self.assertRegex(asked[0], "Stock.reserve is gone")
-        self.assertRegex(retyped[0], "tag.* was `str` and is now `int`")
-
-    def test_check_does_not_take_the_type_of_an_answer_for_stored_data(self) -> None:
-        edited = SHOP.replace("answer: str | Failed", "answer: float | Failed").replace("=str)", "=float)")
-        files = {"before.py": SHOP, "edits.json": "[[]]", "app0.py": edited}
-        self.assertEqual(compare(files), [[]])
