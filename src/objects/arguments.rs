@@ -12,6 +12,7 @@ use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text};
 use crate::questions::Answers;
+use crate::rejection::rejection;
 
 /// What a method has returned as JSON, if its caller waits for that and gets it now.
 pub type Called = Result<Option<Box<RawValue>>, Stop>;
@@ -127,8 +128,11 @@ impl<'a> Arguments<'a> {
             }
             _ => "",
         };
-        let error = FunctionError::terminal(format!("{method} cannot read `{name}`: {error}{remedy}"));
-        if matches!(self.source, Source::Request(_)) { Stop::Error(error) } else { Stop::Fault(error) }
+        let reason = format!("{method} cannot read `{name}`: {error}{remedy}");
+        match self.source {
+            Source::Request(_) => Stop::Error(rejection(reason)),
+            _ => Stop::Fault(FunctionError::terminal(reason)),
+        }
     }
 
     pub fn answer<A: Answers>(&mut self, context: &mut Context<'_>) -> Result<A, Stop> {

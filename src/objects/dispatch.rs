@@ -13,7 +13,6 @@
 //!
 //! Only the node writes those headers and the caller. So a record's payload never chooses a method.
 
-use std::error::Error;
 use std::sync::Arc;
 
 use fogfun_core::admin::objects::OPERATOR_HEADER;
@@ -24,7 +23,7 @@ use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
-use fogfun_core::{Address, Context, Failed, FunctionError, Headers, StatefulFunction, TypedValue};
+use fogfun_core::{Address, Context, FunctionError, Headers, StatefulFunction, TypedValue};
 use serde::Deserialize;
 
 use crate::arguments::{Arguments, Called, Source, Stop};
@@ -36,6 +35,7 @@ use crate::egress::Egresses;
 use crate::fields::{Access, Snapshot, State};
 use crate::object::Object;
 use crate::questions::{self, Open, ReplyTo, TASK_TYPENAME};
+use crate::rejection::is_rejection;
 use crate::served::Served;
 
 /// Each worker has one for each type of object.
@@ -267,12 +267,15 @@ impl Dispatcher {
         }
     }
 
-    /// The method that has asked keeps its effects, and only its continuation can clean up after it. So one
-    /// whose error becomes the answer keeps its effects too, and an object that waits gets no rejection.
+    /// The method that has asked keeps its effects, and only its continuation can clean up after it. So that
+    /// keeps its own unless it becomes a dead letter, and an object that waits gets no rejection.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
         let Open { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
+            (Err(Stop::Error(error)), None) if is_rejection(&error) => {
+                Err(Stop::Skipped(format!("its rejection has no asker: {error}")))
+            }
             (Err(Stop::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
                 Ok(reply.send_refusal(context, &error.to_string())?)
             }
@@ -358,12 +361,6 @@ impl Dispatcher {
             self.served.class.title
         ))
     }
-}
-
-/// A failed question that `?` has passed on is not a rejection, and its reason may be a service's.
-fn is_rejection(error: &FunctionError) -> bool {
-    let mut causes = std::iter::successors(Some(error as &dyn Error), |cause| (*cause).source());
-    error.is_terminal() && !causes.any(|cause| cause.is::<Failed>())
 }
 
 #[cold]

@@ -45,6 +45,7 @@ mod harness;
 mod object;
 mod outputs;
 mod questions;
+mod rejection;
 mod served;
 mod shape;
 mod warnings;
@@ -60,22 +61,10 @@ pub use harness::{Effects, Harness, Sent};
 pub use object::Object;
 pub use outputs::{FilledOutput, Output, Request, Service, Task};
 pub use questions::{Answer, Ask};
+pub use rejection::reject;
 
 /// What a method or a task returns if it can fail.
 pub type Result<T = (), E = FunctionError> = std::result::Result<T, E>;
-
-/// Refuses a message, and undoes what its method has done. An object that has asked gets the reason, as
-/// does an HTTP client that waits, and `status` raises no alarm. Any other message becomes a dead letter at
-/// once.
-///
-/// A `#[then]` method that refuses such an asker keeps its changes, because it must clean up after the method
-/// that has asked.
-///
-/// # Errors
-/// Always.
-pub fn reject<T>(reason: impl Into<String>) -> Result<T> {
-    Err(FunctionError::terminal(reason))
-}
 
 /// The names that most applications of objects use.
 pub mod prelude {

@@ -66,7 +66,7 @@ impl<T: DeserializeOwned> Answer<T> {
 /// Lets `?` pass a failure on. The error is terminal, because another attempt would get the same answer.
 impl From<Failed> for FunctionError {
     fn from(failed: Failed) -> Self {
-        Self::caused_by("", failed).into_terminal()
+        Self::terminal(failed.reason)
     }
 }
 

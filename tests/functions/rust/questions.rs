@@ -216,7 +216,7 @@ fn p1_a_task_that_outlives_its_timeout_holds_up_the_next_and_its_result_is_dropp
 }
 
 #[test]
-fn a_continuation_that_refuses_its_client_keeps_what_it_has_cleaned_up() -> Result {
+fn a_continuation_that_rejects_keeps_what_it_has_cleaned_up_whether_or_not_a_client_waits() -> Result {
     #[derive(Default, State)]
     struct Cart {
         is_reserving: bool,
@@ -238,6 +238,8 @@ fn a_continuation_that_refuses_its_client_keeps_what_it_has_cleaned_up() -> Resu
     let mut harness = Harness::new(app().with::<Cart>())?;
     assert_eq!(failure(harness.request("/shop/cart/1/add", "")), "the request is refused: sold out");
     assert!(!harness.object::<Cart>("1")?.is_reserving);
+    harness.send(Cart::of("2").add())?;
+    assert!(!harness.object::<Cart>("2")?.is_reserving);
     Ok(())
 }
 
