@@ -149,8 +149,9 @@ pub(super) struct Run {
     /// write periodic snapshots to a directory or to s3://BUCKET/PREFIX
     #[argh(option)]
     pub(super) snapshots: Option<String>,
-    /// the interval between snapshots; skipped if nothing changed (default: 1h)
-    #[argh(option, default = "String::from(\"1h\")")]
+    /// the interval between snapshots; skipped if nothing changed (default: the variable
+    /// FOGFUN_SNAPSHOTS_EVERY, or 1h)
+    #[argh(option, default = "snapshot_interval()")]
     pub(super) every: String,
     /// the number of snapshots to keep; older ones of this node in that place are deleted, including those
     /// of `snapshot create` (default: 24)
@@ -196,6 +197,11 @@ pub(super) struct Replica {
     /// the file with the secret that a node must send; required beyond localhost
     #[argh(option)]
     pub(super) secret: Option<PathBuf>,
+}
+
+/// With the variable, `deploy.env` sets the interval for a service and for a Swarm.
+fn snapshot_interval() -> String {
+    std::env::var("FOGFUN_SNAPSHOTS_EVERY").unwrap_or_else(|_| "1h".to_owned())
 }
 
 /// Parses a number of seconds, or a duration with its unit.

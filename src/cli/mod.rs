@@ -70,6 +70,7 @@ mod words;
 use std::error::Error;
 use std::process::ExitCode;
 
+use fogfun_core::support::Features;
 use fogfun_host::compute::helper::{self, HELPER_COMMAND};
 use fogfun_host::programs::shim::{SHIM_COMMAND, shim};
 use fogfun_process::logger::printable;
@@ -162,9 +163,13 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         }
         return Exit::Done;
     }
+    if rest == [FORMATS_COMMAND] {
+        print(&format!("{VERSION} features {}", Features::ALL.0));
+        return Exit::Done;
+    }
     let name = std::path::Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or("fogfun");
     if let ["--version" | "-V"] = rest {
-        print(concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX")));
+        print(VERSION);
         return Exit::Done;
     }
     let rest = &addresses::with_address_split(rest)[..];
@@ -274,3 +279,7 @@ fn print_error(text: &str) {
 
 /// Control characters that are printed unescaped.
 const LAYOUT: &[char] = &['\n', '\t'];
+
+const VERSION: &str = concat!("fogfun ", env!("CARGO_PKG_VERSION"), env!("FOGFUN_VERSION_SUFFIX"));
+/// The hidden command by which `deploy` finds out whether two programs read each other's data.
+const FORMATS_COMMAND: &str = "describe-formats";

@@ -250,6 +250,7 @@ fn only_an_order_removes_a_user_and_no_version_brings_one_back() {
         door=$("$FOGFUN" passwd --file devices --random door --on attic)
         "$FOGFUN" passwd --file devices --delete meter --on attic
         logs_in door "$door" && ! logs_in meter "$meter" || exit 1
+        grep ^door: devices && ! grep ^meter: devices || exit 1
         deploy 0
         said already && test "$(wc -l </run/starts)" = "$starts" || exit 1
 
@@ -286,6 +287,7 @@ fn a_site_gets_only_its_own_files_and_a_failure_stops_the_others() {
             deploy 4 --all
             said 'north  failed' && said 'south  not started' && said 'fogfun deploy north --back' || exit 1
         done
+        said 'east   not started'
         deploy 2 --all --back
         deploy 4 north east --back
         said 'north  went back'

@@ -17,7 +17,7 @@ from deploy_interrupted import interrupted_updates
 from deploy_replicas import bandits_as_replicas
 from deploy_sites import SHOPS, ten_sites
 from deploy_user import PATIENCE_SECONDS, User, claim
-from engines import until
+from engines import run, until
 from logins import NAMES, PASSWORD, Booted, Site, WithDocker, boards
 from pages import commands
 
@@ -142,6 +142,7 @@ def swarm(site: Site, release: Release) -> None:
         assert max(NAMES, key=lambda name: user.type(f"ssh root@{name} {created}")) == active
         await_snapshot(user)
         assert_page_is_open(user)
+    share_is_away(user)
     updates(user)
     second_laptop(user, release, "--swarm", ["TOKEN", "snapshots", "page-users", "cloud-password"])
     assert_page_is_open(user)
@@ -155,6 +156,29 @@ def swarm(site: Site, release: Release) -> None:
 
     listener_and_back(user)
     assert_password_is_nowhere(user)
+
+
+def share_is_away(user: User) -> None:
+    """The boards start before their share, which a directory in memory stands in for."""
+    engines = user.site.lan.engines
+    for board in engines:
+        board.pull_power()
+        shutil.rmtree(board.directory / "root/mnt/backup/home")
+    for board in engines:
+        user.site.power_on(board)
+
+    def status() -> str:
+        return user.type("fogfun status --on attic || true")
+
+    until("a snapshot fails", lambda: "no such directory" in status(), seconds=PATIENCE_SECONDS)
+    with user.books("°C", "the Swarm runs without its share, and writes no snapshot to a card"):
+        user.type("fogfun deploy")
+        assert not any(any((board.directory / "root/mnt/backup").iterdir()) for board in engines)
+    for board in engines:
+        mount = "mount -t tmpfs share /mnt/backup && install -d -o 10001 /mnt/backup/home"
+        run("nsenter", f"--mount=/proc/{board.host.process.pid}/ns/mnt", "sh", "-c", mount)
+    until("the nodes find the share", lambda: "All is well" in status(), seconds=PATIENCE_SECONDS)
+    claim("a share that is mounted later takes snapshots without a restart")
 
 
 def listener_and_back(user: User) -> None:
@@ -261,6 +285,8 @@ def rust_aarch64(site: Site, release: Release) -> None:
         user.edit("readings: u64", '#[stored("count")] readings: u64')
         assert "warning" not in user.expect("fogfun deploy", "Deployed.")
     user.expect("fogfun state export home/room --on attic", "id,readings", "kitchen,")
+    with user.books("°C", "--back returns to the former program without a build"):
+        assert "Compiling" not in user.expect("fogfun deploy --back", "run the previous version")
 
 
 def awkward_login(user: User) -> None:

@@ -41,13 +41,13 @@ class User:
         self.code = "app.py"
 
     def create_in_rust(self) -> None:
-        """Gives the laptop a clone and a compiler, which optimises little to save time."""
+        """Gives the laptop a clone and a compiler, which does not optimise, to save time."""
         (self.laptop.home / "fogfun").symlink_to(Path(__file__).resolve().parents[2])
         self.laptop.variables |= {
             "CARGO_HOME": os.environ.get("CARGO_HOME", str(Path.home() / ".cargo")),
             "RUSTUP_HOME": os.environ.get("RUSTUP_HOME", str(Path.home() / ".rustup")),
             "CARGO_NET_OFFLINE": "true",
-            "CARGO_PROFILE_RELEASE_OPT_LEVEL": "1",
+            "CARGO_PROFILE_RELEASE_OPT_LEVEL": "0",
             "CARGO_PROFILE_RELEASE_LTO": "off",
         }
         self.type("fogfun new --rust --app home; cp fogfun/Cargo.lock home")

@@ -51,6 +51,7 @@ class WithDocker(Engine):
             ln -sf /engine/docker.sock {root}/run/
             mount --bind {self.directory} {root}/engine
             for name in opt mnt; do mount --bind {root}/$name /$name; done
+            mount --make-shared /mnt
             for name in proc dev; do mount --rbind /$name {root}/$name; done
             chroot {root} /usr/sbin/sshd
             {super().script()}"""

@@ -46,6 +46,8 @@ pub(super) struct Application {
     pub(super) variables: Variables,
     /// The variables that follow from the boards.
     pub(super) derived: Variables,
+    /// The version under which the boards keep the program in Rust to which `--back` leads.
+    pub(super) kept_version: Option<String>,
     /// The place of the snapshots.
     pub(super) snapshots: Option<String>,
     /// The `--peers` of a cluster of services.

@@ -1,7 +1,8 @@
 //! The option `--back`: fetches the previous version from a board, and makes a folder of it again.
 //!
 //! That folder is deployed like any other, so all boards get it, and keep their peers, broker and snapshots.
-//! No FogFun is a part of it, because an older one may not read newer data.
+//! No FogFun is a part of it, because an older one may not read newer data. A program in Rust stays on its
+//! boards, which use it again only if it has the FogFun that runs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use fogfun_module::Specification;
 
 use super::application::{Application, Origin};
 use super::calls::Call;
-use super::facts::{Facts, Kept, Slot, newest};
+use super::facts::{Binary, Facts, Kept, Slot, newest};
 use super::membership::Membership;
 use super::mounts::{PAGE_USERS, name_in_folder};
 use super::settings::{Mode, Settings};
@@ -26,19 +27,21 @@ use crate::cli::temporary::TemporaryDirectory;
 
 const NONE: &str = "The boards have no previous version that has worked. They keep only one, and none after --back.\n\
                     To run an older application, check it out and run `fogfun deploy`.";
-const OTHER_BINARY: &str = "The previous version has another binary, whose FogFun may not read the present data.\n\
+const OTHER_BINARY: &str = "The previous version has another binary, whose FogFun differs or is unknown, and may not read the present data.\n\
                             Build your old code with the present FogFun, and run `fogfun deploy`.";
 
 /// A version that a board has sent.
 pub(super) struct Packed {
     directory: TemporaryDirectory,
     origin: Origin,
+    kept_version: Option<String>,
 }
 
 impl Packed {
     pub(super) fn previous(ssh: &Ssh, boards: &[Facts]) -> Result<Self, Failure> {
         let (board, kept) = choose(boards)?;
-        let previous = Self::fetch(ssh, board, kept.slot, Origin::Previous)?;
+        let mut previous = Self::fetch(ssh, board, kept.slot, Origin::Previous)?;
+        previous.kept_version = previous.path("app/Cargo.toml").exists().then(|| kept.version.clone());
         let running = newest(boards).and_then(|board| board.deployed.module.as_deref());
         match refusal_of_renames(&previous.text("app/module.yaml"), running.unwrap_or_default()) {
             Some(refusal) => Err(refusal.into()),
@@ -58,7 +61,7 @@ impl Packed {
     }
 
     fn fetch(ssh: &Ssh, board: &Facts, slot: Slot, origin: Origin) -> Result<Self, Failure> {
-        let packed = Self { directory: TemporaryDirectory::guarded()?, origin };
+        let packed = Self { directory: TemporaryDirectory::guarded()?, origin, kept_version: None };
         let archive = packed.path("archive.tar.gz");
         fs::write(&archive, ssh.fetch(&board.login, &Call::Pack(slot))?)?;
         let mut tar = Command::new("tar");
@@ -88,6 +91,7 @@ impl Packed {
             name: name.clone(),
             folder: self.path("app"),
             origin: self.origin.clone(),
+            kept_version: self.kept_version.clone(),
             variables: old.variables,
             membership: Membership::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
             snapshots: remembered.snapshots.clone(),
@@ -160,8 +164,19 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, &Kept), String> {
     });
     let chosen = candidates.max_by_key(|(_, kept)| (kept.slot == Slot::New, kept.serial, kept.slot));
     let (board, kept) = chosen.ok_or(NONE)?;
-    if all().any(|(_, other)| other.version == kept.version && other.has_other_binary) {
+    let has_binary = |binary| all().any(|(_, other)| other.version == kept.version && other.binary == binary);
+    if has_binary(Binary::Other) {
         return Err(OTHER_BINARY.to_owned());
+    }
+    let lacks_program = |board: &&Facts| {
+        let mut versions = board.deployed.kept.iter().map(|kept| &kept.version).chain(&board.version);
+        !versions.any(|version| *version == kept.version)
+    };
+    if let Some(board) = boards.iter().find(lacks_program).filter(|_| has_binary(Binary::Compatible)) {
+        return Err(format!(
+            "{} has not kept the program of the previous version. Check out your old code, and run `fogfun deploy`.",
+            board.login
+        ));
     }
     Ok((board, kept))
 }

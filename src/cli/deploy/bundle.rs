@@ -104,6 +104,9 @@ impl Bundle {
         if let Origin::Running { version } = &application.origin {
             bundle.version.clone_from(version);
         }
+        if let Some(version) = &application.kept_version {
+            bundle.version.clone_from(version);
+        }
         let membership = application.membership.text();
         bundle.write(
             "deployed",

@@ -1,4 +1,5 @@
-//! Reads `deploy.env` as Docker Compose and the dotenv libraries read such a file, but expands no `$`.
+//! Reads `deploy.env` and `deploy.conf` as Docker Compose and the dotenv libraries read such a file, but
+//! expands no `$`.
 //!
 //! ```text
 //! export A=1        # A comment begins a line, or follows a blank or a closing quote.
@@ -56,6 +57,15 @@ pub(super) fn parse(text: &str) -> Result<Variables, (usize, Mistake)> {
         rest = rest.trim_start();
     }
     Ok(variables)
+}
+
+/// Returns the value in a form that [`parse`] reads as it is.
+pub(super) fn written(value: &str) -> String {
+    if value.contains(['#', '"', '\'', '\n']) || value != value.trim() {
+        format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
+    } else {
+        value.to_owned()
+    }
 }
 
 /// Returns the name and the value with which `text` begins, and the following lines.

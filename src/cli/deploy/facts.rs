@@ -46,6 +46,8 @@ pub(super) struct Facts {
     /// Whether that build is older than `0b7a19d`.
     pub(super) is_ancient: bool,
     pub(super) runner: Option<Runner>,
+    /// Why the Swarm runs no container here.
+    pub(super) stack_error: Option<String>,
     /// Whether FogFun runs as a service here although a Swarm is wanted, or the reverse.
     pub(super) has_other_mode: bool,
     /// Whether the service has state.
@@ -110,9 +112,17 @@ pub(super) struct Kept {
     pub(super) slot: Slot,
     pub(super) version: String,
     pub(super) serial: u64,
-    /// Whether it is another program in Rust than the one that runs, or only one of the two is such a
-    /// program.
-    pub(super) has_other_binary: bool,
+    pub(super) binary: Binary,
+}
+
+/// How the program of a kept version relates to the one that runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Binary {
+    /// They are equal, or neither version is a program in Rust.
+    Same,
+    /// They differ, but name the same FogFun with the same formats.
+    Compatible,
+    Other,
 }
 
 /// The directories of `steps.sh`, from the oldest version to the newest.
@@ -221,6 +231,7 @@ impl Facts {
             "ancient" => self.is_ancient = true,
             "program" => self.runner = Some(Runner::Service { program: value.to_owned() }),
             "container" => self.runner = Some(Runner::Container { id: value.to_owned() }),
+            "stack-error" => self.stack_error = Some(value.to_owned()),
             "other-mode" => self.has_other_mode = true,
             "data" => self.has_data = true,
             "boards" => self.boards = value.parse().ok(),
@@ -314,7 +325,11 @@ impl Kept {
             slot: [Slot::Back, Slot::Previous, Slot::New].into_iter().find(|it| it.directory() == slot)?,
             version: version.to_owned(),
             serial: serial.parse().ok()?,
-            has_other_binary: binary != "same",
+            binary: match binary {
+                "same" => Binary::Same,
+                "compatible" => Binary::Compatible,
+                _ => Binary::Other,
+            },
         })
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! Each site's run is that of `update`, on a thread of its own. A site that has the version already, or that
 //! does not answer, says nothing about this run. So the sites go one by one until one has been updated.
-//! `--back` first asks all its sites, so that it takes back only those that a bad update has reached.
+//! A site whose last update has failed goes first, so that the same version fails there again before it
+//! reaches another. `--back` first asks all its sites, so that it takes back only those that a bad update has
+//! reached.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -10,6 +12,7 @@ use std::thread;
 use super::console::Console;
 use super::password::Passwords;
 use super::settings::Settings;
+use super::side_by_side::side_by_side;
 use super::site::{SITES, Site};
 use super::update::{self, Outcome};
 use crate::cli::arguments::Deploy;
@@ -19,7 +22,7 @@ use crate::cli::{Exit, Failure, print};
 const SITES_AT_ONCE_MAX: usize = 4;
 
 pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
-    let sites = select(arguments).map_err(Failure::usage)?;
+    let mut sites = select(arguments).map_err(Failure::usage)?;
     if let [site] = &sites[..]
         && !arguments.all
     {
@@ -29,8 +32,12 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
             Outcome::NoAnswer(why) => Err(why.into()),
         };
     }
+    let passwords = Arc::default();
+    if !arguments.back && !arguments.dry_run {
+        sites = failed_first(&sites, arguments, &passwords)?;
+    }
     let progress = Mutex::new(Progress::new(sites.len(), arguments));
-    let fleet = Fleet { sites: &sites, arguments, passwords: Arc::default(), progress };
+    let fleet = Fleet { sites: &sites, arguments, passwords, progress };
     if arguments.back {
         let is_well =
             |site: &Site| update::is_well(site, arguments, console_of(site), Arc::clone(&fleet.passwords));
@@ -45,6 +52,23 @@ pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
         fleet.take_all();
     });
     Ok(fleet.sum_up())
+}
+
+fn failed_first(
+    sites: &[Site],
+    arguments: &Deploy,
+    passwords: &Arc<Passwords>,
+) -> Result<Vec<Site>, Failure> {
+    let has_failed =
+        |site: &Site| update::has_failed(site, arguments, console_of(site), Arc::clone(passwords));
+    let mut failed = Vec::new();
+    let mut others = Vec::new();
+    for chunk in sites.chunks(SITES_AT_ONCE_MAX) {
+        for (site, has_failed) in chunk.iter().zip(side_by_side(chunk, has_failed)) {
+            if has_failed? { failed.push(site.clone()) } else { others.push(site.clone()) }
+        }
+    }
+    Ok([failed, others].concat())
 }
 
 /// Returns the sites that the command line names, or else the folder itself.

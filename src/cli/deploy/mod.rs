@@ -38,6 +38,7 @@ mod restore;
 mod rollout;
 mod sdk;
 mod settings;
+mod side_by_side;
 mod site;
 mod source;
 mod ssh;

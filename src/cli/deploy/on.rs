@@ -330,8 +330,12 @@ pub(super) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
 /// Returns the call that runs a command of a board's FogFun.
 pub(super) fn at<'c>(board: &'c Facts, words: &'c [&'c str]) -> Result<Call<'c>, String> {
     let login = &board.login;
-    let text = "has neither FogFun's service nor a running container; `fogfun deploy` sets it up";
-    let runner = board.runner.as_ref().ok_or_else(|| format!("{login} {text}"))?;
+    let runner = board.runner.as_ref().ok_or_else(|| match &board.stack_error {
+        Some(error) => format!("{login} has no running container. The Swarm says: {error}"),
+        None => format!(
+            "{login} has neither FogFun's service nor a running container; `fogfun deploy` sets it up"
+        ),
+    })?;
     Ok(Call::Fogfun { runner, login, words })
 }
 

@@ -1,20 +1,24 @@
-//! The command `passwd --file NAME --on BOARD`: changes a list of users on all boards of that application.
+//! The command `passwd --file NAME --on BOARD`: changes a list of users on all boards of that application,
+//! and in its folder.
 //!
 //! A service reads the file again by itself. A Swarm never changes a secret, so its running version is
 //! deployed again with the new list.
 
 use std::fs;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::address;
+use fogfun_disk::files::private;
+
+use super::address::{self, Address};
 use super::back::Packed;
 use super::calls::{Call, Change};
 use super::console::Console;
 use super::facts::Facts;
 use super::outline::name_of;
 use super::settings::{Mode, Settings};
-use super::site::SETTINGS_FILE;
+use super::site::{SETTINGS_FILE, Site};
 use super::source::Source;
 use super::ssh::{Input, Ssh};
 use super::survey::Survey;
@@ -22,10 +26,10 @@ use super::update::{Update, refusal};
 use super::users::UserList;
 use crate::cli::arguments::Passwd;
 use crate::cli::temporary::TemporaryDirectory;
-use crate::cli::{Exit, Failure, passwd};
+use crate::cli::{Exit, Failure, passwd, print_error};
 
 pub(super) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exit, Failure> {
-    let settings = address::resolve(board)?.settings;
+    let Address { settings, is_known, .. } = address::resolve(board)?;
     let ssh = Ssh::new(settings.mode, Console::Errors, Arc::default())?;
     let survey = Survey::take(&ssh, &settings)?;
     require_boards(&settings, &survey)?;
@@ -40,15 +44,23 @@ pub(super) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     let mut list = UserList::parse(&fs::read(&copy)?);
     list.note_changes(&before);
 
+    let site = settings.site.clone();
     match settings.mode {
         Mode::Service => {
             for board in &survey.boards {
                 ssh.step(&board.login, &Call::Change(Change::Users(&name)), Input::Text(&list.text()))?;
             }
         }
-        Mode::Swarm => deploy_again(&ssh, settings, &survey, name, list)?,
+        Mode::Swarm => deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?,
     }
     changed.announce(&arguments.name, "");
+    let kept = match is_known {
+        true => update_folder(&site, &name, &list, &arguments.name),
+        false => Err(format!("no {SETTINGS_FILE} here names {board}")),
+    };
+    if let Err(why) = kept {
+        print_error(&format!("Only the boards have this change, so a restore would lack it: {why}."));
+    }
     if survey.dead.is_empty() {
         return Ok(Exit::Done);
     }
@@ -57,6 +69,23 @@ pub(super) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
         Exit::Degraded,
         format!("The old list is still on {dead}. Run `{deploy}` when that answers."),
     ))
+}
+
+/// No snapshot has the list, so a new card gets that of the folder.
+fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &str) -> Result<(), String> {
+    let path = site.path(name);
+    if path != site.find(name) && site.find(name).exists() {
+        return Err(format!(
+            "the sites share `{name}`. Copy it to {} to give this one its own",
+            path.display()
+        ));
+    }
+    let write = || {
+        let folder = if path.exists() { UserList::parse(&fs::read(&path)?) } else { UserList::default() };
+        let mut file = private().create(true).truncate(true).open(&path)?;
+        file.write_all(folder.following(of_boards, changed_user).text().as_bytes())
+    };
+    write().map_err(|error: io::Error| format!("{}: {error}", path.display()))
 }
 
 /// A majority of services is enough, because any later majority has one of them, with the newest list.

@@ -13,6 +13,7 @@ use super::plan::{self, Step};
 use super::rollout::Rollout;
 use super::settings::Settings;
 use super::ssh::pasteable;
+use super::stack;
 use super::values::{DEVICES_PASSWORD, Values};
 use super::watch::{self, NewFailure, SILENCE_TIME_MAX, Verdict};
 use super::{back, observation};
@@ -106,9 +107,24 @@ pub(super) fn warning(place: Option<&str>, board: &Facts) -> Option<String> {
     })
 }
 
+/// Warns if a Swarm's containers need a directory that vanishes with its share.
+pub(super) fn warning_of_share(place: Option<&str>, board: &Facts) -> Option<String> {
+    let bound = stack::bound_directory(place?)?;
+    let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));
+    let mount = above.max_by_key(|mount| mount.len()).filter(|mount| *mount != bound)?;
+    Some(format!(
+        "warning: {} starts no node while {mount} is not mounted. If that is a share, write --snapshots {mount}.",
+        board.login
+    ))
+}
+
 pub(super) fn warn(console: &Console, goal: &plan::Goal, boards: &[Facts]) {
-    for warning in boards.iter().filter_map(|board| warning(goal.snapshots_of(board), board)) {
-        console.warn(&warning);
+    for board in boards {
+        let place = goal.snapshots_of(board);
+        let of_share = || goal.stack.as_ref().and(warning_of_share(place, board));
+        if let Some(warning) = warning(place, board).or_else(of_share) {
+            console.warn(&warning);
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use super::plan::{self, Action, Goal, Step};
 use super::release::Files;
 use super::restore::{self, Snapshot};
 use super::settings::Settings;
+use super::side_by_side::side_by_side;
 use super::ssh::{Input, Ssh, SshError};
 use super::watch::Baseline;
 
@@ -78,8 +79,8 @@ impl Rollout<'_> {
         let outcome = match steps.iter().try_for_each(|step| self.take(step)) {
             Ok(()) if steps.is_empty() => "The new version was not deployed.",
             Ok(()) if !self.files.programs.is_empty() => {
-                "The new version has failed. A board on which a new binary has run keeps it, because the FogFun \
-                 in the old binary may not read its data. The other boards are as before."
+                "The new version has failed. If its binary has another FogFun than the old one, a board on which \
+                 it has run keeps it, because the old one may not read its data. The other boards are as before."
             }
             Ok(()) if !self.boards.iter().all(Facts::has_application) => {
                 "The new version has failed. The boards that had an older one run that again."
@@ -93,6 +94,9 @@ impl Rollout<'_> {
     }
 
     fn take(&self, step: &Step) -> Result<(), Halt> {
+        if step.action == Action::Stage && self.goal.stack.is_some() {
+            return self.stage_side_by_side(&step.boards);
+        }
         if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
             return step.boards.iter().try_for_each(|&board| self.act(step.action, board));
         }
@@ -104,6 +108,12 @@ impl Rollout<'_> {
             self.act(step.action, board)?;
         }
         Ok(())
+    }
+
+    /// Each board of a Swarm builds an image, which takes long and stops no node.
+    fn stage_side_by_side(&self, boards: &[usize]) -> Result<(), Halt> {
+        let outcomes = side_by_side(boards, |&at| self.act(Action::Stage, at));
+        outcomes.into_iter().collect()
     }
 
     fn act(&self, action: Action, at: usize) -> Result<(), Halt> {

@@ -1,13 +1,10 @@
 //! The arguments of `deploy`, and the file `deploy.conf`, in which it remembers some. That holds no secret.
 
 use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
 
 use fogfun_core::admin::wording::quoted;
-use fogfun_disk::files::read_small_text;
 
-use super::env_file::is_name;
+use super::env_file::{self, is_name};
 use super::site::{SETTINGS_FILE, Site};
 use crate::cli::arguments::Deploy;
 
@@ -56,7 +53,7 @@ impl Settings {
             settings.shared_release = Self::read(&Site::default())?.release.filter(|it| !it.is_empty());
         }
         let path = site.path(SETTINGS_FILE);
-        for (key, value) in read_assignments(&path)? {
+        for (key, value) in env_file::read(&path)? {
             match (key.as_str(), value.as_str()) {
                 ("name", _) => settings.name = value,
                 ("boards", _) => settings.boards = value.split_whitespace().map(str::to_owned).collect(),
@@ -150,7 +147,7 @@ impl Settings {
         let name = &self.name;
         let boards = self.boards.join(" ");
         let is_swarm = self.mode == Mode::Swarm;
-        let release = self.release.as_deref().unwrap_or_default();
+        let release = env_file::written(self.release.as_deref().unwrap_or_default());
         let snapshots = self.snapshots.as_deref().unwrap_or_default();
         let mut text = format!(
             "# `fogfun deploy` remembers its arguments here. Variables and secrets belong in deploy.env.\n\
@@ -223,22 +220,6 @@ pub(super) fn name_from(text: &str) -> String {
         .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
         .trim_matches('-')
         .to_owned()
-}
-
-fn read_assignments(path: &Path) -> Result<Vec<(String, String)>, String> {
-    let file = path.display();
-    let text = match read_small_text(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        text => text.map_err(|error| format!("{file}: {error}"))?,
-    };
-    let mut assignments = Vec::new();
-    for (index, line) in text.lines().map(str::trim).enumerate() {
-        if !line.is_empty() && !line.starts_with('#') {
-            let mistake = || format!("{file}:{}: expected NAME=value", index + 1);
-            assignments.push(assignment(line).ok_or_else(mistake)?);
-        }
-    }
-    Ok(assignments)
 }
 
 /// Parses `NAME=value` as systemd does: it removes quotes around the value, and a `#` is a part of that.

@@ -7,12 +7,11 @@
 //! no secret is part of a command line. All calls to one board share a connection, so ssh asks for its
 //! password only once. The password for `sudo` is asked for once too, and stays in this process's memory.
 
-use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -59,7 +58,7 @@ pub(super) struct Ssh {
     mode: Mode,
     sockets: TemporaryDirectory,
     /// The boards that may have a connection. A board's position names its socket.
-    logins: RefCell<Vec<String>>,
+    logins: Mutex<Vec<String>>,
     passwords: Arc<Passwords>,
 }
 
@@ -119,7 +118,7 @@ pub(super) enum SshError {
 impl Ssh {
     pub(super) fn new(mode: Mode, console: Console, passwords: Arc<Passwords>) -> Result<Self, String> {
         let sockets = TemporaryDirectory::guarded()?;
-        Ok(Self { console, mode, sockets, logins: RefCell::default(), passwords })
+        Ok(Self { console, mode, sockets, logins: Mutex::default(), passwords })
     }
 
     /// Makes a call, and returns its output.
@@ -296,7 +295,7 @@ impl Ssh {
 
     /// Returns ssh with one more option, ready for the remote command.
     fn command(&self, login: &str, option: &str) -> Command {
-        let mut logins = self.logins.borrow_mut();
+        let mut logins = self.logins.lock().unwrap_or_else(PoisonError::into_inner);
         let number = logins.iter().position(|known| known == login).unwrap_or(logins.len());
         if number == logins.len() {
             logins.push(login.to_owned());
@@ -318,7 +317,7 @@ impl Ssh {
 
 impl Drop for Ssh {
     fn drop(&mut self) {
-        let logins = self.logins.borrow().clone();
+        let logins = self.logins.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for login in logins {
             let _never_opened = self.command(&login, "-Oexit").output();
         }

@@ -26,6 +26,8 @@ pub(super) const ACCESS_FILE: &str = "mosquitto/access.acl";
 pub(super) const REPLICA_SECRET: &str = "replica-secret";
 pub(super) const REPLICA_SECRET_TARGET: &str = "/run/secrets/replica-secret";
 const PAGE_PORT: u16 = 8094;
+/// The directories that a container needs from its image. The first is the root.
+const OF_IMAGE: [&str; 8] = ["", "/etc", "/opt", "/tmp", "/usr", "/usr/local", "/var", "/var/lib"];
 /// `swarm.sh` sets this variable if there is no way back.
 const ON_FAILURE: &str = "${FOGFUN_ON_FAILURE:-rollback}";
 
@@ -86,8 +88,9 @@ impl Stack {
 
     fn node(&self, settings: &Settings, application: &Application) -> Value {
         let mut volumes = vec!["data:/var/lib/fogfun".to_owned()];
-        let directory = application.snapshots.as_ref().filter(|place| place.starts_with('/'));
-        volumes.extend(directory.map(|directory| format!("{directory}:{directory}")));
+        // With `rslave`, a share that is mounted later appears in the running container.
+        let directory = application.snapshots.as_deref().and_then(bound_directory);
+        volumes.extend(directory.map(|directory| format!("{directory}:{directory}:rslave")));
         let mut secrets = vec![mount("cluster-key", None)];
         secrets.extend(self.mounts(|_| true));
         let mut service = json!({
@@ -169,6 +172,15 @@ impl Stack {
         let needed = self.secrets.iter().enumerate().filter(|(_, (_, target))| is_needed(target));
         needed.map(|(number, (_, target))| mount(&format!("file-{number}"), Some(target))).collect()
     }
+}
+
+/// Returns the directory that the containers get for this place of snapshots.
+///
+/// A Swarm starts no container whose directory is missing. So this is the directory that the user has named,
+/// which stays when its share is away, and not the application's own within it.
+pub(super) fn bound_directory(place: &str) -> Option<&str> {
+    let (parent, _) = place.rsplit_once('/').filter(|_| place.starts_with('/'))?;
+    Some(if OF_IMAGE.contains(&parent) { place } else { parent })
 }
 
 fn mosquitto() -> Value {

@@ -24,15 +24,19 @@ write() {
     mv "$1.new" "$1"
 }
 
-# Takes the bundle `new` from standard input.
+# Takes the bundle `new` from standard input. That of `--back` gets the program that the board keeps for its version.
 receive() {
     mkdir -p $home
     chmod 700 $home
-    rm -rf $home/part $home/new
+    rm -rf $home/part
     mkdir $home/part
     tar -xz --no-same-owner -C $home/part
     binary=$home/part/bin/$(dpkg --print-architecture)
     [ ! -e "$binary" ] || mv "$binary" $home/part/fogfun
+    for kept in "$home"/{new,previous,back}; do
+        [ -e $home/part/returning ] && is_rust "$kept" || continue
+        [ "$(version_in "$kept")" != "$(version_in $home/part)" ] || cp "$kept/fogfun" $home/part/
+    done
     keep new
 }
 
@@ -55,9 +59,9 @@ accept() {
 # pack BUNDLE
 pack() { tar -cz --exclude=node_modules --exclude=./bin --exclude=./fogfun --exclude=.program -C "$home/$1" .; }
 
-# has_new_program FOLDER: whether it has another program in Rust than `previous`. Such a program may contain
-# a newer FogFun, so a board that has run it does not return.
-has_new_program() { is_rust "$1" && ! cmp -s "$1/fogfun" $home/previous/fogfun; }
+# has_new_program FOLDER: whether it has a program in Rust with another FogFun than `previous`, or with an unknown
+# one. A board that has run such a program does not return.
+has_new_program() { is_rust "$1" && ! has_same_fogfun "$1" $home/previous; }
 
 # keep NAME: gives the directory `part` its name, once it is on the disk.
 keep() {
@@ -111,6 +115,12 @@ make_writable() {
 # prepare_place USER PLACE new|known
 prepare_place() {
     [[ $2 = /* ]] || return 0
+    # Its share is away. A new directory would take the snapshots onto the card, now and in each later outage.
+    if [ "$3" = known ] && [ ! -d "$2" ]; then
+        mkdir -p "${2%/*}/"
+        echo "$2 does not exist, so the node writes no snapshots until you mount its disk or create it."
+        return 0
+    fi
     ! make_writable "$1" "$2" || return 0
     echo "The node's user $(id -u "$1" 2>/dev/null || echo "$1") cannot write snapshots to $2." \
         'Let that user write there; for FAT or exFAT, mount the disk with the option uid= or umask=000.'

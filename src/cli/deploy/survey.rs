@@ -60,8 +60,12 @@ impl Survey {
 
     /// Whether all boards answer, and their latest update has ended with a version that works.
     pub(super) fn is_well(&self) -> bool {
-        let is_settled = |board: &Facts| !board.is_unfinished && board.deployed.unproven.is_none();
-        self.problems.is_empty() && active(&self.boards).is_some() && self.boards.iter().all(is_settled)
+        self.problems.is_empty() && active(&self.boards).is_some() && self.is_settled()
+    }
+
+    /// Whether the boards that answer have ended their latest update with a version that works.
+    pub(super) fn is_settled(&self) -> bool {
+        self.boards.iter().all(|board| !board.is_unfinished && board.deployed.unproven.is_none())
     }
 
     /// Returns the paths of the lists of users that the running version reads.

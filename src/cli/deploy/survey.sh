@@ -28,6 +28,14 @@ version_in() {
 # is_unproven DIRECTORY
 is_unproven() { [ -f "$home/unproven/$(version_in "$1")" ]; }
 is_rust() { [ -e "$1/app/Cargo.toml" ] && [ -e "$1/fogfun" ]; }
+# formats_of DIRECTORY: prints nothing unless that version's own program names its FogFun and its formats.
+formats_of() { ! is_rust "$1" || timeout 20 "$1/fogfun" describe-formats 2>/dev/null </dev/null | grep '^fogfun ' || true; }
+# has_same_fogfun DIRECTORY DIRECTORY: whether the program of each version reads what the other has stored.
+has_same_fogfun() {
+    ! cmp -s "$1/fogfun" "$2/fogfun" || return 0
+    formats=$(formats_of "$1")
+    [ "$formats" ] && [ "$formats" = "$(formats_of "$2")" ]
+}
 
 # One step runs at a time, also if the command that began it has lost its connection.
 lock() {
@@ -48,7 +56,15 @@ probe() {
             fact status "$("$program" status --json --data $data 2>/dev/null)"
         fi
         fact snapshots "$(service_option snapshots)"
+        [ ! -d $home/current ] || fact stack-error "$(stack_error)"
     fi
+}
+
+# Prints why this board has no container of the stack. Only a manager with a majority knows that.
+stack_error() {
+    tasks=$(timeout 10 docker node ps --no-trunc --format '{{.Name}} {{.CurrentState}}: {{.Error}}' 2>&1) ||
+        tasks=$(sed 's/^/_fogfun. /' <<<"$tasks")
+    sed -nE 's/.*_fogfun\.[^ ]* +(.*: .+)/\1/p' <<<"$tasks" | sed -n 1p
 }
 
 # survey service|swarm HOST...
@@ -93,7 +109,8 @@ survey_kept() {
         # Another tool has changed the board since.
         [ $slot != back ] || is_successor "$1" || is_successor $home/previous || continue
         if [ $slot != new ] && { is_rust "$1" || is_rust "$kept"; }; then
-            cmp -s "$1/fogfun" "$kept/fogfun" || binary=other
+            cmp -s "$1/fogfun" "$kept/fogfun" || binary=compatible
+            has_same_fogfun "$1" "$kept" || binary=other
         fi
         serial=$(content "$kept/serial")
         fact kept "$slot $(version_in "$kept") ${serial:-0} $binary"

@@ -242,11 +242,17 @@ finish() {
     retire $home/current
     . $home/current/settings
     docker tag "$image" "${image%:*}:current"
+    # With this image, the build of `--back` finds all its layers.
+    kept=:current
+    if [ -e $home/back/image ] && docker tag "$(cat $home/back/image)" "${image%:*}:back" 2>/dev/null; then
+        kept=:back
+    fi
     # Docker refuses to remove what is in use.
     ours=label=com.docker.stack.namespace=$name
     {
         docker container prune --force --filter "$ours"
-        docker images --format '{{.Repository}}:{{.Tag}}' "${image%:*}" | grep -vF -e "$image" -e :current | xargs docker rmi
+        docker images --format '{{.Repository}}:{{.Tag}}' "${image%:*}" | grep -vF -e "$image" -e :current -e $kept |
+            xargs docker rmi
         docker image prune --force --filter label=fogfun.deploy
         docker secret ls --quiet --filter "$ours" | xargs docker secret rm
         docker config ls --quiet --filter "$ours" | xargs docker config rm

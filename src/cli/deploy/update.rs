@@ -76,10 +76,33 @@ pub(super) fn is_well(
     console: Console,
     passwords: Arc<Passwords>,
 ) -> Result<bool, Failure> {
-    let settings = Settings::read(site)?.with(arguments, ssh::is_named).map_err(Failure::usage)?;
-    let ssh = Ssh::new(settings.mode, console, passwords)?;
-    let survey = Survey::take(&ssh, &settings)?;
+    let survey = survey_of(site, arguments, console, passwords)?;
     Ok(survey.is_well() && back::choose(&survey.boards).is_ok())
+}
+
+/// Whether a board of the site has not finished its latest update, or runs a version that does not work.
+pub(super) fn has_failed(
+    site: &Site,
+    arguments: &Deploy,
+    console: Console,
+    passwords: Arc<Passwords>,
+) -> Result<bool, Failure> {
+    match survey_of(site, arguments, console, passwords) {
+        Ok(survey) => Ok(!survey.is_settled()),
+        Err(interrupted @ Failure(Exit::Interrupted, _)) => Err(interrupted),
+        // The site's own run reports this.
+        Err(_) => Ok(false),
+    }
+}
+
+fn survey_of(
+    site: &Site,
+    arguments: &Deploy,
+    console: Console,
+    passwords: Arc<Passwords>,
+) -> Result<Survey, Failure> {
+    let settings = Settings::read(site)?.with(arguments, ssh::is_named).map_err(Failure::usage)?;
+    Survey::take(&Ssh::new(settings.mode, console, passwords)?, &settings)
 }
 
 /// `written` are the settings of the last run.

@@ -67,6 +67,16 @@ impl UserList {
         merged
     }
 
+    /// Returns this list of a folder with the users that the boards have after a change of `changed_user`. It
+    /// keeps its comments, and what it has not deployed yet of any other user.
+    pub(super) fn following(mut self, boards: &Self, changed_user: &str) -> Self {
+        self.lines.retain(|line| name_in(line) != Some(changed_user));
+        let merged = boards.with(&self);
+        self.lines.retain(|line| name_in(line).is_none());
+        self.lines.extend(merged.users().into_values().map(str::to_owned));
+        self
+    }
+
     /// Completes the history after `passwd` has changed the list `before` into this one.
     pub(super) fn note_changes(&mut self, before: &Self) {
         let names = self.names();
@@ -142,6 +152,14 @@ mod tests {
             boards.differences("users", &folder).iter().map(ToString::to_string).collect();
         let kept = "keep    in users: meter (only on the boards)";
         assert_eq!(lines, ["add     in users: door", "change  in users: lamp", kept]);
+    }
+
+    #[test]
+    fn a_folder_follows_the_boards_and_keeps_what_it_has_not_deployed() {
+        let mut boards = UserList::default().with(&list("gone:1 lamp:1")).with(&list("lamp:3 meter:1"));
+        boards.lines.retain(|line| line != "gone:1");
+        let folder = list("#mine gone:1 lamp:2 door:1").following(&boards, "lamp");
+        assert_eq!(folder, list("#mine door:1 lamp:3 meter:1"));
     }
 
     #[test]

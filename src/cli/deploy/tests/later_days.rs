@@ -226,6 +226,9 @@ fn back_leads_to_the_version_before_the_latest() {
     assert_eq!(goal(["kept new old 0 same;kept previous bad 3 same"; 3]).unwrap(), "old");
     assert!(goal([""; 3]).unwrap_err().contains("no previous version"));
     assert!(goal([back, "kept back one 1 other", back]).unwrap_err().contains("another binary"));
+    let compatible = "kept back one 1 compatible";
+    assert_eq!(goal([compatible; 3]).unwrap(), "one");
+    assert!(goal([compatible, "", compatible]).unwrap_err().contains("has not kept the program"));
 }
 
 #[test]

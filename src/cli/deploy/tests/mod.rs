@@ -191,6 +191,30 @@ fn snapshots_on_the_system_disk_get_a_warning() {
     assert_eq!(places.map(warns), [true, false, false, false]);
 }
 
+#[test]
+fn a_swarm_binds_the_directory_that_stays_without_its_share() {
+    let places = ["/mnt/backup/home", "/backup/home", "/var/lib/home", "/home", "s3://bucket/a"];
+    let bound = [Some("/mnt/backup"), Some("/backup"), Some("/var/lib/home"), Some("/home"), None];
+    assert_eq!(places.map(stack::bound_directory), bound);
+    let board = Facts::parse("a", "mount /mnt\nmount /mnt/backup");
+    assert_eq!(report::warning_of_share(Some("/mnt/backup/home"), &board), None);
+    let warning = report::warning_of_share(Some("/mnt/backup/pis/home"), &board).unwrap();
+    assert!(warning.contains("write --snapshots /mnt/backup."), "{warning}");
+}
+
+/// Boards of released versions print these phrases, and the scripts go on reading them.
+#[test]
+fn the_commands_print_the_phrases_that_the_scripts_read() {
+    let phrases = [
+        ("serving the functions", include_str!("../swarm.sh"), include_str!("../../stateless.rs")),
+        ("start the node", include_str!("../steps.sh"), include_str!("../../snapshot.rs")),
+        ("The application is installed", include_str!("../service.sh"), include_str!("../../install.rs")),
+    ];
+    for (phrase, script, command) in phrases {
+        assert!(script.contains(phrase) && command.contains(phrase), "{phrase}");
+    }
+}
+
 fn stack_with(broker: Option<&str>, targets: &[&str]) -> Stack {
     let secrets = targets.iter().map(|target| ("f".to_owned(), (*target).to_owned())).collect();
     Stack { secrets, node: "n".to_owned(), broker: broker.map(str::to_owned) }
@@ -306,19 +330,24 @@ fn a_board_returns_only_to_the_binary_that_it_runs() {
         install_bundle() { printf returns; }
         start() { printf returns; }
         mkdir -p {previous,current}/app
-        touch previous/snapshots current/app/Cargo.toml
-        echo old >previous/fogfun
-        echo "$0" >current/fogfun
+        touch previous/snapshots {previous,current}/app/Cargo.toml
+        printf '#!/bin/sh\n%s' "$1" >previous/fogfun
+        printf '#!/bin/sh\n%s' "$0" >current/fogfun
+        chmod +x {previous,current}/fogfun
         revert
     "#;
     for steps in [include_str!("../service.sh"), include_str!("../swarm.sh")] {
         let script = [include_str!("../survey.sh"), include_str!("../steps.sh"), steps, board].concat();
-        let revert = |binary| {
+        let revert = |[old, new]: [&str; 2]| {
             let home = tempfile::tempdir().unwrap();
-            let output = Command::new("bash").args(["-c", &script, binary]).current_dir(&home).output();
+            let output = Command::new("bash").args(["-c", &script, new, old]).current_dir(&home).output();
             String::from_utf8(output.unwrap().stdout).unwrap()
         };
-        assert_eq!(["old", "new"].map(revert), ["returns", ""]);
+        let known = "echo fogfun 0.1.1 features 6";
+        assert_eq!(revert(["exit 2", "exit 2"]), "returns");
+        assert_eq!(revert(["exit 2", "exit 2 # Other code."]), "");
+        assert_eq!(revert([known, &format!("{known} # Other code.")]), "returns");
+        assert_eq!(revert([known, "echo fogfun 0.1.1 features 7"]), "");
     }
 }
 
