@@ -309,6 +309,7 @@ fn answer(mut packets: &[u8], out: &mut BytesMut, counts: &mut Counts) {
                 session_expiry_seconds: None,
                 keep_alive_seconds: None,
                 wants_reports: false,
+                is_declared: false,
             }),
             3 => {
                 counts.published += 1;

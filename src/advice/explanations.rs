@@ -115,6 +115,9 @@ explain! {
         CopyNeeded =>
             "The cluster has lost acknowledged records that only this board had. Compare the state in \
              `given-up-TIME`, and accept the loss on this board.";
+        Restored =>
+            "A [restore](listener.md#a-new-card-a-restore-or-a-new-name) has emptied the queues of sites, or sends a \
+             site's results again. Correct that, and accept it while the node runs.";
         KafkaGap =>
             "Kafka has deleted unread records. Let it keep them longer, and accept the loss while the node \
              runs.";

@@ -13,6 +13,7 @@ pub struct Problem {
 /// The worst come first: those that lose records, then those that hold them up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
+    Restored,
     QueueFilling,
     Unreadable,
     LeftOut,
@@ -32,6 +33,10 @@ impl Problem {
     pub(crate) fn of_session(session: &DeclaredStatus, now_ms: u64) -> Vec<Self> {
         let mut problems = Vec::new();
         let mut add = |cause, text| problems.push(Self { cause, text });
+        if session.lost_in_restore > 0 {
+            let records = count(session.lost_in_restore, "queued record");
+            add(Cause::Restored, format!("has lost {records} in a restore"));
+        }
         if session.percent() >= FILLING_PERCENT {
             add(Cause::QueueFilling, format!("has a queue that is {} % full", session.percent()));
         }
@@ -98,6 +103,7 @@ impl Problem {
 impl Cause {
     pub fn kind(self) -> AlarmKind {
         match self {
+            Self::Restored => AlarmKind::Restored,
             Self::QueueFilling => AlarmKind::ClientQueueFilling,
             Self::Unreadable | Self::Unwritable => AlarmKind::RecordForbidden,
             Self::LeftOut => AlarmKind::SiteLeftOut,
@@ -114,6 +120,9 @@ impl Cause {
 
     pub(crate) fn advice(self) -> &'static str {
         match self {
+            Self::Restored => {
+                "It may have got them after the snapshot was made. Send again what it still needs, and then run `fogfun doctor --accept` while the node runs."
+            }
             Self::QueueFilling => {
                 "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`."
             }
@@ -124,10 +133,10 @@ impl Cause {
                 "The hub keeps no records for such a site. If the user is no site, name it under `except`."
             }
             Self::Removed => {
-                "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Restore the file, or add the user with `fogfun passwd`. If the site is gone for good, this ends with its queue."
+                "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Restore the file, or add the user with `fogfun passwd`. If the site is gone for good, end its queue with `fogfun messages drop SITE --yes`."
             }
             Self::OtherId => {
-                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints that id. If it prints several, write `oneSession: true` there, or declare each. To discard the queue of an old id, run `mosquitto_sub -i ID -u USER -P PASSWORD -t x -W 2` at the hub."
+                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints that id. If it prints several, write `oneSession: true` there, or declare each. To discard the queue of an old id, run `fogfun messages drop ID --yes` at the hub."
             }
             Self::RunsTwice => {
                 "Stop one of the boards, or give it a user of its own. If both have had the session, records may have counted twice, or reached the wrong board."

@@ -1,7 +1,8 @@
 //! The command `messages drop`: deletes the messages that wait for a function, or else the results that wait
-//! for an egress of that name. Without `--yes` it counts them.
+//! for an egress of that name, or the queue of a site or client at the listener. Without `--yes` it counts
+//! them.
 
-use fogfun_core::admin::AdminRequest;
+use fogfun_core::admin::{AdminRequest, LISTENER_NAME};
 use fogfun_core::state::key::SESSION_TYPE;
 
 use super::arguments::{MessagesCommand, MessagesDrop};
@@ -15,8 +16,21 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
             &AdminRequest::MessageCount { function_type: function_type.to_owned(), id: id.clone() },
         )
     };
-    let mut function_type = name.clone();
+    let is_of_client = !name.contains('/');
+    if is_of_client && id.replace(name.clone()).is_some() {
+        return Err(Failure::usage(format!(
+            "--id needs a function type, but `{name}` is not namespace/name"
+        )));
+    }
+    let mut function_type = if is_of_client { LISTENER_NAME.to_owned() } else { name.clone() };
     let mut waiting = count(&function_type, &id)?;
+    if waiting == 0 && is_of_client {
+        let text = format!(
+            "no running listener has records for a site or a client id `{name}`. A function or an egress is named \
+             namespace/name"
+        );
+        return Err(Failure(Exit::NotFound, text));
+    }
     if waiting == 0 {
         let is_for_one_id = id.is_some();
         // Results wait under the address of their egress, as its dead letters do.

@@ -12,6 +12,7 @@ use fogfun_core::state::key::Key;
 use fogfun_host::node::snapshot::{Incoming, ReadError};
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::snapshots::{self, Restored};
+use fogfun_module::Setback;
 use fogfun_process::clock::{LocalTime, wall_ms};
 
 use super::arguments::{STANDARD_STREAM, SnapshotCommand};
@@ -36,9 +37,10 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         }
         SnapshotCommand::Inspect(arguments) => return read(&arguments.file, inspect),
         SnapshotCommand::Restore(arguments) => {
-            let Restored { lacks, has_moved } =
+            let Restored { lacks, has_moved, setback } =
                 read(&arguments.file, |input, file| Ok(snapshots::restore(input, file, &arguments.data)?))?;
             print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
+            print_setback(&setback, &arguments.data);
             if has_moved {
                 let go_on = with_data("fogfun flink move --yes", &arguments.data);
                 print(&format!(
@@ -55,6 +57,21 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Done)
+}
+
+fn print_setback(setback: &Setback, data: &Path) {
+    for queue in &setback.lost {
+        let records = count(queue.records, "queued record");
+        print(&format!("the listener's client `{}` loses {records}", queue.client_id.escape_debug()));
+    }
+    if setback.repeated > 0 {
+        let results = count(setback.repeated, "result");
+        print(&format!("the node sends {results} of the snapshot, which may have been delivered since"));
+    }
+    if setback.needs_acceptance() {
+        let accept = with_data("fogfun doctor --accept", data);
+        print(&format!("`status` reports this until you run `{accept}` while the node runs"));
+    }
 }
 
 /// Returns what the snapshot lacks.

@@ -27,6 +27,7 @@ mod plug_in;
 mod programs;
 mod protocols;
 mod renew;
+mod setback;
 mod specification;
 mod translate;
 pub mod users;
@@ -43,6 +44,7 @@ pub use hardware::{Disk, Hardware};
 pub use kinds::*;
 pub use origin::without_origins;
 pub use renew::renew;
+pub use setback::Setback;
 pub use translate::translate;
 
 #[cfg(test)]

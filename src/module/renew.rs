@@ -1,7 +1,5 @@
 //! Adapts the stored keys of every kind of connector to a restore.
 
-use std::ops::ControlFlow;
-
 use fogfun_core::connector::moving::PHASE_KEY;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::encode_record;
@@ -42,18 +40,13 @@ pub fn renew(
             encode_record(&mut records, &key, Some(&value));
         }
         for kind in [Kind::Session, Kind::Client] {
-            let prefix = kind_prefix(group, kind);
-            reader.seek(&prefix, &mut |key, value| {
-                if !key.starts_with(&prefix) {
-                    return ControlFlow::Break(());
-                }
+            reader.visit_prefix(&kind_prefix(group, kind), &mut |key, value| {
                 if kind == Kind::Client {
                     // CBOR's null is no session, so the listener ends it and says so.
                     encode_record(&mut records, key, Some(&[0xf6]));
                 } else if let Some(value) = session::outdated(value) {
                     encode_record(&mut records, key, Some(&value));
                 }
-                ControlFlow::Continue(())
             })?;
         }
     }

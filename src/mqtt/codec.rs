@@ -107,12 +107,17 @@ pub struct ConnAck {
     pub keep_alive_seconds: Option<u16>,
     /// Whether the server is a hub that takes this client's reports, on [`REPORT_TOPIC`].
     pub wants_reports: bool,
+    /// Whether the server is a hub that declares this session, and so tells its records apart by their
+    /// message ids.
+    pub is_declared: bool,
 }
 
 /// The topic on which a site reports to its hub.
 pub const REPORT_TOPIC: &str = "$fogfun/report";
 /// The user property of a CONNACK that asks for reports. Its value is their topic.
 pub(crate) const REPORT_PROPERTY: &str = "report";
+/// The name and the value of the user property by which a CONNACK says that its session is declared.
+pub(crate) const DECLARED_PROPERTY: [&str; 2] = ["session", "declared"];
 /// The user property of a CONNECT that has a site's [run id](Connect::run_id).
 pub(crate) const RUN_ID_PROPERTY: &str = "fogfun-run-id";
 

@@ -54,7 +54,7 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn skips_message_ids(&self) -> bool {
-        self.is_egress() && self.is_at_hub
+        self.is_egress()
     }
 
     fn posted_types(&self) -> &'static [&'static str] {

@@ -269,6 +269,7 @@ impl Broker {
             session_expiry_seconds: None,
             keep_alive_seconds: None,
             wants_reports: false,
+            is_declared: false,
         };
         self.send(connection, &Packet::ConnAck(ack));
         self.resume(connection, &connect.client_id);

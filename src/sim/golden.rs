@@ -14,12 +14,12 @@ use super::workload::{Case, CaseError, Workload};
 
 /// Workload, seed, hash.
 const RUNS: [(Workload, u64, u64); 6] = [
-    (Workload::Counting, 1, 0xb50c_cc00_b9ee_eef3),
-    (Workload::Counting, 2, 0x36ea_0585_998c_a28a),
-    (Workload::Counting, 3, 0xfb44_f12e_899d_08ca),
-    (Workload::Trees, 1, 0xa486_cde3_2dc8_e1dc),
-    (Workload::Trees, 2, 0x2d7c_05ef_1fbf_2746),
-    (Workload::Trees, 3, 0xf46b_6bff_5422_bcd9),
+    (Workload::Counting, 1, 0x267e_4d96_c668_b067),
+    (Workload::Counting, 2, 0x9e66_1f03_0a61_d381),
+    (Workload::Counting, 3, 0xbfd1_3b79_1c0f_9bc7),
+    (Workload::Trees, 1, 0x0734_8906_40e6_c5fb),
+    (Workload::Trees, 2, 0x3b9b_d81d_b491_4c57),
+    (Workload::Trees, 3, 0x04a8_0087_c774_53d7),
 ];
 
 /// Repeats the runs.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use embassy_time::Instant;
 pub(super) use find::Search;
 use find::Wanted;
+use fogfun_core::admin::LISTENER_NAME;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
     QueueKind, StateEntry, Stopped, WorkerStatus,
@@ -147,6 +148,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if function_type == SESSION_TYPE.as_str() =>
             {
                 Ok(AdminReply::Done { count: self.drop_results(now, &egress)? })
+            }
+            AdminRequest::MessageCount { function_type, id: Some(client) }
+                if function_type == LISTENER_NAME =>
+            {
+                Ok(AdminReply::Done { count: self.connectors.count_queued(&client) })
+            }
+            AdminRequest::MessageDrop { function_type, id: Some(client) }
+                if function_type == LISTENER_NAME =>
+            {
+                Ok(AdminReply::Done { count: self.drop_queued(now, &client)? })
             }
             AdminRequest::MessageCount { function_type, id } => {
                 let mailboxes = self.mailboxes(&function_type, id.as_deref())?;

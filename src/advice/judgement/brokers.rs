@@ -97,6 +97,9 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
             let kind = problem.kind.known().unwrap_or(AlarmKind::KafkaWaits);
             let advice = match kind {
                 AlarmKind::KafkaGap => GAP_ADVICE,
+                AlarmKind::Restored => {
+                    "The hub counts those that it had already got a second time. Correct its state if that matters, and then accept this while the node runs."
+                }
                 AlarmKind::KafkaShrunk => {
                     "Kafka has lost records that this node has counted. Give the topic replicas. If you have created it again, read it under a new id (docs/reference/kafka.md). Then accept the loss while the node runs."
                 }
@@ -133,11 +136,12 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 }
             };
             let need = Need::new(kind, format!("{}: {}", connector.name, problem.text), advice);
-            let need = if matches!(need.kind, AlarmKind::KafkaGap | AlarmKind::KafkaShrunk) {
-                need.with_command("fogfun doctor --accept")
-            } else {
-                need
-            };
+            let need =
+                if matches!(need.kind, AlarmKind::KafkaGap | AlarmKind::KafkaShrunk | AlarmKind::Restored) {
+                    need.with_command("fogfun doctor --accept")
+                } else {
+                    need
+                };
             needs.push(Need { since_ms: clock.wall(problem.since_ms), ..need.of_connector(&connector.name) });
         }
     }

@@ -339,10 +339,12 @@ pub(crate) enum MessagesCommand {
     example = "{command_name} example/renamed --yes",
     note = "That includes the messages of a call that is under way. States and timers stay.\n\
             The function or egress may have been removed. For an egress the node must run,\n\
-            and if messages wait for a function of the same name, it takes those instead."
+            and if messages wait for a function of the same name, it takes those instead.\n\
+            A name without a slash is a removed site, or the id of an absent client of the\n\
+            listener. Its session ends with its queue, and the node must run."
 )]
 pub(crate) struct MessagesDrop {
-    /// function type or egress, namespace/name
+    /// function type or egress, namespace/name; or a site or a client id
     #[argh(positional)]
     pub(crate) function_type: String,
     /// only this id

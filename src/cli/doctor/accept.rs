@@ -4,7 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use fogfun_core::admin::{AdminReply, AdminRequest, Status};
+use fogfun_advice::judgement::judge;
+use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind, Status};
 use fogfun_host::node::pause::DamagedBaseReply;
 use fogfun_host::operator::admin;
 
@@ -15,7 +16,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
     let running =
         ask::running(data, &AdminRequest::Status)?.map(|it| Status::decode(&it).unwrap_or_default());
     let Accepted { lost, rebuilt } = match &running {
-        Some(status) => of_running(data, status.node.degraded.as_ref().or(status.shrinkage()).cloned())?,
+        Some(status) => of_running(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
     // Only the workers of an active node can accept a gap.
@@ -41,6 +42,11 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         print(&format!("the node had reported: {lost}"));
     }
     rebuilt.map_or(Ok(()), |rebuilt| show(&rebuilt)).map(|()| Exit::Done)
+}
+
+fn loss_of(status: &Status) -> Option<String> {
+    let of_restore = || judge(status, 0).needs.into_iter().find(|need| need.kind == AlarmKind::Restored);
+    status.node.degraded.as_ref().or(status.shrinkage()).cloned().or_else(|| Some(of_restore()?.text))
 }
 
 /// A node with a damaged base releases the data directory to this command, and starts again afterwards.

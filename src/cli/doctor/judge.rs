@@ -445,6 +445,7 @@ mod tests {
                 session_expiry_seconds: None,
                 keep_alive_seconds: None,
                 wants_reports: false,
+                is_declared: false,
             },
             version: Some("mosquitto version 2.0.18".to_owned()),
             dropped: Some(0),

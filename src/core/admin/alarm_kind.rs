@@ -40,6 +40,7 @@ catalogue! {
         KeyGroupsStopped = "key-groups-stopped",
         StateDoubtful = "state-doubtful",
         CopyNeeded = "copy-needed",
+        Restored = "restored",
         KafkaGap = "kafka-gap",
         KafkaShrunk = "kafka-shrunk",
         NothingComesIn = "nothing-comes-in",

@@ -108,6 +108,8 @@ pub struct DeclaredStatus {
     /// The session's `queueBytesMax`, or less if all queues together would fill their storage earlier.
     pub queued_bytes_max: u64,
     pub dropped: u64,
+    /// The records that a restored snapshot had queued, until the operator accepts their loss.
+    pub lost_in_restore: u64,
     /// The declared topics that the access list does not let the client read.
     pub unreadable: Vec<String>,
     /// The last topic that the client has tried to write since it connected, and still may not.

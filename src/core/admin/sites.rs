@@ -41,6 +41,8 @@ pub struct SitesStatus {
     pub lost_results: Vec<LostResult>,
     /// The topic of a result that will be lost, unless a subscriber returns within the minute after a start.
     pub awaited_topic: Option<String>,
+    /// Whether the listener has no `accessFile`, so that a site can act as another.
+    pub lacks_access_list: bool,
 }
 
 /// A hub's last result of a topic that had QoS 1 or 2, and reached no site, subscriber or ingress.

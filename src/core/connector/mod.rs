@@ -119,7 +119,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress's peer drops repeats by their message ids. Each start then skips some ids at
+    /// Whether the egress's peer may drop repeats by their message ids. Each start then skips some ids at
     /// random, so that a copy of the data directory gives its new results other ids than the original.
     fn skips_message_ids(&self) -> bool {
         false
@@ -386,6 +386,16 @@ pub trait Connector {
     /// Deletes the records of the outbox in the working epoch, for `messages drop`. Returns their number.
     fn drop_unsent(&mut self, now: Instant) -> u64 {
         0
+    }
+
+    /// The records that a listener has queued for the site or the client id of this name.
+    fn queued_for(&self, name: &str) -> u64 {
+        0
+    }
+
+    /// Ends the sessions that have those records, for `messages drop`.
+    fn end_queues(&mut self, now: Instant, name: &str, worker: &mut dyn WorkerApi) -> Result<(), String> {
+        Ok(())
     }
 
     /// The entry under `sessions` in `status`. `general` has what the worker knows of every connector.

@@ -24,6 +24,17 @@ pub trait BaseRead {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<(), BaseError>;
 
+    /// Visits all entries whose keys have this prefix.
+    fn visit_prefix(&self, prefix: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), BaseError> {
+        self.seek(prefix, &mut |key, value| {
+            if !key.starts_with(prefix) {
+                return ControlFlow::Break(());
+            }
+            visit(key, value);
+            ControlFlow::Continue(())
+        })
+    }
+
     /// Compares a key group with its sum, unless that was done recently. This reads the whole group.
     fn check(&self, _group: KeyGroup) -> Result<(), BaseError> {
         Ok(())

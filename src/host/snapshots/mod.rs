@@ -26,7 +26,7 @@ use fogfun_disk::base::LmdbBase;
 use fogfun_disk::files::{
     self, DirectoryError, FileDisk, OwnerError, PathError, create_directory, unless_missing,
 };
-use fogfun_module::renew;
+use fogfun_module::{Setback, renew};
 use fogfun_process::platform::platform;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::Audit;
@@ -270,6 +270,7 @@ pub struct Restored {
     pub lacks: Option<String>,
     /// Whether its application had moved to Flink.
     pub has_moved: bool,
+    pub setback: Setback,
 }
 
 fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Result<Restored, RestoreError> {
@@ -285,14 +286,16 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
     })?;
     let random = files::random().map(u32::from_le_bytes).map_err(RestoreError::Entropy)?;
     let restored = Audit::decode(&reader.sums().map_err(failed)?);
+    let setback = Setback::read(&reader).map_err(failed)?;
     renew(&mut base, &reader, KeyGroup::all(), random).map_err(failed)?;
+    setback.store(&mut base).map_err(failed)?;
     let mut phase = Vec::new();
     reader.get(&PHASE_KEY.to_vec(), &mut phase).map_err(failed)?;
     let sum = |sums: &Option<Audit>, group| sums.as_ref().map(|sums| sums.of(group));
     base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
     // A repair may fall back on the commit before the last, so that one must be complete too.
     (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
-    Ok(Restored { lacks, has_moved: Phase::decode(&phase).has_left() })
+    Ok(Restored { lacks, has_moved: Phase::decode(&phase).has_left(), setback })
 }
 
 /// The interval between looks at the order of the writers, while the boards before this one have their turn.

@@ -27,6 +27,10 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
         let help = "add `usersFile: users`".to_owned();
         report.add(node.begin(), "the sites are users, but the listener checks no login", help);
     }
+    if listener.access_file.is_none() {
+        let help = "add `accessFile: access`, with lines such as `pattern write from/%u/#` and `pattern read to/%u/#`";
+        report.warn(node.begin(), "each site may read and write the topics of all others", help.to_owned());
+    }
     if listener.packet_bytes_max < SiteReport::PACKET_BYTES_MAX {
         let message = format!("the report of a site may have {} bytes", SiteReport::PACKET_BYTES_MAX);
         report.add(node.begin(), message, "raise `packetBytesMax`".to_owned());

@@ -127,7 +127,9 @@ fn the_first_session_at_a_hub_carries_the_reports_except_under_dev() {
 }
 
 fn hub(keys: &str) -> String {
-    listener(&format!("usersFile: users, sites: {{sessions: [{{clientId: '%u-hub'}}], {keys}}}"))
+    listener(&format!(
+        "usersFile: users, accessFile: access, sites: {{sessions: [{{clientId: '%u-hub'}}], {keys}}}"
+    ))
 }
 
 #[test]
@@ -163,6 +165,12 @@ fn topics_of_sites_that_can_collect_no_result_are_a_warning() {
         let said: String = module.warnings.iter().map(ToString::to_string).collect();
         assert!(warning.map_or(said.is_empty(), |text| said.contains(text)), "{topics}: {said}");
     }
+}
+
+#[test]
+fn sites_without_an_access_list_are_a_warning() {
+    let module = parse(&hub("").replace("accessFile: access,", "")).unwrap();
+    assert!(module.warnings[0].to_string().contains("add `accessFile: access`"));
 }
 
 #[test]

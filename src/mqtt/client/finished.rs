@@ -7,12 +7,14 @@
 //!
 //! The records of the 32,767 ids before the newest are remembered. They are stored as `Accepted` entries:
 //! instead of being deleted, [`PAGE_RECORDS`] finished entries are merged into one *page*, at about 6 bytes
-//! per record. A *place* is a packet id extended to 32 bits by counting its wraparounds.
+//! per record, or 10 with message ids. A *place* is a packet id extended to 32 bits by counting its
+//! wraparounds.
 
 use std::collections::VecDeque;
 
 use fogfun_core::limits::Limit;
 
+use super::content::{Content, MessageIdHash, upper_half};
 use super::values::AcceptedValue;
 
 /// Finished QoS 2 records of one incarnation.
@@ -33,6 +35,7 @@ pub(super) struct Finished {
 struct Record {
     place: u32,
     hash: u32,
+    message_id: MessageIdHash,
 }
 
 impl Default for Finished {
@@ -55,11 +58,13 @@ impl Finished {
 
     /// Loads a finished entry from the store, in any order. Returns whether it is a page.
     pub(super) fn recover(&mut self, number: u64, value: &AcceptedValue) -> bool {
-        let record = Record { place: self.place_of(value.packet_id), hash: short(value.hash) };
-        let earlier = value.earlier.chunks_exact(RECORD_BYTES).filter_map(|bytes| {
+        let message_id = value.message_id(value.earlier.len() / RECORD_BYTES);
+        let record = self.record_of(value.packet_id, Content { hash: value.hash, message_id });
+        let earlier = value.earlier.chunks_exact(RECORD_BYTES).enumerate().filter_map(|(position, bytes)| {
             let (id, hash) = bytes.split_first_chunk()?;
             let hash = u32::from_be_bytes(hash.try_into().ok()?);
-            Some(Record { place: self.place_of(u16::from_be_bytes(*id)), hash })
+            let message_id = value.message_id(position);
+            Some(Record { place: self.place_of(u16::from_be_bytes(*id)), hash, message_id })
         });
         let place = self.place;
         let records: Vec<Record> =
@@ -110,23 +115,25 @@ impl Finished {
     }
 
     /// Remembers a finished record whose entry is in the store.
-    pub(super) fn push(&mut self, id: u16, hash: u64) {
+    pub(super) fn push(&mut self, id: u16, content: Content) {
         if self.is_counting {
-            let record = Record { place: self.place_of(id), hash: short(hash) };
+            let record = self.record_of(id, content);
             self.records.push_back(record);
             self.loose.push_back(record);
         }
     }
 
-    /// Returns whether a record with this hash was finished under this id.
-    pub(super) fn holds(&self, id: u16, hash: u64) -> bool {
-        let wanted = Record { place: self.place_of(id), hash: short(hash) };
-        self.records.contains(&wanted)
+    /// Returns whether a record with this content was finished under this id.
+    pub(super) fn holds(&self, id: u16, content: Content) -> bool {
+        let Record { place, hash, message_id } = self.record_of(id, content);
+        self.records
+            .iter()
+            .any(|it| it.place == place && it.hash == hash && it.message_id.may_equal(message_id))
     }
 
     /// Returns whether a record with this hash was finished under any id.
     pub(super) fn holds_anywhere(&self, hash: u64) -> bool {
-        self.records.iter().any(|record| record.hash == short(hash))
+        self.records.iter().any(|record| record.hash == upper_half(hash))
     }
 
     pub(super) fn count(&self) -> usize {
@@ -166,6 +173,7 @@ impl Finished {
         let records = self.loose.drain(..done.len());
         let mut entries: Vec<(u64, Record)> = done.drain(..).zip(records).collect();
         entries.sort_unstable_by_key(|(number, _)| *number);
+        let message_ids: Vec<MessageIdHash> = entries.iter().map(|(_, record)| record.message_id).collect();
         let (number, last) = entries.pop()?;
         let mut earlier = Vec::with_capacity(entries.len() * RECORD_BYTES);
         for (number, record) in entries {
@@ -174,10 +182,7 @@ impl Finished {
             delete(number);
         }
         self.pages.push_back((number, last.place));
-        Some((
-            number,
-            AcceptedValue { packet_id: low(last.place), hash: u64::from(last.hash) << 32, earlier },
-        ))
+        Some((number, AcceptedValue::new(low(last.place), u64::from(last.hash) << 32, earlier, &message_ids)))
     }
 
     /// Forgets everything after the broker has lost the session. Returns the numbers of the stored pages.
@@ -187,6 +192,10 @@ impl Finished {
 
     pub(super) fn memory_bytes(&self) -> usize {
         (self.records.len() + self.loose.len()) * size_of::<Record>()
+    }
+
+    fn record_of(&self, id: u16, Content { hash, message_id }: Content) -> Record {
+        Record { place: self.place_of(id), hash: upper_half(hash), message_id }
     }
 
     /// Returns the latest place with this packet id that is not ahead of the newest.
@@ -210,11 +219,6 @@ fn low(place: u32) -> u16 {
     u16::try_from(place & 0xFFFF).unwrap_or(0)
 }
 
-/// Half a hash is enough to tell two records under one packet id apart.
-fn short(hash: u64) -> u32 {
-    u32::try_from(hash >> 32).unwrap_or(0)
-}
-
 /// Half of all packet ids. An id further behind cannot be distinguished from one that is ahead.
 const BEHIND_MAX: u16 = 32_767;
 /// The size of a record in a page: packet id and half a hash.
@@ -236,8 +240,8 @@ mod tests {
         finished
     }
 
-    fn hash(id: u16) -> u64 {
-        u64::from(id) << 40
+    fn hash(id: u16) -> Content {
+        Content { hash: u64::from(id) << 40, message_id: MessageIdHash(id.into()) }
     }
 
     fn held(finished: &Finished) -> Vec<u16> {
@@ -251,7 +255,7 @@ mod tests {
     #[test]
     fn half_a_round_is_remembered() {
         let mut finished = counted(40_000);
-        assert_eq!((held(&finished).len(), finished.holds(39_999, 0)), (32_768, false));
+        assert_eq!((held(&finished).len(), finished.holds(39_999, hash(0))), (32_768, false));
         finished.give(60_000, false);
         assert_eq!(held(&finished), Vec::from_iter(27_233..=40_000));
         // Ids used by other records also advance the count.
@@ -305,7 +309,7 @@ mod tests {
             let id = u16::try_from(1 + number % 65_535).unwrap();
             stored.insert(
                 u64::from(number),
-                AcceptedValue { packet_id: id, hash: hash(id), earlier: Vec::new() },
+                AcceptedValue::new(id, hash(id).hash, Vec::new(), &[hash(id).message_id]),
             );
             finished.give(id, false);
             waiting.push((number, id));

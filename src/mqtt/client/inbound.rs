@@ -9,7 +9,7 @@
 //! - PUBREC and PUBACK are sent after the commit, and only on a connection on which that PUBLISH arrived.
 //! - A packet id in the accepted set is not processed again.
 //! - PUBCOMP is sent only after the session entry that records the release is durable.
-//! - The duplicate filter drops only a DUP PUBLISH with the hash of a released record, and only until the
+//! - The duplicate filter drops only a DUP PUBLISH with the content of a released record, and only until the
 //!   broker is known to have received the PUBCOMP.
 //! - [Finished records](super::finished) are consulted only while the broker is *catching up*: from the start
 //!   of a connection until it sends a new record, or answers a PINGREQ with nothing in flight. By then it has
@@ -23,8 +23,8 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::content::Content;
 use super::finished::Finished;
 use super::io::ConnectionNumber;
 use super::progress::Mark;
@@ -63,7 +63,7 @@ pub(super) struct Inbound {
 #[derive(Debug, Default)]
 pub(super) struct Accepted {
     packet_id: u16,
-    hash: u64,
+    content: Content,
     /// The last connection on which the PUBLISH arrived.
     came_on: Option<ConnectionNumber>,
     /// Whether PUBREL arrived before the commit. A correct broker never does this.
@@ -73,7 +73,7 @@ pub(super) struct Accepted {
 #[derive(Debug)]
 struct Once {
     serial: u64,
-    hash: u64,
+    content: Content,
     came_on: Option<ConnectionNumber>,
     committed: bool,
 }
@@ -127,9 +127,10 @@ impl Inbound {
                     deletable.push(number);
                 }
             } else {
-                let AcceptedValue { packet_id, hash, .. } = value;
+                let packet_id = value.packet_id;
+                let content = Content { hash: value.hash, message_id: value.message_id(0) };
                 by_packet.insert(packet_id, number);
-                stored.insert(number, Accepted { packet_id, hash, ..Accepted::default() });
+                stored.insert(number, Accepted { packet_id, content, ..Accepted::default() });
             }
         }
         if recovered.session.reuses_ids {
@@ -176,13 +177,13 @@ impl Inbound {
 
     /// Checks whether a QoS 1 or 2 PUBLISH is a repeat, and answers it if so.
     pub(super) fn judge(&mut self, now: Instant, publish: &Publish, wire: &mut Wire) -> DuplicateCheck {
-        let hash = hash_of(publish);
+        let content = Content::of(publish);
         self.outstanding.insert(publish.id);
         self.is_quiet = false;
         if publish.qos != Qos::ExactlyOnce {
-            return self.judge_once(publish, hash, wire);
+            return self.judge_once(publish, content, wire);
         }
-        match self.known(publish, hash, wire.connection) {
+        match self.known(publish, content, wire.connection) {
             Known::Nothing => return DuplicateCheck::New,
             Known::Other(number) => {
                 if self.window.entry(number).is_some_and(|entry| entry.state == State::Open) {
@@ -236,14 +237,14 @@ impl Inbound {
     /// A broker normally marks a resend with DUP. After restoring a save, however, it resends the queued
     /// records without DUP, and soon reuses their ids for new records. So while the broker is catching up, a
     /// record with the same id and content counts as a repeat.
-    fn known(&self, publish: &Publish, hash: u64, connection: Option<ConnectionNumber>) -> Known {
+    fn known(&self, publish: &Publish, content: Content, connection: Option<ConnectionNumber>) -> Known {
         let is_again = publish.dup || self.catching_up.is_some();
         let found =
             self.by_packet.get(&publish.id).and_then(|number| Some((*number, self.window.entry(*number)?)));
         match found {
-            None if self.catching_up.is_some() && self.finished.holds(publish.id, hash) => Known::Finished,
+            None if self.catching_up.is_some() && self.finished.holds(publish.id, content) => Known::Finished,
             None => Known::Nothing,
-            Some((number, entry)) if entry.of.hash != hash => Known::Other(number),
+            Some((number, entry)) if !content.may_repeat(entry.of.content) => Known::Other(number),
             Some((number, entry)) => match entry.state {
                 State::Open if is_again || entry.of.came_on == connection => Known::Accepted(number),
                 State::Released { .. } if publish.dup || is_again && entry.of.came_on != connection => {
@@ -256,13 +257,20 @@ impl Inbound {
 
     /// A QoS 1 PUBLISH is a repeat only if it has DUP or arrives twice on one connection. In doubt, a
     /// duplicate does less harm than a loss.
-    fn is_known_once(&self, publish: &Publish, hash: u64, connection: Option<ConnectionNumber>) -> bool {
+    fn is_known_once(
+        &self,
+        publish: &Publish,
+        content: Content,
+        connection: Option<ConnectionNumber>,
+    ) -> bool {
         let once = self.once.get(&publish.id);
-        once.is_some_and(|once| once.hash == hash && (publish.dup || once.came_on == connection))
+        once.is_some_and(|once| {
+            content.may_repeat(once.content) && (publish.dup || once.came_on == connection)
+        })
     }
 
-    fn judge_once(&mut self, publish: &Publish, hash: u64, wire: &mut Wire) -> DuplicateCheck {
-        if !self.is_known_once(publish, hash, wire.connection) {
+    fn judge_once(&mut self, publish: &Publish, content: Content, wire: &mut Wire) -> DuplicateCheck {
+        if !self.is_known_once(publish, content, wire.connection) {
             return DuplicateCheck::New;
         }
         let Some(once) = self.once.get_mut(&publish.id) else {
@@ -279,25 +287,25 @@ impl Inbound {
 
     /// Returns whether the PUBLISH is certainly a repeat, which need not wait for the intake to open.
     pub(super) fn is_repeat(&self, publish: &Publish, wire: &Wire) -> bool {
-        let hash = hash_of(publish);
+        let content = Content::of(publish);
         match publish.qos {
             Qos::AtMostOnce => false,
-            Qos::AtLeastOnce => self.is_known_once(publish, hash, wire.connection),
+            Qos::AtLeastOnce => self.is_known_once(publish, content, wire.connection),
             Qos::ExactlyOnce => {
-                !matches!(self.known(publish, hash, wire.connection), Known::Nothing | Known::Other(_))
+                !matches!(self.known(publish, content, wire.connection), Known::Nothing | Known::Other(_))
             }
         }
     }
 
     /// Adds a new PUBLISH to the working epoch.
     pub(super) fn accept(&mut self, publish: &Publish, wire: &Wire) {
-        let hash = hash_of(publish);
+        let content = Content::of(publish);
         match publish.qos {
             Qos::AtMostOnce => {}
             Qos::AtLeastOnce => {
                 let serial = self.window.pass();
                 self.once_order.push_back((serial, publish.id));
-                let once = Once { serial, hash, came_on: wire.connection, committed: false };
+                let once = Once { serial, content, came_on: wire.connection, committed: false };
                 self.once.insert(publish.id, once);
                 self.finished.pass(publish.id);
             }
@@ -308,7 +316,7 @@ impl Inbound {
                 }
                 let number = self.window.push(Accepted {
                     packet_id: publish.id,
-                    hash,
+                    content,
                     came_on: wire.connection,
                     released_early: false,
                 });
@@ -322,9 +330,9 @@ impl Inbound {
         if publish.qos != Qos::ExactlyOnce {
             return None;
         }
-        let hash = hash_of(publish);
+        let hash = Content::of(publish).hash;
         let open = || self.window.iter().filter(|(_, entry)| entry.state != State::Done);
-        if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.hash == hash) {
+        if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.content.hash == hash) {
             return Some(true);
         }
         // If older records have been forgotten, this may be one of them.
@@ -448,9 +456,9 @@ impl Inbound {
 
     fn finish(&mut self, now: Instant, number: u64) {
         let is_stored = self.window.is_cut(number);
-        let Some(Accepted { packet_id, hash, .. }) = self.window.finish(now, number) else { return };
+        let Some(Accepted { packet_id, content, .. }) = self.window.finish(now, number) else { return };
         if is_stored {
-            self.finished.push(packet_id, hash);
+            self.finished.push(packet_id, content);
         }
         if self.by_packet.get(&packet_id) == Some(&number) {
             self.by_packet.remove(&packet_id);
@@ -468,8 +476,8 @@ impl Inbound {
             frame.put(&Key::Accepted { id, incarnation, number }, |out| encode(&page, out));
         }
         self.window.cut(epoch, (id, incarnation), frame, |entry| {
-            let Accepted { packet_id, hash, .. } = entry.of;
-            let value = AcceptedValue { packet_id, hash, earlier: Vec::new() };
+            let Accepted { packet_id, content, .. } = entry.of;
+            let value = AcceptedValue::new(packet_id, content.hash, Vec::new(), &[content.message_id]);
             (entry.state != State::Done).then_some(move |out: &mut Vec<u8>| encode(&value, out))
         });
     }
@@ -551,11 +559,6 @@ fn log_redelivery(publish: &Publish, wire: &mut Wire) {
                     probably resent it after a crash; if it was new, it is lost";
         wire.event(AlarmKind::RepeatSuspected, format!("{topic}: {text}"));
     }
-}
-
-/// The hash of topic and payload that the duplicate filter compares.
-fn hash_of(publish: &Publish) -> u64 {
-    xxh3_64_with_seed(&publish.payload, xxh3_64_with_seed(&publish.topic, 0))
 }
 
 /// The longest time that a release waits for a sync, while less than half the window awaits PUBCOMP.

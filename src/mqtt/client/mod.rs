@@ -6,6 +6,7 @@
 //! protocol.
 
 mod connect;
+mod content;
 pub mod farewell;
 mod finished;
 mod inbound;

@@ -42,7 +42,7 @@ use super::reason::{describe_reason, describe_throttling};
 use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
 use super::report::Reports;
 use super::subscriptions::Subscriptions;
-pub use super::values::{Abandoned, RecoveredSession, outdated};
+pub use super::values::{Abandoned, RecoveredSession, outdated, repeating};
 pub(crate) use super::values::{decode_outbox, encode_outbox};
 use super::wire::{ErrorKind, Wire};
 use crate::codec::{CodecError, ConnAck, Connect, Packet, RECEIVE_MAXIMUM_V311};
@@ -267,6 +267,7 @@ impl Session {
                 };
             }
             ConnectorInput::Notice(Notice::Frozen) => return self.catch_up.on_freeze(now),
+            ConnectorInput::Notice(Notice::LossAccepted) => self.identity.on_loss_accepted(now),
             ConnectorInput::Notice(_) | ConnectorInput::Ids(_) | ConnectorInput::Trigger(_) => return,
             ConnectorInput::Intake(intake) => self.on_intake(now, intake),
             ConnectorInput::GiveWay { until } => self.on_give_way(now, until),
@@ -489,7 +490,7 @@ impl Session {
             is_refused: matches!(self.wire.last_error_kind, ErrorKind::Refused | ErrorKind::IdRefused),
             is_id_refused: self.wire.last_error_kind == ErrorKind::IdRefused,
             has_tls_failed: self.wire.last_error_kind == ErrorKind::TlsHandshake,
-            problems: self.stranded.iter().cloned().collect(),
+            problems: self.stranded.iter().cloned().chain(self.identity.problem()).collect(),
             ..ConnectorStatus::default()
         }
     }

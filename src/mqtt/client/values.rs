@@ -10,6 +10,7 @@ use fogfun_core::state::key::{Direction, Key, Writer};
 use fogfun_core::state::value::encode;
 use minicbor::{Decode, Encode};
 
+use super::content::MessageIdHash;
 use super::io::{MessageId, OutboxRecord};
 use super::location::Location;
 use super::progress::{Mark, Progress};
@@ -41,6 +42,12 @@ pub(super) struct SessionValue {
     /// that the broker has queued for it since.
     #[cbor(n(6), skip_if = "std::ops::Not::not")]
     pub(super) is_left: bool,
+    /// Whether the broker is a hub that declares the session.
+    #[cbor(n(7), skip_if = "std::ops::Not::not")]
+    pub(super) is_declared: bool,
+    /// The results that a restore sends again, until the operator accepts that.
+    #[n(8)]
+    pub(super) repeated: Option<u64>,
 }
 
 /// A session that the module does not name any more.
@@ -59,6 +66,15 @@ pub fn outdated(session: &[u8]) -> Option<Vec<u8>> {
     let session: SessionValue = minicbor::decode(session).ok()?;
     let mut bytes = Vec::new();
     encode(&SessionValue { is_outdated: true, ..session }, &mut bytes);
+    Some(bytes)
+}
+
+/// Like [`outdated`], and notes that the restore sends `results` again. Returns `None` unless a hub declares
+/// the session.
+pub fn repeating(session: &[u8], results: u64) -> Option<Vec<u8>> {
+    let session = minicbor::decode(session).ok().filter(|it: &SessionValue| it.is_declared)?;
+    let mut bytes = Vec::new();
+    encode(&SessionValue { is_outdated: true, repeated: Some(results), ..session }, &mut bytes);
     Some(bytes)
 }
 
@@ -94,6 +110,25 @@ pub(super) struct AcceptedValue {
     /// In a page, the packet id and half the hash of each earlier finished record.
     #[cbor(n(2), with = "minicbor::bytes", skip_if = "Vec::is_empty")]
     pub(super) earlier: Vec<u8>,
+    /// The hash of each record's message id, with this entry's own last. It is empty if none has one.
+    #[cbor(n(3), with = "minicbor::bytes", skip_if = "Vec::is_empty")]
+    message_ids: Vec<u8>,
+}
+
+impl AcceptedValue {
+    pub(super) fn new(packet_id: u16, hash: u64, earlier: Vec<u8>, message_ids: &[MessageIdHash]) -> Self {
+        let mut bytes = Vec::new();
+        if message_ids.iter().any(|id| id.0 != 0) {
+            bytes.extend(message_ids.iter().flat_map(|id| id.0.to_be_bytes()));
+        }
+        Self { packet_id, hash, earlier, message_ids: bytes }
+    }
+
+    /// Returns the message id of the record at this position of a page. Any other entry has only position 0.
+    pub(super) fn message_id(&self, position: usize) -> MessageIdHash {
+        let (ids, _) = self.message_ids.as_chunks();
+        MessageIdHash(ids.get(position).map_or(0, |bytes| u32::from_be_bytes(*bytes)))
+    }
 }
 
 /// The value of an `Outbox` key.
@@ -298,7 +333,7 @@ mod tests {
         assert_eq!(out, b"\xA2\x00\x03\x01\x81\xA5\x00\x63a/+\x01\x02\x02\x01\x03\xF5\x04\xF5");
         assert_eq!(minicbor::decode::<SessionValue>(&out).unwrap(), session);
         out.clear();
-        let mut accepted = AcceptedValue { packet_id: 513, hash: 7, earlier: vec![] };
+        let mut accepted = AcceptedValue::new(513, 7, vec![], &[MessageIdHash(0)]);
         encode(&accepted, &mut out);
         assert_eq!(out, [0xA2, 0, 0x19, 2, 1, 1, 7]);
         assert_eq!(minicbor::decode::<AcceptedValue>(&out).unwrap(), accepted);
@@ -306,6 +341,9 @@ mod tests {
         accepted.earlier = vec![2, 0, 1, 2, 3, 4];
         encode(&accepted, &mut out);
         assert_eq!(out, [0xA3, 0, 0x19, 2, 1, 1, 7, 2, 0x46, 2, 0, 1, 2, 3, 4]);
+        out.clear();
+        encode(&AcceptedValue::new(513, 7, vec![], &[MessageIdHash(9)]), &mut out);
+        assert_eq!(out, [0xA3, 0, 0x19, 2, 1, 1, 7, 3, 0x44, 0, 0, 0, 9]);
         out.clear();
         let record = OutboxRecord {
             topic: "t".into(),

@@ -43,6 +43,7 @@ fn packets(protocol: Protocol) -> Vec<Packet> {
             session_expiry_seconds: v5.then_some(60),
             keep_alive_seconds: v5.then_some(10),
             wants_reports: false,
+            is_declared: false,
         }),
         Packet::PubAck { id: 1, reason },
         Packet::PubRec { id: 2, reason },

@@ -5,8 +5,8 @@ use rumqttc::mqttbytes::{QoS as QosV4, qos as qos_v4, v4};
 use rumqttc::v5::mqttbytes::{QoS as QosV5, qos as qos_v5, v5};
 
 use super::{
-    CodecError, ConnAck, Connect, Filter, Packet, RECEIVE_MAXIMUM_V311, REPORT_PROPERTY, REPORT_TOPIC,
-    RUN_ID_PROPERTY, RetainHandling, Will, malformed,
+    CodecError, ConnAck, Connect, DECLARED_PROPERTY, Filter, Packet, RECEIVE_MAXIMUM_V311, REPORT_PROPERTY,
+    REPORT_TOPIC, RUN_ID_PROPERTY, RetainHandling, Will, malformed,
 };
 use crate::config::{Protocol, Qos};
 
@@ -72,6 +72,8 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
                 keep_alive_seconds: properties.and_then(|found| found.server_keep_alive),
                 wants_reports: properties
                     .is_some_and(|found| found.user_properties.contains(&report_property())),
+                is_declared: properties
+                    .is_some_and(|found| found.user_properties.contains(&declared_property())),
             })
         }
         v5::Packet::Subscribe(subscribe) => {
@@ -122,6 +124,7 @@ fn from_v4(packet: v4::Packet, reason: u8) -> Result<Packet, CodecError> {
             session_expiry_seconds: None,
             keep_alive_seconds: None,
             wants_reports: false,
+            is_declared: false,
         }),
         v4::Packet::Subscribe(subscribe) => Packet::Subscribe {
             id: subscribe.pkid,
@@ -189,6 +192,10 @@ fn report_property() -> (String, String) {
     (REPORT_PROPERTY.to_owned(), REPORT_TOPIC.to_owned())
 }
 
+fn declared_property() -> (String, String) {
+    DECLARED_PROPERTY.map(str::to_owned).into()
+}
+
 fn connack_to_v5(ack: &ConnAck) -> v5::ConnAck {
     use v5::ConnectReturnCode as Code;
     v5::ConnAck {
@@ -210,7 +217,13 @@ fn connack_to_v5(ack: &ConnAck) -> v5::ConnAck {
             assigned_client_identifier: None,
             topic_alias_max: None,
             reason_string: None,
-            user_properties: Vec::from_iter(ack.wants_reports.then(report_property)),
+            user_properties: [
+                ack.is_declared.then(declared_property),
+                ack.wants_reports.then(report_property),
+            ]
+            .into_iter()
+            .flatten()
+            .collect(),
             wildcard_subscription_available: None,
             subscription_identifiers_available: (!ack.subscription_ids_available).then_some(0),
             shared_subscription_available: None,

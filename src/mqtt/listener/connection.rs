@@ -303,9 +303,7 @@ impl Connection {
         if self.is_ended && self.heard_at < self.grace_until {
             return Some(self.doubted_until.unwrap_or(self.grace_until));
         }
-        let of_packet = (self.large_bytes() > 0).then_some(PACKET_SILENCE_MAX);
-        let silence_max = self.silence_max.into_iter().chain(of_packet).min()?;
-        Some(self.doubted_until.unwrap_or(self.heard_at + silence_max))
+        Some(self.doubted_until.unwrap_or(self.heard_at + self.silence_max?))
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) -> Result<(), Refusal> {
@@ -314,10 +312,12 @@ impl Connection {
         {
             return Ok(());
         }
-        Err(match self.large_bytes() {
-            0 => Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive" },
-            _ => Refusal { code: code::TOO_LARGE, text: "a part of a large packet, and then nothing" },
-        })
+        Err(Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive" })
+    }
+
+    /// Whether the client has paused within a large packet for so long that others may have its memory.
+    pub(super) fn has_paused(&self, now: Instant) -> bool {
+        self.large_bytes() > 0 && now >= self.heard_at + PACKET_PAUSE_MIN
     }
 
     /// Whether the CONNACK has left.
@@ -410,8 +410,8 @@ pub(super) const SMALL_BYTES_MAX: usize = 16 * 1024;
 pub(super) const STUCK_BYTES_MAX: usize = 256 * 1024;
 /// Answers may take this many times the memory of the PUBLISHes that wait: some 6,000 of them.
 const ANSWERS_PER_WAITING: usize = 16;
-/// The longest pause within a large packet.
-const PACKET_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// Chosen: a link that works delivers some bytes of a packet in less.
+const PACKET_PAUSE_MIN: Duration = Duration::from_secs(10);
 /// How long a will waits for a client that has lost its connection through the boards (chosen: a standby
 /// restarts in less, and devices try again within ten seconds).
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);

@@ -10,8 +10,8 @@
 //! | a copy of the card resends the records, and releases them | they are repeats from both boards |
 //! | the hub crashes in between | no frame drops a packet id before its fingerprint is stored |
 //! | both boards leave records in flight | there is room for two windows, and the oldest go first |
-//! | a copy or an old image of the card makes new results | a site that reports skips ids at each start |
-//! | a site without reports uses ids again | it resends first, so its first new record ends the search |
+//! | a copy or an old image of the card makes new results | each start skips some message ids |
+//! | a site of an older version uses ids again | it resends first, so its first new record ends the search |
 
 use std::num::NonZeroU64;
 

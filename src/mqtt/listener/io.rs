@@ -13,6 +13,8 @@ use super::access::AccessList;
 
 #[derive(Debug, Clone)]
 pub enum Input {
+    /// The operator has run `doctor --accept`.
+    LossAccepted,
     /// The members of the cluster that are not known to read the listener's keys. A listener that has never
     /// stored any begins to serve once there are none.
     OlderBoards(Vec<String>),

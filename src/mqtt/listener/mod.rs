@@ -55,6 +55,7 @@ mod queue;
 mod reach;
 mod reader;
 pub(super) mod record;
+mod restore;
 mod retained;
 mod roster;
 mod runs;
@@ -98,6 +99,7 @@ use fogfun_core::value::TypeName;
 use io::{Input, Output};
 pub use pattern::{DeclaredSession, SitePattern};
 use record::{POSTED_TYPES, Record};
+pub use restore::LostQueue;
 use server::Server;
 use session::Session;
 pub use tree::is_filter;
@@ -187,6 +189,7 @@ impl Connector for ListenerConnector {
                 self.server.dispatcher.connectors.on_intake(of, is_closed)
             }
             ConnectorInput::Notice(Notice::Hold(hold)) => self.server.catch_up.on_hold(hold),
+            ConnectorInput::Notice(Notice::LossAccepted) => self.inputs.push(Input::LossAccepted),
             ConnectorInput::Notice(Notice::Frozen) => {
                 self.server.catch_up.on_freeze(now, &self.server.sessions)
             }
@@ -286,6 +289,15 @@ impl Connector for ListenerConnector {
 
     fn unsent(&self) -> u64 {
         self.server.dispatcher.waiting() as u64
+    }
+
+    fn queued_for(&self, name: &str) -> u64 {
+        self.server.named(name).map(|session| session.queue.records()).sum()
+    }
+
+    fn end_queues(&mut self, now: Instant, name: &str, worker: &mut dyn WorkerApi) -> Result<(), String> {
+        let mut context = ListenerContext { now, worker: worker.posts(), common: &mut self.common };
+        self.server.end_named(name, &mut context)
     }
 
     fn add_progress(&self, now: Instant, worker: &mut WorkerStatus) {

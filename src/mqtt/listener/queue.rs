@@ -98,7 +98,7 @@ impl Queue {
         self.dup_below = number + 1;
         self.topics.forget_below(self.next);
         self.stored_records += 1;
-        self.stored_releases += u64::from(stored_bytes_of(value) == RELEASE_BYTES);
+        self.stored_releases += u64::from(is_release(value));
         self.stored_bytes += u64::from(stored_bytes_of(value));
     }
 
@@ -560,6 +560,11 @@ impl Entry {
 
 fn id_of(number: u64) -> u16 {
     u16::try_from(1 + number % PACKET_IDS).unwrap_or(u16::MAX)
+}
+
+/// Whether a stored entry has lost its record, so that only PUBREL is left.
+pub(super) fn is_release(value: &[u8]) -> bool {
+    stored_bytes_of(value) == RELEASE_BYTES
 }
 
 /// The bytes of a value and its key.

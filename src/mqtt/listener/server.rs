@@ -3,6 +3,7 @@
 
 mod admission;
 mod declared;
+mod operator;
 mod returns;
 mod rivals;
 mod sites;
@@ -34,7 +35,7 @@ use super::record::{Purpose, Record};
 use super::retained;
 use super::session::{Allowance, NEVER_EXPIRES, Session, Step, granted_expiry_s};
 use super::sessions::Sessions;
-use super::stored::{DISPATCHER, StoredSession, client_key, number_of, session_number_of};
+use super::stored::{DISPATCHER, StoredLoss, StoredSession, client_key, number_of, session_number_of};
 use super::waiting::WaitingBounds;
 
 #[derive(Default)]
@@ -48,6 +49,8 @@ pub(super) struct Server {
     wills: InheritedWills,
     /// The users who are sites but lack a session, each with the reason.
     left_out: BTreeMap<String, String>,
+    /// The records that a restore has lost, by the client id of a session that is not yet declared again.
+    lost_in_restore: BTreeMap<String, u64>,
     /// The highest session number in use.
     session_number: u64,
     /// The secret from which assigned client ids derive.
@@ -86,6 +89,10 @@ impl Server {
         let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
         context.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
             let stored = minicbor::decode::<StoredSession<'_>>(value).ok();
+            if let (None, Ok(StoredLoss { records })) = (&stored, minicbor::decode(value)) {
+                self.lost_in_restore
+                    .insert(String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned(), records);
+            }
             let is_persistent = stored.as_ref().is_none_or(|stored| stored.is_clean.is_none());
             let stored = if is_outdated { None } else { stored };
             if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
@@ -179,6 +186,7 @@ impl Server {
             Input::Users(users) => self.follow_users(&users, context),
             Input::SomeUsers(users) => self.add_sites(&users, context),
             Input::Revoked(users) => self.revoke(&users, context),
+            Input::LossAccepted => self.accept_losses(context),
             Input::Trouble { kind, text } => context.event(kind, &text),
             Input::Mended { kind } => context.common.status.troubles.retain(|trouble| trouble.kind != kind),
             Input::Metrics(metrics) => {
@@ -527,15 +535,23 @@ impl Server {
         self.dispatcher.relay(record, &mut self.sessions, context)
     }
 
-    fn check_large(&mut self, session_number: u64, context: &ListenerContext<'_>) -> Result<(), Refusal> {
+    /// Keeps the large packets within their memory. Clients that have paused within one give way first.
+    fn check_large(&mut self, session_number: u64, context: &mut ListenerContext<'_>) -> Result<(), Refusal> {
         self.sessions.recount(session_number);
         let bytes_max = large_bytes_max(context).max(context.common.config.packet_bytes_max);
-        let text = "a large packet while those of other clients fill the memory";
-        if self.sessions.usage().large <= bytes_max {
-            Ok(())
-        } else {
-            Err(Refusal { code: code::QUOTA_EXCEEDED, text })
+        let now = context.now;
+        let has_paused =
+            |session: &&Session| session.connection.as_ref().is_some_and(|it| it.has_paused(now));
+        while self.sessions.usage().large > bytes_max {
+            let Some(paused) = self.sessions.iter().find(has_paused).map(|it| it.session_number) else {
+                let text = "a large packet while those of other clients fill the memory";
+                return Err(Refusal { code: code::QUOTA_EXCEEDED, text });
+            };
+            let text = "a part of a large packet and then nothing, while other clients need the memory";
+            self.expel(paused, Refusal { code: code::KEEP_ALIVE_TIMEOUT, text }, context);
+            self.sessions.recount(paused);
         }
+        Ok(())
     }
 
     /// Sessions may take three quarters of the memory. From one half on, little may wait in a connection.

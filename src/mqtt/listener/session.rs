@@ -57,6 +57,8 @@ pub(super) struct Session {
     pub(super) connection: Option<Box<Connection>>,
     /// The records that the queue has lost since the start.
     pub(super) dropped: u64,
+    /// The records that a restored snapshot had queued, until the operator accepts their loss.
+    pub(super) lost_in_restore: u64,
     /// Whether the client has published with QoS 2.
     pub(super) uses_qos_2: bool,
     /// When a count of takeovers of this client id began, and that count.
@@ -125,6 +127,7 @@ impl Session {
             queue: Queue::new(stored_as, stored.unused_number.unwrap_or(0)),
             connection: None,
             dropped: 0,
+            lost_in_restore: stored.declaration.as_ref().and_then(|it| it.lost_in_restore).unwrap_or(0),
             uses_qos_2: false,
             takeovers: (now, 0),
             reached_at: stored.reached_ms.map(|ms| Instant::from_millis(ms.min(now.as_millis()))),
@@ -155,7 +158,8 @@ impl Session {
         }
         let config = &context.common.config;
         let is_site = self.is_site();
-        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, is_site, config };
+        let is_declared = self.declared.is_some();
+        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, is_declared, is_site, config };
         let connack = (awaited.unwrap_or_default(), welcome.connack(&arrival.connect));
         self.is_expected = false;
         self.has_connected = true;
@@ -358,6 +362,7 @@ impl Session {
             absent_since_ms,
             has_connected: self.has_connected,
             topics: declared.topics.iter().map(String::as_str).collect(),
+            lost_in_restore: (self.lost_in_restore > 0).then_some(self.lost_in_restore),
         });
         let removed_ms = self.removed_at.map(|time| time.as_millis());
         let stored = StoredSession {

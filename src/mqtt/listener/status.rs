@@ -121,6 +121,7 @@ fn of_declared(session: &Session, server: &Server, common: &Common) -> Option<De
         queued_bytes,
         queued_bytes_max: declared.queue_bytes_max.min(queued_bytes + room),
         dropped: session.dropped,
+        lost_in_restore: session.lost_in_restore,
         unreadable: declared.topics.iter().filter(is_unreadable).cloned().collect(),
         unwritable: notes.forbidden_topic.as_ref().filter(is_unwritable).cloned(),
         unrouted: notes.unrouted_topic.as_ref().filter(is_unrouted).cloned(),

@@ -62,6 +62,16 @@ pub(super) struct StoredDeclaration<'a> {
     pub(super) has_connected: bool,
     #[b(2)]
     pub(super) topics: Vec<&'a str>,
+    #[n(3)]
+    pub(super) lost_in_restore: Option<u64>,
+}
+
+/// Takes the place of a declared session whose queue a restore has emptied. It is no [`StoredSession`] to any
+/// version, because its first field is null.
+#[derive(Encode, Decode)]
+pub(super) struct StoredLoss {
+    #[n(1)]
+    pub(super) records: u64,
 }
 
 #[derive(Encode, Decode)]

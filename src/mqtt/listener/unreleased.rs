@@ -4,8 +4,8 @@
 //! Otherwise the device has rebooted and forgotten its ids, and the record is new. DUP does not decide,
 //! because FogFun's own egress repeats without it.
 //!
-//! Two boards may share the packet ids of a site. So the content of a site's record includes its message id,
-//! and [`InterruptedRecords`] outlasts the packet ids.
+//! A new card or a copy of one uses the packet ids of a declared session again. So the content of its records
+//! includes their message ids, and for a site [`InterruptedRecords`] outlasts the packet ids.
 
 use super::context::{LAZILY, ListenerContext};
 use super::interrupted::{Fingerprint, InterruptedRecords};
@@ -24,7 +24,7 @@ pub(super) struct UnreleasedIds {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
     hash: u64,
-    /// Set for a site's record that has a message id.
+    /// Set if the session is declared, and the record has a message id.
     fingerprint: Option<Fingerprint>,
     /// Whether the current connection has sent a PUBLISH with the id.
     is_mentioned: bool,

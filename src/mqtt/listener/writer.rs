@@ -22,7 +22,7 @@ use super::reader::ALIASES_MAX;
 use super::record::SHARED_BYTES_MIN;
 use super::shared::Shared;
 use crate::codec::fields::{PublishLayout, kind, property, put_binary, put_variable};
-use crate::codec::{REPORT_PROPERTY, REPORT_TOPIC};
+use crate::codec::{DECLARED_PROPERTY, REPORT_PROPERTY, REPORT_TOPIC};
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -283,6 +283,7 @@ pub(super) struct Welcome<'a> {
     pub(super) is_present: bool,
     pub(super) client_id: &'a str,
     pub(super) expiry_s: u32,
+    pub(super) is_declared: bool,
     pub(super) is_site: bool,
     pub(super) config: &'a ListenerConfig,
 }
@@ -308,10 +309,12 @@ impl Welcome<'_> {
                 properties.push(property::ASSIGNED_ID);
                 put_binary(&mut properties, self.client_id.as_bytes());
             }
-            if self.is_site {
+            let declared = self.is_declared.then_some(DECLARED_PROPERTY);
+            let report = self.is_site.then_some([REPORT_PROPERTY, REPORT_TOPIC]);
+            for [name, value] in declared.into_iter().chain(report) {
                 properties.push(property::USER);
-                put_binary(&mut properties, REPORT_PROPERTY.as_bytes());
-                put_binary(&mut properties, REPORT_TOPIC.as_bytes());
+                put_binary(&mut properties, name.as_bytes());
+                put_binary(&mut properties, value.as_bytes());
             }
             put_variable(&mut body, properties.len());
             body.extend_from_slice(&properties);

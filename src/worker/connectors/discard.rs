@@ -1,4 +1,5 @@
-//! `messages drop` for an egress: deletes its outbox, and its backlog an epoch at a time.
+//! `messages drop` for an egress: deletes its outbox, and its backlog an epoch at a time. For a site or a
+//! client of the listener, it ends their sessions.
 
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, EventText};
@@ -21,7 +22,19 @@ impl Connectors {
             let slot = &self.slots[index];
             return slot.backlog.records() + slot.connector.as_ref().map_or(0, |egress| egress.unsent());
         }
-        self.orphans.iter().flatten().filter(|orphan| orphan.name == name).map(|orphan| orphan.unsent()).sum()
+        let orphans = self.orphans.iter().flatten().filter(|orphan| orphan.name == name);
+        orphans.map(|orphan| orphan.unsent()).sum()
+    }
+
+    /// The number of records that wait for the site or the client of this name, if this worker has the
+    /// listener.
+    pub(crate) fn count_queued(&self, name: &str) -> u64 {
+        let listener = self.find_listener().and_then(|index| self.slots[index].connector.as_ref());
+        listener.map_or(0, |listener| listener.queued_for(name))
+    }
+
+    fn find_listener(&self) -> Option<usize> {
+        self.open.iter().copied().find(|&index| self.slots[index].role == ConnectorRole::Listener)
     }
 
     fn find_egress(&self, name: &str) -> Option<usize> {
@@ -52,6 +65,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         };
         let count = dropped.map_err(|error| error.to_string())?;
         let what = format!("the operator dropped {count} results");
+        self.outputs.event(AlarmKind::MessagesDropped, EventText::about(name, &what));
+        Ok(count)
+    }
+
+    /// Ends the queues of a site or a client. Returns the number of their records.
+    pub(crate) fn drop_queued(&mut self, now: Instant, name: &str) -> Result<u64, String> {
+        let count = self.connectors.count_queued(name);
+        let Some(index) = self.connectors.find_listener().filter(|_| count > 0) else { return Ok(0) };
+        let mut ended = Ok(());
+        self.drive(now, ConnectorIndex(index), |listener, api| ended = listener.end_queues(now, name, api));
+        ended?;
+        let what = format!("the operator dropped its queue of {count} records");
         self.outputs.event(AlarmKind::MessagesDropped, EventText::about(name, &what));
         Ok(count)
     }

@@ -139,7 +139,12 @@ fn a_damaged_record_stops_its_backlog_and_none_is_deleted() {
     bench.limits.memory_bytes *= 100;
     bench.restart(1);
     let whole = bench.base.copied(&SimDisk::default());
-    bench.damage(|key| matches!(key, Key::Mailbox { arrival: 250, .. }));
+    let arrivals = bench.base.values().into_keys().filter_map(|key| match Key::decode(&key)? {
+        Key::Mailbox { arrival, .. } => Some(arrival),
+        _ => None,
+    });
+    let damaged = arrivals.max().unwrap() - 50;
+    bench.damage(|key| matches!(key, Key::Mailbox { arrival, .. } if *arrival == damaged));
     bench.live();
     assert!(bench.status(0).stopped.is_some_and(|stopped| stopped.messages > 50));
     bench.base.read_as(&whole, |_| true);

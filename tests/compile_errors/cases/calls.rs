@@ -1,3 +1,5 @@
+//! Mistakes in calls and questions.
+
 use fogfun::objects::prelude::*;
 
 #[derive(Default, State)]

@@ -1,3 +1,5 @@
+//! Mistakes in the signatures of methods.
+
 use fogfun::objects::prelude::*;
 
 struct Reading;

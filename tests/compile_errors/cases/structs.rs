@@ -1,3 +1,5 @@
+//! Mistakes in structs and their attributes.
+
 use fogfun::objects::prelude::*;
 
 #[derive(Default)]

@@ -116,6 +116,7 @@ pub(crate) const ACCEPTED: ConnAck = ConnAck {
     session_expiry_seconds: None,
     keep_alive_seconds: None,
     wants_reports: false,
+    is_declared: false,
 };
 pub(crate) const RESUMED: ConnAck = ConnAck { session_present: true, ..ACCEPTED };
 pub(crate) const NOT_AUTHORIZED: ConnAck = ConnAck { reason: 0x87, ..ACCEPTED };

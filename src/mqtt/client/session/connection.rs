@@ -68,7 +68,7 @@ impl Session {
             self.state = ConnectionState::Listening { connection, since: now };
             return;
         }
-        if !ack.session_present || ack.qos_max < Qos::ExactlyOnce {
+        if !ack.session_present || ack.is_declared || ack.qos_max < Qos::ExactlyOnce {
             self.stale_ids = None;
         }
         if let Some(stale_ids) = &mut self.stale_ids {
@@ -100,6 +100,7 @@ impl Session {
         self.subscriptions.connected(now, ack, &mut self.wire);
         self.reports.connected(ack.wants_reports);
         self.tenure.is_site = ack.wants_reports;
+        self.identity.note_declared(now, ack.is_declared);
         if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
             self.begin_incarnation(now, ack.session_present, cause);
         }

@@ -4,6 +4,8 @@
 //! progress of an old one is deleted only after the frame that deletes its entries is committed.
 
 use embassy_time::{Duration, Instant};
+use fogfun_core::admin::wording::count;
+use fogfun_core::admin::{AlarmKind, ConnectorProblem};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
@@ -131,6 +133,25 @@ impl Identity {
         left.extend(before.filter(|before| !is_here(before)));
         left.retain(|left| !left.is_same(location));
         self.due = Some(now);
+    }
+
+    pub(super) fn note_declared(&mut self, now: Instant, is_declared: bool) {
+        if std::mem::replace(&mut self.value.is_declared, is_declared) != is_declared {
+            self.on_changed(now);
+        }
+    }
+
+    /// What `status` says of a restore, until the operator accepts it.
+    pub(super) fn problem(&self) -> Option<ConnectorProblem> {
+        let results = count(self.value.repeated?, "result");
+        let text = format!("the site {} is restored, and sends {results} again", self.location.client_id);
+        Some(ConnectorProblem { kind: AlarmKind::Restored.into(), text, since_ms: 0 })
+    }
+
+    pub(super) fn on_loss_accepted(&mut self, now: Instant) {
+        if self.value.repeated.take().is_some() {
+            self.on_changed(now);
+        }
     }
 
     /// Begins the next incarnation, and emits its session entry.

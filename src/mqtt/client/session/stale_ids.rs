@@ -2,7 +2,8 @@
 //!
 //! The broker would take a new record under such an id for a repeat, and drop it. An egress of its own starts
 //! clean instead, but that also discards the records that wait for a shared session. So a shared session
-//! spends one connection on a PUBREL for every packet id, before it begins its incarnation.
+//! spends one connection on a PUBREL for every packet id, before it begins its incarnation. A hub that has
+//! declared the session needs none of them, because it compares message ids.
 //!
 //! Nothing of this is stored: after a crash the store is still missing or outdated, and it begins again.
 

@@ -28,10 +28,7 @@ impl Server {
     /// Decides about a connection, or holds it: if it may turn out to be outdated or a site's second board,
     /// or if its client id is taken over again and again.
     pub(super) fn on_arrival(&mut self, mut arrival: Arrival, context: &mut ListenerContext<'_>) {
-        if self.would_end_removed_site(&arrival) {
-            if let Some(notes) = context.common.notes.get_mut(&arrival.connect.client_id) {
-                notes.refusal = None;
-            }
+        if self.would_end_other_site(&arrival, &context.common.config) {
             arrival.connect.client_id = SmolStr::default();
         }
         if let Some(reason) = self.refusal_of_declared(&arrival, context) {

@@ -84,6 +84,7 @@ impl Server {
         for topic in &declared.topics {
             session.filters.declare(topic, tree, context);
         }
+        session.lost_in_restore += self.lost_in_restore.remove(&declared.client_id).unwrap_or(0);
         session.declared = Some(declared);
         session.store(context);
         context.common.notes.insert(session.id.clone(), Notes::default());

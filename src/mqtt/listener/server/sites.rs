@@ -12,7 +12,7 @@
 //! | the module changes from a list to the pattern | equal client ids and users keep their sessions |
 //! | the file has more sites than fit | those with sessions keep them, and the others are refused |
 //! | two users get one client id | the first keeps it, also after a restart |
-//! | a renamed site ends its old session | it gets a clean one with an assigned id, and the old one expires |
+//! | a renamed site or a copy ends its old session | it gets a clean one with an assigned id instead |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use fogfun_core::admin::{AlarmKind, LeftOutSite, SiteReport, SitesStatus};
 
 use super::Server;
 use crate::codec::REPORT_TOPIC;
+use crate::listener::config::ListenerConfig;
 use crate::listener::connection::Arrival;
 use crate::listener::context::{Common, ListenerContext, quoted};
 use crate::listener::pattern::SitePattern;
@@ -62,16 +63,19 @@ impl Server {
         }
     }
 
-    /// Whether another user asks to end the session of a removed site, as a renamed site does. A refusal
-    /// would make it try again for a day.
-    pub(super) fn would_end_removed_site(&self, arrival: &Arrival) -> bool {
+    /// Whether one site asks to end the session of another, as a renamed site or a copied card does. A
+    /// refusal would make it try again for a day.
+    pub(super) fn would_end_other_site(&self, arrival: &Arrival, config: &ListenerConfig) -> bool {
         let connect = &arrival.connect;
         let Some(login) = &connect.login else { return false };
-        let is_removed =
-            |it: &Session| it.removed_at.is_some() && it.user.as_deref() != Some(login.user.as_str());
+        let is_site = config.sites.as_ref().is_some_and(|pattern| pattern.includes(&login.user));
+        let is_of_other = |session: &Session| {
+            let may_be_former = session.removed_at.is_some() || is_site && session.is_site();
+            may_be_former && session.user.as_deref() != Some(login.user.as_str())
+        };
         connect.is_clean_start
             && connect.expiry_s == 0
-            && self.sessions.with_id(&connect.client_id).is_some_and(is_removed)
+            && self.sessions.with_id(&connect.client_id).is_some_and(is_of_other)
     }
 
     /// Returns false unless the record is a site's report, which then goes no further.
@@ -112,6 +116,7 @@ impl Server {
             left_out: self.left_out.iter().map(site).collect(),
             lost_results: unmended.cloned().collect(),
             awaited_topic: self.dispatcher.missed.awaited_topic().map(str::to_owned),
+            lacks_access_list: common.config.access_file.is_none(),
         })
     }
 

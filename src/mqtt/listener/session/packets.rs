@@ -185,7 +185,7 @@ impl Session {
             return Ok(Step::Publish(publish));
         }
         self.uses_qos_2 = true;
-        let fingerprint = if self.is_site() { Fingerprint::of(&publish) } else { None };
+        let fingerprint = if self.declared.is_some() { Fingerprint::of(&publish) } else { None };
         if !self.unreleased.hold(&publish, fingerprint, context) {
             context.common.status.repeats += 1;
             context.common.status.repeats_without_dup += u64::from(!publish.is_dup);

@@ -292,7 +292,7 @@ fn the_bad_link_of_one_run_takes_no_room_among_the_interrupted_records() {
 }
 
 #[test]
-fn two_copies_of_a_site_that_reports_give_their_new_results_different_ids() {
+fn two_copies_of_a_site_give_their_new_results_different_ids() {
     let first_id = |report: bool, seed: u64| {
         let yaml = format!(
             "kind: fogfun.http.v1/ingress\nspec: {{id: test/in, port: 8090}}\n---\n\
@@ -309,5 +309,5 @@ fn two_copies_of_a_site_that_reports_give_their_new_results_different_ids() {
         message_id_of(&site.heard[0]).unwrap().to_owned()
     };
     assert_ne!(first_id(true, 2), first_id(true, 3));
-    assert_eq!(first_id(false, 2), first_id(false, 3));
+    assert_ne!(first_id(false, 2), first_id(false, 3));
 }

@@ -193,8 +193,6 @@ fn an_announced_length_reserves_no_memory() {
     assert_eq!(rig.heard(greedy), ["DISCONNECT 0x95", "closed"]);
     rig.send(slow, &publish_5(0, 0, "t", &[], &"x".repeat(1_000_000))[..20_000]);
     assert!(rig.status().memory_bytes < 30_000);
-    rig.wait(10_500);
-    assert_eq!(rig.heard(slow), ["DISCONNECT 0x95", "closed"]);
 }
 
 #[test]

@@ -42,6 +42,23 @@ fn large_packets_that_are_incomplete_share_a_bound() {
 }
 
 #[test]
+fn a_pause_within_a_large_packet_ends_a_connection_only_if_another_needs_the_memory() {
+    let mut rig = Rig::with(|config| config.memory_bytes = 4 << 20);
+    let packet = publish_5(QOS_1, 1, "t", &[], &"x".repeat(1_000_000));
+    let [first, second, third] = ["a", "b", "c"].map(|id| rig.connect(clean(id).v5()));
+    rig.send(first, &packet[..900_000]);
+    rig.wait(14_000);
+    rig.send(second, &packet[..900_000]);
+    assert!(rig.heard(first).is_empty());
+    rig.send(third, &packet[..900_000]);
+    assert_eq!(rig.heard(first), ["DISCONNECT 0x8d", "closed"]);
+    assert!(rig.trouble("client-silent").contains("while other clients need the memory"));
+    rig.wait(14_000);
+    rig.send(second, &packet[900_000..]);
+    assert!(rig.hears(second)[0].starts_with("PUBACK 1"));
+}
+
+#[test]
 fn a_slow_subscriber_costs_only_itself() {
     for memory_bytes in [16 << 20, 1 << 20] {
         let mut rig = Rig::with(|config| config.memory_bytes = memory_bytes);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::state::key::Kind;
 use fogfun_mqtt::listener::AccessList;
 
@@ -205,12 +206,17 @@ fn a_site_reports_only_for_itself_and_to_no_subscriber() {
 }
 
 #[test]
-fn only_the_connack_of_a_site_asks_for_reports() {
+fn only_the_connack_of_a_site_says_that_it_is_declared_and_asks_for_reports() {
     let mut rig = hub("north office");
     for (hello, is_asked) in [(NORTH, true), (site("office-hub", "office"), false)] {
         let client = rig.begin(hello.v5());
         rig.live();
-        assert_eq!(rig.sockets[client].bytes.ends_with(b"\x26\0\x06report\0\x0e$fogfun/report"), is_asked);
+        assert_eq!(
+            rig.sockets[client]
+                .bytes
+                .ends_with(b"\x26\0\x07session\0\x08declared\x26\0\x06report\0\x0e$fogfun/report"),
+            is_asked
+        );
     }
 }
 
@@ -245,18 +251,38 @@ fn an_invalid_report_replaces_the_last_one_with_any_qos() {
 }
 
 #[test]
-fn a_renamed_site_may_ask_to_end_its_old_session_and_that_keeps_its_queue() {
-    let mut rig = hub("north south");
+fn a_renamed_site_or_a_copied_card_may_ask_to_end_its_old_session_and_that_keeps_its_queue() {
+    let mut rig = hub("north office south");
     rig.send_north("1");
-    let farewell = Hello { is_clean: true, ..site("north-hub", "south") }.v5();
-    let early = rig.begin(farewell);
-    assert_eq!(rig.hears(early), ["CONNACK 0x87", "closed"]);
-    rig.set_users("south");
-    let client = rig.connect(farewell);
-    assert_eq!((rig.hears(client).len(), rig.declared().refusal), (0, None));
-    rig.hang_up(client);
-    rig.set_users("north south");
+    let farewell = |user| Hello { is_clean: true, ..site("north-hub", user) }.v5();
+    for users in ["north office south", "office south"] {
+        rig.set_users(users);
+        let client = rig.connect(farewell("south"));
+        assert_eq!((rig.hears(client).len(), rig.declared().refusal), (0, None));
+        rig.hang_up(client);
+    }
+    rig.set_users("north office south");
+    for other in [farewell("office"), site("north-hub", "south").v5()] {
+        let client = rig.begin(other);
+        assert_eq!(rig.hears(client), ["CONNACK 0x87", "closed"]);
+    }
     assert_eq!(rig.fetch(NORTH), "1");
+}
+
+#[test]
+fn the_operator_can_end_the_queue_of_a_removed_site_and_of_no_other() {
+    let mut rig = hub("north");
+    rig.send_north("1");
+    let drop = |rig: &mut Rig| {
+        let question =
+            AdminRequest::MessageDrop { function_type: "fogfun/listener".into(), id: Some("north".into()) };
+        rig.bench.ask_all(question)
+    };
+    assert!(matches!(drop(&mut rig), AdminReply::Error { text } if text.contains("is still a site")));
+    rig.set_users("");
+    assert!(matches!(drop(&mut rig), AdminReply::Done { count: 1 }));
+    rig.crash_with("north");
+    assert_eq!(rig.fetch(NORTH), "");
 }
 
 #[test]

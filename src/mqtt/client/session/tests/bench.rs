@@ -23,6 +23,7 @@ pub(super) struct Bench {
     pub(super) epoch: u64,
     /// Whether CONNACK asks for reports.
     pub(super) wants_reports: bool,
+    pub(super) is_declared: bool,
 }
 
 impl Bench {
@@ -57,6 +58,7 @@ impl Bench {
             stopped: false,
             epoch: 0,
             wants_reports: false,
+            is_declared: false,
         };
         bench.session.start(bench.now);
         bench.drain();
@@ -136,6 +138,7 @@ impl Bench {
             session_expiry_seconds: None,
             keep_alive_seconds: None,
             wants_reports: self.wants_reports,
+            is_declared: self.is_declared,
         }));
     }
 

@@ -3,6 +3,7 @@
 
 use super::bench::*;
 use super::*;
+use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
 
 /// Records 1 to `count` with the same content, all of them finished.
 fn listener_that_finished(count: u16) -> Bench {
@@ -84,6 +85,34 @@ fn what_was_open_when_the_node_died_is_remembered_once_it_is_finished() {
         bench.publish_in(id, Qos::ExactlyOnce, true, "x");
     }
     assert_eq!(bench.published.len(), 1, "the sixth is the only one that this start took in");
+}
+
+#[test]
+fn an_equal_record_under_an_old_packet_id_is_new_if_its_message_id_is() {
+    let offer = |bench: &mut Bench, id: u16, message_id: &str| {
+        let user_properties = vec![(MESSAGE_ID_PROPERTY.to_owned(), format!("{message_id}-{id}"))];
+        let publish = Publish::new("in/a", "open", Qos::ExactlyOnce);
+        bench.receive(&Packet::Publish(Publish { id, user_properties, ..publish }));
+        bench.commit();
+    };
+    // With 30 records, the first ones are in a page. The last one is not released.
+    let mut bench = listener();
+    for id in 1..30 {
+        offer(&mut bench, id, "old");
+        bench.receive(&Packet::PubRel { id, reason: 0 });
+        bench.sync();
+    }
+    end_handshakes(&mut bench);
+    offer(&mut bench, 30, "old");
+    for (message_id, applied) in [("old", 0), ("new", 1)] {
+        for id in [1, 29, 30] {
+            let ingress = ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
+            let mut restarted = Bench::recover(ingress, SessionStart::Resume, bench.log.clone());
+            restarted.connack(true);
+            offer(&mut restarted, id, message_id);
+            assert_eq!(restarted.published.len(), applied, "{message_id} {id}");
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,76 @@
+//! What a restore loses and repeats for the peers of a node, which have not gone back in time.
+
+use std::collections::BTreeMap;
+
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::frame::encode_record;
+use fogfun_core::state::key::{Key, Kind, SESSION_TYPE, kind_prefix};
+use fogfun_core::value::key_group::KeyGroup;
+use fogfun_mqtt::client::session::{self, RecoveredSession};
+use fogfun_mqtt::listener::LostQueue;
+use fogfun_store::Base;
+use fogfun_store::part::Part;
+
+pub struct Setback {
+    pub lost: Vec<LostQueue>,
+    /// The results that wait in the snapshot, for any egress. The node may have sent them after it.
+    pub repeated: u64,
+    /// The key and the value that note those results, if the node is a site of a hub.
+    of_site: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Setback {
+    /// Reads a restored base before [`renew`](crate::renew) ends its sessions.
+    pub fn read(reader: &impl BaseRead) -> Result<Self, BaseError> {
+        let mut sessions = BTreeMap::<String, RecoveredSession>::new();
+        let mut values = Vec::new();
+        let mut repeated = 0;
+        visit_kinds(
+            reader,
+            &[Kind::Session, Kind::Progress, Kind::Outbox, Kind::Mailbox],
+            |bytes, value| match Key::decode(bytes) {
+                Some(Key::Mailbox { function_type, .. }) => {
+                    repeated += u64::from(function_type == SESSION_TYPE.as_str());
+                }
+                Some(key @ (Key::Session { id } | Key::Progress { id, .. } | Key::Outbox { id, .. })) => {
+                    sessions.entry(id.to_owned()).or_default().take(&key, Some(value));
+                    if matches!(key, Key::Session { .. }) {
+                        values.push((bytes.to_vec(), value.to_vec()));
+                    }
+                }
+                _ => {}
+            },
+        )?;
+        repeated += sessions.values().map(|session| session.waiting() as u64).sum::<u64>();
+        let noted = |(key, value): (Vec<u8>, Vec<u8>)| Some((key, session::repeating(&value, repeated)?));
+        let of_site = values.into_iter().filter(|_| repeated > 0).find_map(noted);
+        Ok(Self { lost: LostQueue::find_all(reader)?, repeated, of_site })
+    }
+
+    /// Whether `status` will report this until the operator accepts it.
+    pub fn needs_acceptance(&self) -> bool {
+        !self.lost.is_empty() || self.of_site.is_some()
+    }
+
+    /// Writes what the node will report, after [`renew`](crate::renew).
+    pub fn store(&self, base: &mut impl Base) -> Result<(), BaseError> {
+        let mut records = Vec::new();
+        for (key, value) in self.lost.iter().map(LostQueue::entry).chain(self.of_site.clone()) {
+            encode_record(&mut records, &key, Some(&value));
+        }
+        Part { records, next_key: Vec::new() }.put(base, None)
+    }
+}
+
+fn visit_kinds(
+    reader: &impl BaseRead,
+    kinds: &[Kind],
+    mut visit: impl FnMut(&[u8], &[u8]),
+) -> Result<(), BaseError> {
+    for group in KeyGroup::all() {
+        for kind in kinds {
+            reader.visit_prefix(&kind_prefix(group, *kind), &mut visit)?;
+        }
+    }
+    Ok(())
+}

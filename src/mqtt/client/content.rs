@@ -1,0 +1,44 @@
+//! What tells a record that a broker sends again from a new one under the same packet id.
+//!
+//! A broker that returns from an older save, or a hub from an image of its disk, uses its packet ids again.
+//! A new record may then equal an old one in topic and payload. If FogFun has published both, their message
+//! ids still differ.
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
+
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Content {
+    /// The hash of topic and payload.
+    pub(super) hash: u64,
+    pub(super) message_id: MessageIdHash,
+}
+
+/// It is 0 for a record without a message id, and for one that an older version has stored.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct MessageIdHash(pub(super) u32);
+
+impl Content {
+    pub(super) fn of(publish: &Publish) -> Self {
+        let hash = xxh3_64_with_seed(&publish.payload, xxh3_64_with_seed(&publish.topic, 0));
+        let property = publish.user_properties.iter().find(|(name, _)| name == MESSAGE_ID_PROPERTY);
+        let message_id = property.map_or(0, |(_, id)| upper_half(xxh3_64(id.as_bytes())).max(1));
+        Self { hash, message_id: MessageIdHash(message_id) }
+    }
+
+    pub(super) fn may_repeat(self, earlier: Self) -> bool {
+        self.hash == earlier.hash && self.message_id.may_equal(earlier.message_id)
+    }
+}
+
+impl MessageIdHash {
+    pub(super) fn may_equal(self, other: Self) -> bool {
+        self == other || self.0 == 0 || other.0 == 0
+    }
+}
+
+/// Half a hash is enough to tell two records under one packet id apart.
+pub(super) fn upper_half(hash: u64) -> u32 {
+    u32::try_from(hash >> 32).unwrap_or(0)
+}
