@@ -18,7 +18,7 @@ from deploy_replicas import bandits_as_replicas
 from deploy_sites import SHOPS, ten_sites
 from deploy_user import PATIENCE_SECONDS, User, claim
 from engines import run, until
-from logins import NAMES, PASSWORD, Booted, Site, WithDocker, boards
+from logins import LAPTOP, NAMES, PASSWORD, Booted, Site, WithDocker, boards
 from pages import commands
 
 OF_STACK = '-h 10.99.0.1 -u devices -P "$(cat devices-password)"'
@@ -273,8 +273,11 @@ def rust_aarch64(site: Site, release: Release) -> None:
     """The laptop has this machine's Rust and its crates, and no network."""
     user = User(site, "laptop", release.environment)
     user.create_in_rust()
+    user.expect(
+        f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy pi@attic", "for arm64 with cargo", "Deployed."
+    )
     with user.books("°C", "objects in Rust are built for arm64, and run on a board without FogFun"):
-        user.expect("fogfun deploy pi@attic", "aarch64-unknown-linux-gnu", "Deployed.")
+        user.expect("fogfun deploy", "already")
     with user.books(
         "degrees", "their update warns of a renamed field, and keeps the counts with its old name"
     ):
