@@ -11,7 +11,7 @@ mod examples;
 mod flink;
 mod frames;
 mod hangs;
-mod objects;
+pub(crate) mod objects;
 mod processes;
 mod programs;
 mod python;

@@ -41,13 +41,13 @@ fn wait_serving(node: &Node) {
 }
 
 /// Returns the exit code, and both outputs in one text.
-pub(super) fn run(node: &Node, command: &str) -> (Option<i32>, String) {
+pub(crate) fn run(node: &Node, command: &str) -> (Option<i32>, String) {
     let output = node.command(&command.split(' ').collect::<Vec<_>>());
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 #[track_caller]
-pub(super) fn expect(node: &Node, command: &str, code: i32, words: &str) {
+pub(crate) fn expect(node: &Node, command: &str, code: i32, words: &str) {
     let (exit, text) = run(node, command);
     assert!(exit == Some(code) && text.contains(words), "{command}: {exit:?}\n{text}\n{}", node.log_tail());
 }

@@ -14,6 +14,7 @@ mod refusals;
 mod released;
 mod repair;
 mod service_files;
+mod sites;
 mod snapshot;
 mod status_counts;
 mod status_shape;

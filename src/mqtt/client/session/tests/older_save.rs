@@ -4,6 +4,7 @@
 use super::bench::*;
 use super::*;
 use crate::codec::{MESSAGE_ID_PROPERTY, Publish};
+use crate::config::SharedSession;
 
 /// Records 1 to `count` with the same content, all of them finished.
 fn listener_that_finished(count: u16) -> Bench {
@@ -252,4 +253,19 @@ fn a_store_that_was_set_back_has_the_broker_forget_an_egress() {
     again.sync();
     again.commit();
     assert_eq!(publishes(&again.said()), [(false, 1, "a".into())]);
+}
+
+#[test]
+fn a_new_card_frees_its_packet_ids_unless_the_hub_declares_its_session() {
+    for is_declared in [false, true] {
+        let config = ingress(Protocol::V5, Qos::ExactlyOnce, &["in/+"]);
+        let shared =
+            SharedSession { owner: config.name.clone(), spacing: Default::default(), has_qos_2: true };
+        let mut bench = Bench::new(SessionConfig { shared: Some(shared), ..config });
+        bench.is_declared = is_declared;
+        bench.connack(true);
+        bench.sync();
+        assert_eq!(bench.said().contains(&Packet::PubRel { id: 1, reason: 0 }), !is_declared);
+        assert_eq!(bench.session.is_ready(), is_declared);
+    }
 }
