@@ -27,6 +27,7 @@ from fogfun import (
     on_schedule,
     on_window,
 )
+from fogfun._application.wiring import wiring
 from fogfun.testing import Harness
 from statefun import Context, Message
 from statefun.request_reply_pb2 import TypedValue
@@ -118,6 +119,14 @@ class CarPark(Counting, app=app):
     def reserve(self, *, plate: str, minutes: int) -> dict[str, int]:
         self.after(60 * minutes, key=plate).done(plate)
         return {"minutes": minutes}
+
+    @on_request
+    def stay(self, *, hours: int) -> dict[str, Any]:
+        return {"stay": timedelta(hours=hours)}
+
+    def book(self, plates: list[str]) -> None:
+        for plate in plates:
+            self.at(time(13), key=plate).done(plate)
 
     @on("arrived", id="{/park}")
     def arrived(self, *, plate: str, time: datetime | None = None) -> None:
@@ -296,6 +305,46 @@ class Classes(unittest.TestCase):
         self.run_in_washer("for id in 'xyz': CarPark.of(id).at(time(13)).done('abc')")
         self.run_in_washer("self.cancel(CarPark.of('y').done); self.cancel(self.done)")
         self.assertEqual(self.harness.advance(3600).published, [("seen/x", "abc"), ("seen/z", "abc")])
+
+    def test_each_key_has_its_own_timer_for_a_time_of_day(self) -> None:
+        self.run_in_washer("for key in ['abc', 'def']: CarPark.of('x').at(time(13), key=key).done(key)")
+        self.harness.call(CarPark, "y", "book", plates=["ghi", "jkl"])
+        expected = [("seen/x", "abc"), ("seen/x", "def"), ("seen/y", "ghi"), ("seen/y", "jkl")]
+        self.assertCountEqual(self.harness.advance(3600).published, expected)
+
+    def test_each_class_on_a_kafka_topic_is_its_target(self) -> None:
+        shared = App("shared")
+
+        class Meter(Function, app=shared):
+            @on_kafka("readings")
+            def add(self, kwh: float) -> None:
+                pass
+
+        class Bill(Function, app=shared):
+            @on_kafka("readings")
+            def charge(self, kwh: float) -> None:
+                pass
+
+        self.assertIn("targets: [shared/meter, shared/bill]", wiring(shared, "app.py"))
+
+    def test_a_timedelta_in_a_result_keeps_its_days(self) -> None:
+        effects = self.harness.request("/home/car_park/x/stay", {"hours": 49})
+        self.assertEqual(effects.reply, {"stay": 49 * 3600})
+
+    def test_a_field_with_capitals_has_a_state_in_lower_case(self) -> None:
+        shared = App("shared")
+
+        class Meter(Function, app=shared):
+            kWh: float = 0.0
+
+            @on("meter/{id}")
+            def reading(self, added: float) -> None:
+                self.kWh += added
+
+        harness = Harness(shared)
+        harness.publish("meter/a", 1.5)
+        self.assertEqual(harness.state(Meter, "a", "kWh"), 1.5)
+        self.assertIsNotNone(harness.state("shared/meter", "a", "kwh"))
 
     def test_the_harness_calls_a_method_by_its_name(self) -> None:
         effects = self.harness.call(Phone, "ada", "notify", "x", load=Load(datetime(2027, 1, 1, 7)))
