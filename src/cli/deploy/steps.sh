@@ -34,7 +34,8 @@ receive() {
     binary=$home/part/bin/$(dpkg --print-architecture)
     [ ! -e "$binary" ] || mv "$binary" $home/part/fogfun
     for kept in "$home"/{new,previous,back}; do
-        [ -e $home/part/returning ] && is_rust "$kept" || continue
+        [ -e $home/part/returning ] || break
+        is_rust "$kept" || continue
         [ "$(version_in "$kept")" != "$(version_in $home/part)" ] || cp "$kept/fogfun" $home/part/
     done
     keep new

@@ -63,7 +63,7 @@ probe() {
 # Prints why this board has no container of the stack. Only a manager with a majority knows that.
 stack_error() {
     tasks=$(timeout 10 docker node ps --no-trunc --format '{{.Name}} {{.CurrentState}}: {{.Error}}' 2>&1) ||
-        tasks=$(sed 's/^/_fogfun. /' <<<"$tasks")
+        tasks="_fogfun. ${tasks//$'\n'/ }"
     sed -nE 's/.*_fogfun\.[^ ]* +(.*: .+)/\1/p' <<<"$tasks" | sed -n 1p
 }
 
