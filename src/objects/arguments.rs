@@ -58,7 +58,7 @@ impl<'a> Arguments<'a> {
         if let Source::Record(.., field) = self.source { field } else { None }
     }
 
-    pub fn next<T: Argument>(&mut self) -> Result<T, Stop> {
+    pub fn take<T: Argument>(&mut self) -> Result<T, Stop> {
         let parameter = &self.method.parameters[self.filled];
         self.filled += 1;
         match self.read::<T::Read>(parameter) {

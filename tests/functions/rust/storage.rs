@@ -44,7 +44,7 @@ impl Meter {
     #[on("reading/{id}")]
     fn reading(&mut self, kwh: f64) {
         self.lowest = self.lowest.min(kwh);
-        self.month.kwh += kwh / kwh;
+        self.month.kwh += kwh / self.lowest;
     }
 
     #[on("look/{id}")]
