@@ -13,6 +13,10 @@ use super::arguments::Timers;
 use super::words::duration;
 use super::{Exit, Failure, addresses, ask, decode, print};
 
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
 pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     let Timers { address, id, after, max, data, json } = arguments;
     let mut words = address.iter().map(String::as_str).peekable();
@@ -190,6 +194,32 @@ fn schedule_row(schedule: &ScheduleStatus) -> Vec<String> {
     ]
 }
 
+/// Hours come with their minutes and days with their hours, because `duration` rounds down.
 fn due(due_ms: u64, now_ms: u64) -> String {
-    if due_ms > now_ms { format!("in {}", duration(due_ms - now_ms)) } else { "now".to_owned() }
+    if due_ms <= now_ms {
+        return "now".to_owned();
+    }
+    let left_ms = due_ms - now_ms;
+    let (unit_ms, finer_ms) = if left_ms < 2 * DAY_MS { (HOUR_MS, MINUTE_MS) } else { (DAY_MS, HOUR_MS) };
+    let rest_ms = left_ms % unit_ms;
+    if left_ms < unit_ms || rest_ms < finer_ms {
+        return format!("in {}", duration(left_ms));
+    }
+    format!("in {} {}", duration(left_ms), duration(rest_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_wait_has_two_units() {
+        let due_in = |ms| due(1_000 + ms, 1_000);
+        assert_eq!(due_in(0), "now");
+        assert_eq!(due_in(59 * MINUTE_MS), "in 59 minutes");
+        assert_eq!(due_in(HOUR_MS + 59_000), "in 1 hour");
+        assert_eq!(due_in(2 * HOUR_MS - 1), "in 1 hour 59 minutes");
+        assert_eq!(due_in(2 * DAY_MS + 59 * MINUTE_MS), "in 2 days");
+        assert_eq!(due_in(3 * DAY_MS - 1), "in 2 days 23 hours");
+    }
 }
