@@ -138,7 +138,9 @@ impl NodeBuilder {
         let review = file.complete(Review::default(), &data);
         review.warnings().for_each(|warning| log::warn!("{warning}"));
         // A locked directory runs other code.
-        if let Some(declarations) = review.declarations.filter(|_| !admin::is_locked(&data)) {
+        if let Some(declarations) = review.declarations
+            && !admin::is_locked(&data)
+        {
             keep_declarations(&data, &declarations).map_err(|error| error.to_string())?;
         }
         if is_of_first_version(&data) {

@@ -172,7 +172,9 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, &Kept), String> {
         let mut versions = board.deployed.kept.iter().map(|kept| &kept.version).chain(&board.version);
         !versions.any(|version| *version == kept.version)
     };
-    if let Some(board) = boards.iter().find(lacks_program).filter(|_| has_binary(Binary::Compatible)) {
+    if has_binary(Binary::Compatible)
+        && let Some(board) = boards.iter().find(lacks_program)
+    {
         return Err(format!(
             "{} has not kept the program of the previous version. Check out your old code, and run `fogfun deploy`.",
             board.login

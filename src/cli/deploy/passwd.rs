@@ -54,9 +54,10 @@ pub(super) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
         Mode::Swarm => deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?,
     }
     changed.announce(&arguments.name, "");
-    let kept = match is_known {
-        true => update_folder(&site, &name, &list, &arguments.name),
-        false => Err(format!("no {SETTINGS_FILE} here names {board}")),
+    let kept = if is_known {
+        update_folder(&site, &name, &list, &arguments.name)
+    } else {
+        Err(format!("no {SETTINGS_FILE} here names {board}"))
     };
     if let Err(why) = kept {
         print_error(&format!("Only the boards have this change, so a restore would lack it: {why}."));

@@ -179,7 +179,10 @@ impl Stack {
 /// A Swarm starts no container whose directory is missing. So this is the directory that the user has named,
 /// which stays when its share is away, and not the application's own within it.
 pub(super) fn bound_directory(place: &str) -> Option<&str> {
-    let (parent, _) = place.rsplit_once('/').filter(|_| place.starts_with('/'))?;
+    if !place.starts_with('/') {
+        return None;
+    }
+    let (parent, _) = place.rsplit_once('/')?;
     Some(if OF_IMAGE.contains(&parent) { place } else { parent })
 }
 

@@ -29,7 +29,9 @@ struct Meter {
 
 impl Default for Meter {
     fn default() -> Self {
-        let (name, month, seen) = ("a \"b\"".to_owned(), Month::default(), (0..20).collect());
+        let name = "a \"b\"".to_owned();
+        let month = Month::default();
+        let seen = (0..20).collect();
         Self { count: 0, lowest: f64::INFINITY, name, last: None, limit: Some(5), month, seen }
     }
 }
