@@ -223,7 +223,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         Command::Serve(serve) => flink::serve(module, &serve),
         Command::Status(status) => status::status(&status),
         #[cfg(feature = "tools")]
-        Command::Logs(logs) => deploy::logs::logs(&logs),
+        Command::Logs(logs) => deploy::on::logs::logs(&logs),
         Command::Top(top) => top::top(&top),
         Command::Why(why) => why::why(why),
         #[cfg(feature = "tools")]

@@ -13,15 +13,16 @@ use fogfun_core::admin::wording::{count, quoted};
 use fogfun_core::admin::{Rename, Status};
 use fogfun_module::Specification;
 
+use super::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
 use super::application::{Application, Origin};
-use super::calls::Call;
-use super::facts::{Binary, Facts, Kept, Slot, newest};
-use super::membership::Membership;
-use super::mounts::{PAGE_USERS, name_in_folder};
+use super::board::calls::Call;
+use super::board::facts::{Binary, Facts, Kept, Slot, newest};
+use super::board::ssh::Ssh;
+use super::placement;
+use super::settings::membership::Membership;
 use super::settings::{Mode, Settings};
-use super::ssh::Ssh;
-use super::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
-use super::{placement, stack};
+use super::swarm::mounts::{PAGE_USERS, name_in_folder};
+use super::swarm::stack;
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
 

@@ -3,15 +3,15 @@
 use fogfun_core::admin::wording::quoted;
 
 use super::application::Application;
-use super::env_file::{VARIABLES_FILE, Variables};
-use super::facts::{Facts, Role, manager};
-use super::outline::Outline;
-use super::release::{ARCHITECTURES, Files};
-use super::sdk::PROTOBUF;
+use super::application::outline::Outline;
+use super::application::release::{ARCHITECTURES, Files};
+use super::application::values::DEVICES_PASSWORD;
+use super::board::facts::{Facts, Role, manager};
+use super::board::ssh::pasteable;
+use super::service::sdk::PROTOBUF;
+use super::settings::env_file::{VARIABLES_FILE, Variables};
+use super::settings::site::{SETTINGS_FILE, Site};
 use super::settings::{Mode, SNAPSHOTS, Settings};
-use super::site::{SETTINGS_FILE, Site};
-use super::ssh::pasteable;
-use super::values::DEVICES_PASSWORD;
 
 /// Chosen: two versions with their packages, and the node's log.
 const SERVICE_MIB_MIN: u64 = 200;

@@ -3,7 +3,7 @@
 use crate::cli::{print, print_error};
 
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) enum Console {
+pub(crate) enum Console {
     #[default]
     Output,
     /// Standard error, for a command whose output is a password.
@@ -13,7 +13,7 @@ pub(super) enum Console {
 }
 
 impl Console {
-    pub(super) fn say(&self, text: &str) {
+    pub(crate) fn say(&self, text: &str) {
         match self {
             Self::Output => print(text),
             Self::Errors => print_error(text),
@@ -21,7 +21,7 @@ impl Console {
         }
     }
 
-    pub(super) fn warn(&self, text: &str) {
+    pub(crate) fn warn(&self, text: &str) {
         match self {
             Self::Output | Self::Errors => print_error(text),
             Self::Site(name) => print_error(&of_site(name, text)),

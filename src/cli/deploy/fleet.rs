@@ -9,11 +9,11 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
+use super::board::password::Passwords;
 use super::console::Console;
-use super::password::Passwords;
 use super::settings::Settings;
+use super::settings::site::{SITES, Site};
 use super::side_by_side::side_by_side;
-use super::site::{SITES, Site};
 use super::update::{self, Outcome};
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure, print};

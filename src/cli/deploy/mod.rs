@@ -9,52 +9,29 @@
 //! progress: each run surveys the boards, and plans what is left. So the same command finishes a run that was
 //! interrupted. `fleet` makes one such run for each site.
 
-mod address;
 mod application;
 mod back;
-mod build;
-mod bundle;
-mod calls;
+mod board;
 mod checks;
 mod console;
-mod difference;
-mod env_file;
-mod facts;
 mod fleet;
-mod frame;
-pub(super) mod logs;
-mod membership;
-mod mounts;
-mod observation;
 pub(super) mod on;
-mod outline;
-mod passwd;
-mod password;
 mod placement;
-mod plan;
-mod release;
-mod report;
 mod restore;
 mod rollout;
-mod sdk;
+mod service;
 mod settings;
 mod side_by_side;
-mod site;
-mod source;
-mod ssh;
-mod stack;
-mod survey;
+mod swarm;
 #[cfg(test)]
 mod tests;
-mod tree;
 mod update;
-mod users;
-mod values;
-mod watch;
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use self::settings::env_file;
+use self::settings::site::Site;
 use super::arguments::{self, Deploy};
 use super::{Exit, Failure, help};
 
@@ -68,7 +45,7 @@ pub(super) fn run_on(board: &str, words: &[&str]) -> Result<Exit, Failure> {
     if let arguments::Command::Passwd(arguments) = &command
         && let Some(file) = &arguments.file
     {
-        return passwd::passwd(board, file, arguments);
+        return on::passwd::passwd(board, file, arguments);
     }
     on::run(board, command, words)
 }
@@ -77,8 +54,8 @@ pub(super) fn run_on(board: &str, words: &[&str]) -> Result<Exit, Failure> {
 /// starts have them too. Returns if it lacks none.
 pub(super) fn adopt_variables(board: Option<&str>) -> Result<(), Failure> {
     let site = match board {
-        Some(board) => address::resolve(board)?.settings.site,
-        None => site::Site::default(),
+        Some(board) => on::address::resolve(board)?.settings.site,
+        None => Site::default(),
     };
     let mut missing = site.variables()?;
     missing.retain(|name, _| env_file::is_portable(name) && std::env::var_os(name).is_none());

@@ -1,7 +1,7 @@
 //! Chooses the addresses that others rely on: that of the stack's Mosquitto, and those of a cluster's boards.
 //! It is pure.
 
-use super::facts::Facts;
+use super::board::facts::Facts;
 use super::settings::{Mode, Settings};
 use crate::cli::load::is_this_machine;
 

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use fogfun_host::snapshots::place::Destination;
 
 use super::application::Application;
-use super::calls::Call;
-use super::facts::Facts;
+use super::board::calls::Call;
+use super::board::facts::Facts;
+use super::board::ssh::Ssh;
 use super::settings::Settings;
-use super::ssh::Ssh;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
 

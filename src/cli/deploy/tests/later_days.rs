@@ -6,15 +6,18 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::Status;
 use serde_json::{Value, json};
 
-use super::super::env_file::Variables;
-use super::super::on::Target;
-use super::super::outline::Outline;
-use super::super::site::Site;
-use super::super::users::UserList;
-use super::super::values::{self, Values};
-use super::super::watch::{Baseline, Verdict};
-use super::super::{back, mounts, placement, restore};
 use super::*;
+use crate::cli::deploy::application::outline::Outline;
+use crate::cli::deploy::application::users::UserList;
+use crate::cli::deploy::application::values::{self, Values};
+use crate::cli::deploy::back;
+use crate::cli::deploy::on::Target;
+use crate::cli::deploy::placement;
+use crate::cli::deploy::restore;
+use crate::cli::deploy::rollout::watch::{Baseline, Verdict};
+use crate::cli::deploy::settings::env_file::Variables;
+use crate::cli::deploy::settings::site::Site;
+use crate::cli::deploy::swarm::mounts;
 use crate::cli::help;
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {

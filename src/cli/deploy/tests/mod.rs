@@ -8,14 +8,17 @@ use std::process::Command;
 use fogfun_document::yaml::{self, Yaml};
 use fogfun_module::Specification;
 
+use super::application::release::{Built, Files};
 use super::application::{Application, warning_of_missing_code, with_login};
-use super::facts::{Facts, Node, Role};
-use super::mounts::PAGE_USERS_TARGET;
-use super::plan::{self, Action, Goal, Step};
-use super::release::{Built, Files};
+use super::board::calls;
+use super::board::facts::{Facts, Node, Role};
+use super::checks;
+use super::on;
+use super::rollout::plan::{self, Action, Goal, Step};
+use super::rollout::report;
 use super::settings::{Mode, Settings};
-use super::stack::{self, Stack};
-use super::{calls, checks, on, report};
+use super::swarm::mounts::PAGE_USERS_TARGET;
+use super::swarm::stack::{self, Stack};
 
 const FRESH: &str = "architecture arm64;free-kib 9000000;has systemd;has adduser;has procps;has python3";
 const MEMBER: &str = "has fogfun;build 2;data yes;boards 3;name home;version old;secret cluster-key=one";
@@ -206,9 +209,13 @@ fn a_swarm_binds_the_directory_that_stays_without_its_share() {
 #[test]
 fn the_commands_print_the_phrases_that_the_scripts_read() {
     let phrases = [
-        ("serving the functions", include_str!("../swarm.sh"), include_str!("../../stateless.rs")),
-        ("start the node", include_str!("../steps.sh"), include_str!("../../snapshot.rs")),
-        ("The application is installed", include_str!("../service.sh"), include_str!("../../install.rs")),
+        ("serving the functions", include_str!("../swarm/steps.sh"), include_str!("../../stateless.rs")),
+        ("start the node", include_str!("../board/steps.sh"), include_str!("../../snapshot.rs")),
+        (
+            "The application is installed",
+            include_str!("../service/steps.sh"),
+            include_str!("../../install.rs"),
+        ),
     ];
     for (phrase, script, command) in phrases {
         assert!(script.contains(phrase) && command.contains(phrase), "{phrase}");
@@ -336,8 +343,9 @@ fn a_board_returns_only_to_the_binary_that_it_runs() {
         chmod +x {previous,current}/fogfun
         revert
     "#;
-    for steps in [include_str!("../service.sh"), include_str!("../swarm.sh")] {
-        let script = [include_str!("../survey.sh"), include_str!("../steps.sh"), steps, board].concat();
+    for steps in [include_str!("../service/steps.sh"), include_str!("../swarm/steps.sh")] {
+        let script =
+            [include_str!("../board/survey.sh"), include_str!("../board/steps.sh"), steps, board].concat();
         let revert = |[old, new]: [&str; 2]| {
             let home = tempfile::tempdir().unwrap();
             let output = Command::new("bash").args(["-c", &script, new, old]).current_dir(&home).output();

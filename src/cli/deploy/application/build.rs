@@ -1,0 +1,185 @@
+//! Gets an application in Rust as a binary for each processor that its boards have.
+//!
+//! A current binary that the user has built is taken as it is. Otherwise cargo decides what to compile,
+//! because only cargo knows all the sources.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::SystemTime;
+
+use super::package;
+use super::release::{ARCHITECTURES, Architecture, Built};
+use super::tree::entries;
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::console::Console;
+
+/// See <https://bford.info/cachedir/>.
+const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
+
+/// Returns no binary for an application without Rust.
+pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<Built>, String> {
+    let mut programs = Vec::new();
+    let Some(name) = package() else { return Ok(programs) };
+    for architecture in &ARCHITECTURES {
+        if boards.iter().any(|board| board.has_architecture(architecture.debian)) {
+            let path = match built_by_user(&name, architecture) {
+                Some(path) => path,
+                None => build(console, &name, architecture)?,
+            };
+            programs.push(Built { path, architecture: architecture.debian, build: None });
+        }
+    }
+    Ok(programs)
+}
+
+fn built_by_user(name: &str, architecture: &Architecture) -> Option<PathBuf> {
+    let target = target_directory();
+    let mut binaries = Vec::new();
+    for triple in architecture.triples {
+        for folder in [target.join(triple), target.join("cross").join(triple)] {
+            binaries.extend(entries(&folder).iter().map(|profile| profile.join(name)));
+        }
+    }
+    let newest = binaries.into_iter().max_by_key(|binary| changed(binary))?;
+    (newest.is_file() && changed(&newest) >= changed(Path::new("src"))).then_some(newest)
+}
+
+/// Returns when a file, or any file in a directory, was last changed.
+fn changed(path: &Path) -> Option<SystemTime> {
+    let found = path.symlink_metadata().ok()?;
+    if found.is_dir() {
+        entries(path).iter().filter_map(|entry| changed(entry)).max()
+    } else {
+        found.modified().ok()
+    }
+}
+
+fn target_directory() -> PathBuf {
+    PathBuf::from(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
+fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<PathBuf, String> {
+    let triple = architecture.triples[0];
+    let builder = Tools::of_this_computer(architecture).builder(architecture)?;
+    let program = builder.program();
+    mark_as_cache(&target_directory())?;
+    // Each builder has its own directory, because a container cannot run the build scripts of this computer.
+    let directory = target_directory().join("deploy").join(program);
+    let mut command = Command::new(program);
+    command.args(["build", "--release", "--bin", name, "--target", triple]);
+    command.arg("--target-dir").arg(&directory);
+    if builder == Builder::Cargo {
+        let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
+        command.env(linker, architecture.compiler);
+    }
+    console.say(&format!("build {name} for {} with {program}", architecture.debian));
+    let status = command.stdin(Stdio::null()).status().map_err(|error| format!("{program}: {error}"))?;
+    if !status.success() {
+        return Err(format!("`{program} build` has failed for {triple}. Its messages are above."));
+    }
+    Ok(directory.join(triple).join("release").join(name))
+}
+
+/// The mark keeps a directory out of the bundle. Cargo sets it only in a directory that it has created.
+fn mark_as_cache(directory: &Path) -> Result<(), String> {
+    fs::create_dir_all(directory)
+        .and_then(|()| fs::write(directory.join("CACHEDIR.TAG"), CACHE_SIGNATURE))
+        .map_err(|error| format!("{}: {error}", directory.display()))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Builder {
+    /// Compiles in a container, whose C library is old enough for the boards.
+    Cross,
+    /// Links with the C compiler for the board, and its C library.
+    Cargo,
+}
+
+impl Builder {
+    fn program(self) -> &'static str {
+        match self {
+            Self::Cross => "cross",
+            Self::Cargo => "cargo",
+        }
+    }
+}
+
+/// What is installed to build for one architecture.
+struct Tools {
+    programs: Vec<&'static str>,
+    has_standard_library: bool,
+}
+
+impl Tools {
+    fn of_this_computer(architecture: &Architecture) -> Self {
+        let mut programs = vec!["cargo", "cross", "docker", "podman", architecture.compiler];
+        let search_path = std::env::var_os("PATH").unwrap_or_default();
+        programs.retain(|name| std::env::split_paths(&search_path).any(|it| it.join(name).is_file()));
+
+        let mut rustc = Command::new("rustc");
+        rustc.args(["--print", "target-libdir", "--target", architecture.triples[0]]);
+        let printed = rustc.output().map(|output| output.stdout).unwrap_or_default();
+        let has_standard_library = Path::new(String::from_utf8_lossy(&printed).trim()).is_dir();
+        Self { programs, has_standard_library }
+    }
+
+    /// Fails with the command that installs what is missing.
+    fn builder(&self, architecture: &Architecture) -> Result<Builder, String> {
+        let has = |program| self.programs.contains(&program);
+        if !has("cargo") {
+            return Err("The application is in Rust, and cargo is missing. See https://rustup.rs.".to_owned());
+        }
+        // Without an engine, `cross` would silently use the compiler of this computer.
+        if has("cross") && (has("docker") || has("podman")) {
+            return Ok(Builder::Cross);
+        }
+        let mut commands = Vec::new();
+        if !has(architecture.compiler) {
+            commands.push(format!("sudo apt install crossbuild-essential-{}", architecture.debian));
+        }
+        if !self.has_standard_library {
+            commands.push(format!("rustup target add {}", architecture.triples[0]));
+        }
+        if commands.is_empty() {
+            return Ok(Builder::Cargo);
+        }
+        Err(format!(
+            "This computer cannot build the application for {}. Install `cross` and Docker, or run:\n    {}",
+            architecture.debian,
+            commands.join(" && ")
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GCC: &str = "aarch64-linux-gnu-gcc";
+
+    fn builder(programs: &[&'static str], has_standard_library: bool) -> Result<Builder, String> {
+        Tools { programs: programs.to_vec(), has_standard_library }.builder(&ARCHITECTURES[0])
+    }
+
+    #[test]
+    fn cross_comes_first_if_it_has_an_engine() {
+        assert_eq!(builder(&["cargo", "cross", "docker", GCC], true), Ok(Builder::Cross));
+        assert_eq!(builder(&["cargo", "cross", "podman"], false), Ok(Builder::Cross));
+        assert_eq!(builder(&["cargo", "cross", GCC], true), Ok(Builder::Cargo));
+    }
+
+    #[test]
+    fn one_command_installs_just_what_is_missing() {
+        let command = |programs, has_standard_library| {
+            let problem = builder(programs, has_standard_library).unwrap_err();
+            problem.lines().last().unwrap().trim().to_owned()
+        };
+        let apt = "sudo apt install crossbuild-essential-arm64";
+        let rustup = "rustup target add aarch64-unknown-linux-gnu";
+        assert_eq!(command(&["cargo"], true), apt);
+        assert_eq!(command(&["cargo", GCC], false), rustup);
+        assert_eq!(command(&["cargo", "docker"], false), format!("{apt} && {rustup}"));
+        assert!(command(&["cross", "docker"], false).contains("cargo is missing"));
+    }
+}

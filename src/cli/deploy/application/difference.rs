@@ -1,0 +1,63 @@
+//! One line of the list that `deploy` shows before it changes a board. It never holds a secret.
+
+use std::fmt;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Difference {
+    pub(crate) effect: Effect,
+    pub(crate) subject: Subject,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Add,
+    Change,
+    /// The folder lacks the subject, and the boards keep it.
+    Keep,
+    Remove,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// A variable, a secret file or an option.
+    Setting(String),
+    Users {
+        list: String,
+        names: Vec<String>,
+    },
+    File(String),
+    Topic(String),
+}
+
+impl Effect {
+    pub(crate) fn on(self, subject: Subject) -> Difference {
+        Difference { effect: self, subject }
+    }
+
+    pub(crate) fn on_setting(self, text: impl Into<String>) -> Difference {
+        self.on(Subject::Setting(text.into()))
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let subject = &self.subject;
+        match self.effect {
+            Effect::Add => write!(formatter, "add     {subject}"),
+            Effect::Change => write!(formatter, "change  {subject}"),
+            Effect::Keep => write!(formatter, "keep    {subject} (only on the boards)"),
+            Effect::Remove => write!(formatter, "remove  {subject}"),
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Setting(text) => formatter.write_str(text),
+            Self::Users { list, names } => write!(formatter, "in {list}: {}", names.join(", ")),
+            Self::File(name) => write!(formatter, "the file {name}"),
+            Self::Topic(filter) => write!(formatter, "the subscription to {filter}"),
+        }
+    }
+}

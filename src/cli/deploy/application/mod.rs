@@ -1,0 +1,410 @@
+//! Loads the application of the current folder as the boards will, and finds out what it needs from them.
+
+pub(crate) mod build;
+pub(crate) mod bundle;
+pub(crate) mod difference;
+pub(crate) mod outline;
+pub(crate) mod release;
+pub(crate) mod source;
+pub(crate) mod tree;
+pub(crate) mod users;
+pub(crate) mod values;
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
+
+use fogfun_core::remote::config::Served;
+use fogfun_core::value::TypeName;
+use fogfun_disk::files::read_small;
+use fogfun_module::users::Users;
+use fogfun_module::{OwnDocuments, Specification};
+
+use self::difference::{Difference, Effect};
+use self::outline::{CREDENTIALS, Outline};
+use self::users::{UserList, UserLists};
+use self::values::{REMOVED_BROKER, Values};
+use super::board::facts::{Facts, newest};
+use super::placement;
+use super::service::sdk::{PROTOBUF, Sdk};
+use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
+use super::settings::membership::Membership;
+use super::settings::{Mode, Settings, name_from};
+use super::swarm::mounts::PAGE_USERS;
+use crate::cli::load::is_this_machine;
+use crate::cli::temporary::TemporaryDirectory;
+use crate::cli::{Failure, cargo};
+use crate::loading::module_file::ModuleFile;
+use crate::loading::review::{Review, keep_declarations};
+
+/// The node's login at the Mosquitto of the stack.
+const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
+
+#[derive(Default)]
+pub(crate) struct Application {
+    pub(crate) name: String,
+    pub(crate) folder: PathBuf,
+    pub(crate) origin: Origin,
+    pub(crate) membership: Membership,
+    /// The name of its Cargo package, if it is in Rust.
+    pub(crate) package: Option<String>,
+    /// The Debian packages that it needs as a service.
+    pub(crate) needs: Vec<&'static str>,
+    /// What a service needs for Python, if this computer has it.
+    pub(crate) sdk: Option<Sdk>,
+    /// The user's variables, from the folder or from an earlier run.
+    pub(crate) variables: Variables,
+    /// The variables that follow from the boards.
+    pub(crate) derived: Variables,
+    /// The version under which the boards keep the program in Rust to which `--back` leads.
+    pub(crate) kept_version: Option<String>,
+    /// The place of the snapshots.
+    pub(crate) snapshots: Option<String>,
+    /// The `--peers` of a cluster of services.
+    pub(crate) peers: Option<String>,
+    /// Whether the stack runs the functions on every board.
+    pub(crate) has_replicas: bool,
+    /// Of a version from a board, this has only a Swarm's secret files.
+    pub(crate) outline: Outline,
+    /// The boards' lists, with the folder's new users and passwords.
+    pub(crate) user_lists: UserLists,
+    pub(crate) changes_of_users: Vec<Difference>,
+    /// The port of a broker that the module expects on the node's own machine.
+    pub(crate) local_broker: Option<u16>,
+    pub(crate) has_local_listener: bool,
+    /// The ports at which other machines reach the node.
+    pub(crate) ports: Vec<u16>,
+    /// The address of the stack's Mosquitto, if the application needs one.
+    pub(crate) mosquitto: Option<String>,
+    /// The module's own logins at that broker, as `user:password`.
+    pub(crate) logins: Vec<String>,
+    /// The `module.yaml` for the boards, if it needs a login added.
+    pub(crate) module: Option<String>,
+    /// The function types, ingresses and egresses that the module names, also as the former side of a rename.
+    pub(crate) names: Vec<String>,
+    /// The namespaces whose functions an endpoint serves.
+    pub(crate) namespaces: Vec<String>,
+    /// What the edit will do to the stored data, and what the module may lack.
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    #[default]
+    Folder,
+    /// The version of `--back`.
+    Previous,
+    /// The version that a Swarm runs, which gets another list of users.
+    Running { version: String },
+}
+
+impl Application {
+    /// `own` are the variables of the folder. `kept` has the values that only the boards have.
+    pub(crate) fn load(
+        settings: &Settings,
+        own: Variables,
+        kept: &Values,
+        boards: &[Facts],
+    ) -> Result<Self, Failure> {
+        let mut application = Self {
+            folder: PathBuf::from("."),
+            package: package(),
+            needs: needs(),
+            variables: kept.variables.clone().into_iter().chain(own).collect(),
+            peers: placement::peers(settings, kept.peers.as_deref(), boards),
+            has_replicas: settings.has_replicas || kept.has_replicas,
+            ..Self::default()
+        };
+        let source = ModuleFile::read(&cargo::built_in(Path::new(""))?, None)?;
+        let review = application.import(&source, boards)?;
+        let (file, text) = source.with(&review.wiring);
+        let may_bring_broker =
+            settings.mode == Mode::Swarm && application.variable("BROKER", boards).is_none();
+        if may_bring_broker {
+            application.derived.insert("BROKER".to_owned(), OF_STACK.to_owned());
+        }
+        let module = application.parse(&file, &text, boards)?;
+        application
+            .warnings
+            .extend(module.warning_of_unreached_sites(&review.topics).map(|it| it.to_string()));
+        application.name = if settings.name.is_empty() { name_of(&module) } else { settings.name.clone() };
+        application.snapshots = settings.place_of_snapshots(&application.name).or(kept.snapshots.clone());
+        application.note_addresses(&module);
+        application.note_names(&module);
+        if application.package.is_none() {
+            application.warnings.extend(warning_of_missing_code(&module));
+        }
+        if application.has_replicas && !module.endpoints.iter().any(|endpoint| endpoint.is_program()) {
+            return Err(NO_PROGRAM.into());
+        }
+        let needs_mosquitto =
+            may_bring_broker && module.at_brokers.iter().any(|it| it.broker.host == OF_STACK);
+        if needs_mosquitto && lacks_login(&module) {
+            application.add_login(&source, &text, boards)?;
+        }
+        application.outline = Outline::of(application.parse(&file, &text, boards)?);
+        application.merge_users(settings, kept, boards)?;
+        application.read_files(module, settings, kept)?;
+        application.derived.clear();
+        if needs_mosquitto {
+            application.use_mosquitto(placement::broker(
+                settings,
+                &application.name,
+                kept.broker.as_deref(),
+                boards,
+            ));
+        }
+        application.note_removed_broker(kept);
+        application.share_variables(&text, settings.mode, boards);
+        if settings.mode == Mode::Service && application.needs.contains(&PROTOBUF) {
+            application.sdk = Sdk::find(boards);
+        }
+        Ok(application)
+    }
+
+    /// Whether this is one of the application's function types, ingresses or egresses.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let namespace = name.rsplit_once('/').map(|(namespace, _)| namespace);
+        self.names.iter().any(|own| own == name)
+            || self.namespaces.iter().any(|own| Some(&**own) == namespace)
+    }
+
+    pub(crate) fn use_mosquitto(&mut self, address: Option<String>) {
+        self.derived.extend(address.clone().map(|address| ("BROKER".to_owned(), address)));
+        self.mosquitto = address;
+    }
+
+    /// The node would otherwise try in vain to end its sessions at a Mosquitto that the stack no longer has.
+    pub(crate) fn note_removed_broker(&mut self, before: &Values) {
+        if let Some(address) = &before.former_broker
+            && self.mosquitto.is_none()
+            && self.variables.get("BROKER") != Some(address)
+        {
+            self.derived.insert(REMOVED_BROKER.to_owned(), address.clone());
+        }
+    }
+
+    /// Imports `app.py`, and notes what it and the objects in Rust change for the data that the boards have.
+    fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<Review, Failure> {
+        let data = TemporaryDirectory::guarded()?;
+        if let Some(declarations) = newest(boards).and_then(|board| board.deployed.declarations.as_ref()) {
+            keep_declarations(&data.path, declarations)?;
+        }
+        let review = source.review_with(&data.path, &self.environment(boards))?;
+        self.warnings = review.warnings().map(|warning| format!("warning: {warning}")).collect();
+        // The start check on a board would fail for these.
+        if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
+    }
+
+    /// Returns the variables that `app.py` sees on the boards, as far as they fit this computer.
+    fn environment(&self, boards: &[Facts]) -> Vec<(String, String)> {
+        let of_boards = boards.iter().rev().flat_map(|board| board.variables.clone());
+        of_boards.chain(self.variables.clone()).filter(|(name, _)| is_portable(name)).collect()
+    }
+
+    /// Looks in `deploy.env`, and then in the boards' `/etc/default/fogfun`. The last line of a file counts.
+    fn variable(&self, name: &str, boards: &[Facts]) -> Option<String> {
+        let mut of_boards = boards.iter().flat_map(|board| board.variables.iter().rev());
+        let of_board = of_boards.find(|(known, _)| known == name).map(|(_, value)| value);
+        let found = self.variables.get(name).or(self.derived.get(name)).or(of_board);
+        let of_systemd = (name == CREDENTIALS.0).then_some(CREDENTIALS.1);
+        found.map(String::as_str).or(of_systemd).map(str::to_owned)
+    }
+
+    /// Gives all boards the variables that the module uses and only some have. A container also lacks `TZ`.
+    pub(crate) fn share_variables(&mut self, text: &str, mode: Mode, boards: &[Facts]) {
+        let has = |board: &Facts, name: &str| board.variables.iter().any(|(known, _)| known == name);
+        // A new card may not have its time zone yet.
+        let (old, new): (Vec<_>, Vec<_>) = boards.iter().partition(|board| board.has_application());
+        for (name, value) in old.iter().chain(&new).flat_map(|board| board.variables.iter().rev()) {
+            let is_missing = mode == Mode::Swarm
+                || text.contains(&format!("${{{name}")) && !boards.iter().all(|board| has(board, name));
+            if is_missing && !self.variables.contains_key(name) {
+                self.derived.entry(name.clone()).or_insert_with(|| value.clone());
+            }
+        }
+    }
+
+    fn parse(&self, file: &str, text: &str, boards: &[Facts]) -> Result<Specification, String> {
+        let module = Specification::parse(file, text, &|name| self.variable(name, boards));
+        module.map_err(|errors| {
+            format!("{errors}\nThe boards get their variables from lines NAME=value in {VARIABLES_FILE}.")
+        })
+    }
+
+    fn note_addresses(&mut self, module: &Specification) {
+        self.local_broker = module.brokers().iter().find(|it| is_this_machine(&it.host)).map(|it| it.port);
+        if let Some(listener) = &module.listener {
+            self.has_local_listener = listener.is_loopback();
+            self.ports.extend(listener.ports());
+        }
+        let open = module.http_ports().into_iter().filter(|(_, address)| !address.ip().is_loopback());
+        self.ports.extend(open.map(|(_, address)| address.port()));
+    }
+
+    fn note_names(&mut self, module: &Specification) {
+        self.names.extend(module.connectors().iter().map(|connector| connector.name().to_string()));
+        self.names.extend(module.target_functions().iter().map(ToString::to_string));
+        self.names.extend(module.renames.iter().map(|rename| rename.function_type.clone()));
+        for endpoint in &module.endpoints {
+            match &endpoint.functions {
+                Served::Function(function_type) => self.names.push(function_type.to_string()),
+                Served::Namespace(namespace) => self.namespaces.push(namespace.to_string()),
+            }
+        }
+    }
+
+    fn add_login(&mut self, source: &ModuleFile, whole: &str, boards: &[Facts]) -> Result<(), Failure> {
+        let file = &source.name;
+        if !self.parse(file, &with_login(whole), boards).is_ok_and(|module| !lacks_login(&module)) {
+            let remedy = "add `user: fogfun` and `passwordFile: broker-password` beside each `address` with `${BROKER}`, \
+                          and write a new password into that file";
+            return Err(format!("{file}: the stack's Mosquitto needs a login: {remedy}.").into());
+        }
+        // The boards ask classes and objects for their wiring, so only the default broker is written out.
+        let broker =
+            source.has_wiring().then(|| format!("\n---\n{}", OwnDocuments::of(&source.text).documents("")));
+        let own = source.text.clone() + &broker.unwrap_or_default();
+        self.module = Some(with_login(own.trim_end_matches("---\n")));
+        Ok(())
+    }
+
+    fn merge_users(&mut self, settings: &Settings, kept: &Values, boards: &[Facts]) -> Result<(), String> {
+        let of_page = (settings.mode == Mode::Swarm).then(|| PAGE_USERS.to_owned());
+        for name in self.outline.users_file.clone().into_iter().chain(of_page) {
+            let of_boards =
+                if settings.unset.contains(&name) { None } else { UserList::of_boards(&name, boards) };
+            let of_folder =
+                if kept.files.contains_key(&name) { None } else { read_users(&settings.site.find(&name))? };
+            match (&of_boards, &of_folder) {
+                (None, None) => continue,
+                (None, Some(_)) => self.changes_of_users.push(Effect::Add.on_setting(&name)),
+                (Some(_), None) => self.changes_of_users.push(Effect::Keep.on_setting(&name)),
+                (Some(old), Some(own)) => self.changes_of_users.extend(old.differences(&name, own)),
+            }
+            self.user_lists.insert(name, of_boards.unwrap_or_default().with(&of_folder.unwrap_or_default()));
+        }
+        Ok(())
+    }
+
+    /// Checks the files that the module names. Only a board can check one with an absolute path.
+    fn read_files(
+        &mut self,
+        module: Specification,
+        settings: &Settings,
+        kept: &Values,
+    ) -> Result<(), Failure> {
+        let module = module.with_files(&|path| {
+            let name = outline::name_of(path);
+            let list = self.user_lists.get(&name).map(|list| list.text().into_bytes());
+            list.or_else(|| kept.files.get(&name).cloned())
+                .map_or_else(|| read_small(&settings.site.find(path)), Ok)
+        });
+        let mut has_foreign_file = false;
+        for path in &self.outline.files {
+            if path.is_absolute() {
+                has_foreign_file |= settings.mode == Mode::Service || path.starts_with("/run/secrets");
+            } else if path.components().any(|part| part == Component::ParentDir) {
+                return Err(format!(
+                    "{}: the boards get only this folder, so move the file into it.",
+                    path.display()
+                )
+                .into());
+            }
+        }
+        let module = match module {
+            Err(_) if has_foreign_file => return Ok(()),
+            module => module?,
+        };
+        for session in module.at_brokers.iter().filter(|session| session.broker.host == OF_STACK) {
+            if let (Some(user), Some(password)) = (&session.user, &session.password) {
+                self.logins.push(format!("{user}:{}", password.0));
+            }
+        }
+        Ok(())
+    }
+}
+
+const NO_PROGRAM: &str = "Replicas run Python classes or an endpoint's `program`, and this application has neither.\n\
+                          Add `--unset replicas`. Functions in Rust use all boards without them.";
+/// Stands for the address of the stack's Mosquitto while the module is examined.
+const OF_STACK: &str = "mosquitto.invalid";
+
+fn read_users(path: &Path) -> Result<Option<UserList>, String> {
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        bytes => bytes.map_err(|error| format!("{}: {error}", path.display()))?,
+    };
+    Users::read(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(Some(UserList::parse(&bytes)))
+}
+
+/// Without a Cargo package the boards run FogFun's own binary, which has only the functions of endpoints.
+pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> {
+    let is_served = |function: &TypeName| {
+        module.endpoints.iter().any(|endpoint| match &endpoint.functions {
+            Served::Function(served) => served == function,
+            Served::Namespace(namespace) => namespace == function.namespace(),
+        })
+    };
+    let function = module.target_functions().into_iter().find(|function| !is_served(function))?;
+    Some(format!(
+        "warning: no endpoint serves `{function}`, and this folder has no Cargo.toml, so the boards get no code \
+         for it. If it is in Rust, deploy the folder of its Cargo package. `fogfun new --rust` writes one."
+    ))
+}
+
+fn lacks_login(module: &Specification) -> bool {
+    module.at_brokers.iter().any(|session| session.broker.host == OF_STACK && session.user.is_none())
+}
+
+/// Adds [`LOGIN`] before each key `address` whose line uses `${BROKER}`, in a block or between braces.
+pub(crate) fn with_login(module: &str) -> String {
+    let mut text = String::new();
+    for line in module.lines() {
+        match line.split_once("address:") {
+            Some((before, value)) if value.contains("${BROKER") => {
+                let gap = if before.trim().is_empty() { format!("\n{before}") } else { ", ".to_owned() };
+                text += &format!("{before}{}{gap}address:{value}\n", LOGIN.join(&gap));
+            }
+            _ => text += &format!("{line}\n"),
+        }
+    }
+    text
+}
+
+/// Names an application after the namespace of its first ingress or egress.
+fn name_of(module: &Specification) -> String {
+    let name = module.connectors().first().map(|connector| name_from(connector.name().namespace()));
+    name.filter(|name| !name.is_empty()).unwrap_or_else(|| "application".to_owned())
+}
+
+/// Returns the name of the folder's Cargo package.
+pub(crate) fn package() -> Option<String> {
+    let manifest = fs::read_to_string("Cargo.toml").ok()?;
+    let name = manifest.split_once("[package]")?.1.lines().find(|line| line.starts_with("name"))?;
+    name.split(['"', '\'']).nth(1).map(str::to_owned)
+}
+
+fn needs() -> Vec<&'static str> {
+    let mut needs = Vec::new();
+    let mut entries = fs::read_dir(".").into_iter().flatten().flatten();
+    let requirements = fs::read_to_string("requirements.txt");
+    if requirements.is_ok() || entries.any(|entry| entry.path().extension() == Some("py".as_ref())) {
+        needs.extend(["python3", PROTOBUF]);
+    }
+    if requirements.unwrap_or_default().lines().any(needs_pip) {
+        needs.push("python3-venv");
+    }
+    if Path::new("package.json").exists() {
+        needs.push("npm");
+    }
+    needs
+}
+
+/// Whether a line of `requirements.txt` names another package than FogFun, which `install` leaves out.
+fn needs_pip(line: &str) -> bool {
+    let line = line.trim();
+    let name = line.split([' ', '\t', '=', '<', '>', '~', '!', '@', ';']).next().unwrap_or_default();
+    !line.is_empty() && !line.starts_with('#') && !name.eq_ignore_ascii_case("fogfun")
+}

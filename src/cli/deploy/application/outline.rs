@@ -1,0 +1,70 @@
+//! What a module takes from the world around it. `deploy` compares that of the boards with the new one.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use fogfun_module::{App, OwnDocuments, Specification};
+
+use super::values;
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::settings::Mode;
+use crate::loading::module_file::OBJECTS_MARK;
+
+/// The directory in which systemd offers the service its credentials.
+pub(crate) const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "/run/credentials/fogfun.service");
+
+#[derive(Default)]
+pub(crate) struct Outline {
+    /// The MQTT topic filters to which it subscribes.
+    pub(crate) topics: BTreeSet<String>,
+    /// The user at each broker that has a name.
+    pub(crate) logins: BTreeMap<String, String>,
+    /// The passwords, keys, certificates and lists that it names.
+    pub(crate) files: Vec<PathBuf>,
+    /// The listener's `usersFile`, if that is in the folder.
+    pub(crate) users_file: Option<String>,
+}
+
+impl Outline {
+    pub(crate) fn of(module: Specification) -> Self {
+        let subscriptions = module.mqtt().flat_map(|session| session.subscriptions());
+        let topics = subscriptions.map(|subscription| subscription.pattern.filter.clone()).collect();
+        let sessions = module.at_brokers.iter();
+        let logins =
+            sessions.filter_map(|it| Some((it.broker_name()?.to_owned(), it.user.clone()?))).collect();
+        let users_file = module.listener.as_ref().and_then(|listener| listener.users_file.as_deref());
+        let users_file = users_file.filter(|path| path.is_relative()).map(name_of);
+        let files = RefCell::new(Vec::new());
+        let _all_are_missing = module.with_files(&|path| {
+            files.borrow_mut().push(path.to_owned());
+            Err(ErrorKind::NotFound.into())
+        });
+        Self { topics, logins, files: files.into_inner(), users_file }
+    }
+
+    /// Returns the outline of the version that a board runs. It is empty if that module cannot be read here.
+    pub(crate) fn running(mode: Mode, board: &Facts) -> Self {
+        let deployed = &board.deployed;
+        let wiring = deployed.wiring.as_deref().unwrap_or_default();
+        let text = deployed.module.clone().unwrap_or_else(|| App::document("app.py"));
+        let has_wiring = App::named_in(&text).is_some() || wiring.contains(OBJECTS_MARK);
+        let text = if has_wiring { OwnDocuments::of(&text).join(&text, wiring) } else { text };
+        let own = values::decode(deployed.variables.as_deref().unwrap_or_default(), mode).unwrap_or_default();
+        let mut variables = vec![(CREDENTIALS.0.to_owned(), CREDENTIALS.1.to_owned())];
+        variables.extend(board.variables.iter().cloned().chain(own));
+        let variable = |name: &str| variables.iter().rfind(|(known, _)| known == name).map(|it| it.1.clone());
+        Specification::parse("module.yaml", &text, &variable).map(Self::of).unwrap_or_default()
+    }
+
+    /// Whether the file with this path in the folder is secret: the module names it, or its ending says so.
+    pub(crate) fn is_secret(&self, name: &str) -> bool {
+        values::has_secret_ending(name) || self.files.iter().any(|path| name_of(path) == name)
+    }
+}
+
+/// Returns a path of the module as the boards list it.
+pub(crate) fn name_of(path: &Path) -> String {
+    path.strip_prefix(".").unwrap_or(path).to_string_lossy().into_owned()
+}

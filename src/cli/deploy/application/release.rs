@@ -1,0 +1,117 @@
+//! Finds the files that were built for the boards: FogFun's packages or image.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::Application;
+use super::tree::entries;
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::settings::{Mode, Settings};
+
+pub(crate) struct Architecture {
+    pub(crate) debian: &'static str,
+    docker: &'static str,
+    /// Rust's targets. `deploy` builds for the first.
+    pub(crate) triples: [&'static str; 2],
+    /// The C compiler for that target.
+    pub(crate) compiler: &'static str,
+}
+
+pub(crate) const ARCHITECTURES: [Architecture; 3] = [
+    Architecture {
+        debian: "arm64",
+        docker: "arm64",
+        triples: ["aarch64-unknown-linux-gnu", "aarch64-unknown-linux-musl"],
+        compiler: "aarch64-linux-gnu-gcc",
+    },
+    Architecture {
+        debian: "armhf",
+        docker: "arm",
+        triples: ["armv7-unknown-linux-gnueabihf", "armv7-unknown-linux-musleabihf"],
+        compiler: "arm-linux-gnueabihf-gcc",
+    },
+    Architecture {
+        debian: "amd64",
+        docker: "amd64",
+        triples: ["x86_64-unknown-linux-gnu", "x86_64-unknown-linux-musl"],
+        compiler: "x86_64-linux-gnu-gcc",
+    },
+];
+
+#[derive(Default)]
+pub(crate) struct Files {
+    pub(crate) fogfun: Vec<Built>,
+    /// The binaries of an application in Rust.
+    pub(crate) programs: Vec<Built>,
+    /// The clone of FogFun in which this command is installed.
+    pub(crate) clone: Option<PathBuf>,
+}
+
+pub(crate) struct Built {
+    pub(crate) path: PathBuf,
+    pub(crate) architecture: &'static str,
+    /// Compares with [`Facts::build`].
+    pub(crate) build: Option<String>,
+}
+
+impl Files {
+    /// Returns the newest FogFun for a board, if the board has none or an older one.
+    pub(crate) fn upgrade_for(&self, board: &Facts) -> Option<&Built> {
+        let fitting = self.fogfun.iter().filter(|file| board.has_architecture(file.architecture));
+        let newest = fitting.max_by_key(|file| &file.build)?;
+        let is_needed = newest.build > board.build || newest.build == board.build && !board.has("fogfun");
+        is_needed.then_some(newest)
+    }
+
+    pub(crate) fn program_for(&self, board: &Facts) -> Option<&Built> {
+        self.programs.iter().find(|file| board.has_architecture(file.architecture))
+    }
+}
+
+pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec<Built>) -> Files {
+    let own = std::env::current_exe().unwrap_or_default();
+    let clone = own.ancestors().find(|folder| folder.join("cross/release").exists()).map(Path::to_owned);
+    let folders = match (settings.release(), &clone) {
+        (Some(release), _) => vec![PathBuf::from(release)],
+        (None, Some(clone)) => vec![clone.join("target/dist"), clone.join("target/debian")],
+        (None, None) => Vec::new(),
+    };
+    let mut files = Files { fogfun: Vec::new(), programs, clone };
+    for architecture in &ARCHITECTURES {
+        let built = |path, build| Built { path, architecture: architecture.debian, build };
+        for path in folders.iter().flat_map(|folder| entries(folder)) {
+            let build = match settings.mode {
+                Mode::Swarm => build_of_image(&path, architecture),
+                // A program in Rust contains FogFun, and installs its own service.
+                Mode::Service if application.package.is_some() => None,
+                Mode::Service => build_of_package(&path, architecture),
+            };
+            files.fogfun.extend(build.map(|build| built(path, Some(build))));
+        }
+    }
+    files
+}
+
+fn build_of_package(path: &Path, architecture: &Architecture) -> Option<String> {
+    let name = path.file_name()?.to_str()?.strip_prefix("fogfun_")?;
+    let version = name.strip_suffix(&format!("_{}.deb", architecture.debian))?;
+    Some(version.split_once('+')?.1.to_owned())
+}
+
+fn build_of_image(path: &Path, architecture: &Architecture) -> Option<String> {
+    path.file_name()?.to_str()?.strip_prefix("fogfun-python-")?.strip_suffix(".oci.tar")?;
+    let member = |name: &str| -> Option<Value> {
+        serde_json::from_slice(
+            &Command::new("tar").arg("-xOf").arg(path).args(["--", name]).output().ok()?.stdout,
+        )
+        .ok()
+    };
+    let manifest = member("manifest.json")?;
+    let mut images = manifest.as_array()?.iter().filter_map(|image| member(image["Config"].as_str()?));
+    let image = images.find(|image| image["architecture"] == architecture.docker)?;
+    Some(
+        image["config"]["Labels"]["org.opencontainers.image.version"].as_str()?.split_once('+')?.1.to_owned(),
+    )
+}

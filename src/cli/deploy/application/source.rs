@@ -1,0 +1,99 @@
+//! The application to deploy, from this folder or from a board, and what the boards add to it.
+
+use std::collections::BTreeSet;
+
+use super::Application;
+use super::bundle::Bundle;
+use super::difference::{Difference, Effect, Subject};
+use super::users::UserList;
+use super::values::{ACCESS_LIST, DEVICES_PASSWORD, Values};
+use crate::cli::Failure;
+use crate::cli::deploy::back::Packed;
+use crate::cli::deploy::board::facts::newest;
+use crate::cli::deploy::board::survey::Survey;
+use crate::cli::deploy::checks;
+use crate::cli::deploy::settings::membership::Membership;
+use crate::cli::deploy::settings::{Mode, Settings};
+
+/// `deploy` and npm add these files to a board's folder.
+const GENERATED: [&str; 3] = [".deployed", ".program", "package-lock.json"];
+
+pub(crate) struct Source {
+    pub(crate) application: Application,
+    pub(crate) remembered: Values,
+    /// Those of the remembered values that stay although the application lacks them.
+    pub(crate) kept: Values,
+    /// Holds the folder of a version from a board.
+    packed: Option<Packed>,
+}
+
+impl Source {
+    pub(crate) fn of_folder(settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
+        let remembered = Values::remembered(settings.mode, &survey.boards)?;
+        let mut of_site = settings.site.own_names()?;
+        // The first run writes this file, which must not make the second one an update.
+        of_site.remove(DEVICES_PASSWORD);
+        // The site's own values that only the boards have. The shared ones with their names do not apply.
+        let mut missing = BTreeSet::new();
+        if settings.site.name.is_some()
+            && let Some(board) = newest(&survey.boards)
+        {
+            missing = &board.deployed.membership.own - &of_site;
+            missing.retain(|name| remembered.has(name));
+        }
+        let mut own = settings.site.variables()?;
+        let mut shared = own.clone();
+        own.retain(|name, _| !missing.contains(name));
+        let has_file = |name: &str| settings.site.find(name).exists() && !missing.contains(name);
+        checks::of_variables(settings, &own, &has_file)?;
+        shared.retain(|name, _| settings.unset.contains(name));
+        own.extend(shared);
+        let mut kept = remembered.kept(settings, &own, &has_file);
+        let mut application = Application::load(settings, own, &kept, &survey.boards)?;
+        let is_of_broker = |name: &str| settings.mode == Mode::Swarm && name == ACCESS_LIST;
+        kept.files.retain(|name, _| application.outline.is_secret(name) || is_of_broker(name));
+        of_site.extend(missing.into_iter().filter(|name| kept.has(name)));
+        application.membership = Membership { site: Some(settings.site.clone()), own: of_site };
+        Ok(Self { application, remembered, kept, packed: None })
+    }
+
+    pub(crate) fn of_boards(packed: Packed, settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
+        let remembered = Values::remembered(settings.mode, &survey.boards)?;
+        let mut application = packed.application(settings, &remembered, &survey.boards)?;
+        for name in survey.names_of_user_lists(settings.mode) {
+            let list = UserList::of_boards(&name, &survey.boards);
+            application.user_lists.extend(list.map(|list| (name, list)));
+        }
+        Ok(Self { application, remembered, kept: Values::default(), packed: Some(packed) })
+    }
+
+    /// Lists the settings and users that change or stay, and all else that the new version lacks.
+    pub(crate) fn differences(&self, bundle: &Bundle, survey: &Survey) -> Vec<Difference> {
+        let application = &self.application;
+        let mut before = self.remembered.clone();
+        let mut after = bundle.values.clone();
+        for values in [&mut before, &mut after] {
+            values.files.retain(|name, _| !application.user_lists.contains_key(name));
+        }
+        // The module of a board's version is not read again, so its named files look like any other.
+        if self.packed.is_some() {
+            before.files.retain(|name, _| after.files.contains_key(name) || !bundle.has_file(name));
+        }
+        let mut differences = before.changes(&after, &self.kept);
+        differences.extend(application.changes_of_users.iter().cloned());
+        if let Some(list) = survey.running.users_file.as_ref().filter(|name| !bundle.has_file(name)) {
+            let names = UserList::of_boards(list, &survey.boards).unwrap_or_default().names();
+            differences.push(Effect::Remove.on(Subject::Users { list: list.clone(), names }));
+        }
+        for name in newest(&survey.boards).iter().flat_map(|board| &board.deployed.folder) {
+            if !bundle.has_file(name) && !before.files.contains_key(name) && !GENERATED.contains(&&**name) {
+                differences.push(Effect::Remove.on(Subject::File(name.clone())));
+            }
+        }
+        if self.packed.is_none() {
+            let lacking = survey.running.topics.difference(&application.outline.topics);
+            differences.extend(lacking.map(|filter| Effect::Remove.on(Subject::Topic(filter.clone()))));
+        }
+        differences
+    }
+}

@@ -1,0 +1,182 @@
+//! The settings that a folder may lack, because they are kept out of git, and that the boards remember.
+//!
+//! A missing setting is no order to remove it: what only the boards have stays, until `--unset` names it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::difference::{Difference, Effect};
+use crate::cli::deploy::board::facts::{Facts, newest};
+use crate::cli::deploy::settings::env_file::{self, VARIABLES_FILE, Variables};
+use crate::cli::deploy::settings::{Mode, REPLICAS, SNAPSHOTS, Settings};
+
+pub(crate) const DEVICES_PASSWORD: &str = "devices-password";
+pub(crate) const ACCESS_LIST: &str = "access.acl";
+pub(crate) const ALL_TOPICS: &str =
+    "pattern readwrite #\npattern readwrite $fogfun/#\npattern read $SYS/broker/#\n";
+/// Files with these endings are secret, even if only the functions read them.
+const SECRET_ENDINGS: [&str; 7] = ["-password", ".password", "-token", "users", ".env", ".key", ".pem"];
+/// Tells the node that its sessions at this host have ended with their broker.
+pub(crate) const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
+/// In a bundle's `variables`, the ones after this line are not the user's, and each run derives them anew.
+const DERIVED: &str = "# Derived from the boards:\n";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Values {
+    pub(crate) variables: Variables,
+    /// The secret files, by their paths in the folder.
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
+    /// The place of the snapshots.
+    pub(crate) snapshots: Option<String>,
+    /// The address of the stack's Mosquitto.
+    pub(crate) broker: Option<String>,
+    /// The address of a Mosquitto that the stack has had, or still has.
+    pub(crate) former_broker: Option<String>,
+    /// The `--peers` of services.
+    pub(crate) peers: Option<String>,
+    /// Whether the stack runs the functions on every board.
+    pub(crate) has_replicas: bool,
+}
+
+impl Values {
+    /// Returns what the boards run with.
+    pub(crate) fn remembered(mode: Mode, boards: &[Facts]) -> Result<Self, String> {
+        let Some(board) = newest(boards) else { return Ok(Self::default()) };
+        let deployed = &board.deployed;
+        let text = deployed.variables.as_deref().unwrap_or_default();
+        let mut values = Self::of_variables(text, mode, deployed.has_mosquitto, boards).map_err(|why| {
+            format!("{}: the file `variables` of its version is damaged in line {why}", board.login)
+        })?;
+        for (name, content) in &deployed.files {
+            if ![VARIABLES_FILE, DEVICES_PASSWORD].contains(&&**name) && content != ALL_TOPICS.as_bytes() {
+                values.files.insert(name.clone(), content.clone());
+            }
+        }
+        if deployed.has_mosquitto
+            && let Some(password) = board.secret(DEVICES_PASSWORD)
+        {
+            values.files.insert(DEVICES_PASSWORD.to_owned(), format!("{password}\n").into());
+        }
+        values.snapshots.clone_from(&deployed.snapshots);
+        values.peers.clone_from(&deployed.peers);
+        values.has_replicas = deployed.has_replicas;
+        Ok(values)
+    }
+
+    /// Reads the user's variables, and the broker's address, from the file `variables` of a bundle.
+    pub(crate) fn of_variables(
+        text: &str,
+        mode: Mode,
+        has_mosquitto: bool,
+        boards: &[Facts],
+    ) -> Result<Self, String> {
+        let mut values = Self::default();
+        if has_mosquitto {
+            values.broker = decode(text, mode)?.remove("BROKER");
+        }
+        values.former_broker.clone_from(&values.broker);
+        if let Some((own, derived)) = text.split_once(DERIVED) {
+            values.former_broker = decode(derived, mode)?.remove(REMOVED_BROKER).or(values.former_broker);
+            values.variables = decode(own, mode)?;
+            return Ok(values);
+        }
+        // An earlier `deploy` has not marked what it has derived.
+        let of_boards: Vec<_> = boards.iter().flat_map(|board| &board.variables).collect();
+        values.variables = decode(text, mode)?;
+        values.variables.retain(|name, value| {
+            !(has_mosquitto && name == "BROKER" || of_boards.contains(&&(name.clone(), value.clone())))
+        });
+        Ok(values)
+    }
+
+    /// Returns those of the remembered values that stay although the folder lacks them.
+    pub(crate) fn kept(&self, settings: &Settings, own: &Variables, has_file: &dyn Fn(&str) -> bool) -> Self {
+        let mut kept = self.clone();
+        kept.variables.retain(|name, _| !own.contains_key(name) && !settings.unset.contains(name));
+        kept.files.retain(|name, _| !has_file(name) && !settings.unset.contains(name));
+        if settings.sets_snapshots() {
+            kept.snapshots = None;
+        }
+        if settings.has_replicas || settings.unsets_replicas() {
+            kept.has_replicas = false;
+        }
+        kept
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.variables.contains_key(name)
+            || self.files.contains_key(name)
+            || name == SNAPSHOTS && self.snapshots.is_some()
+            || name == REPLICAS && self.has_replicas
+    }
+
+    /// Lists each value that is `kept`, or differs `after` the run. Variables and files may be secret, so
+    /// only their names are shown.
+    pub(crate) fn changes(&self, after: &Self, kept: &Self) -> Vec<Difference> {
+        let mut changes = changes_of(&self.variables, &after.variables, &kept.variables);
+        changes.extend(changes_of(&self.files, &after.files, &kept.files));
+        let at = |place| format!("{SNAPSHOTS}: {place}");
+        changes.extend(match (&self.snapshots, &after.snapshots) {
+            (_, Some(place)) if kept.snapshots.is_some() => Some(Effect::Keep.on_setting(at(place))),
+            (None, Some(place)) => Some(Effect::Add.on_setting(at(place))),
+            (Some(place), None) => Some(Effect::Remove.on_setting(at(place))),
+            (old, new) => difference(SNAPSHOTS, old.as_deref(), new.as_deref()),
+        });
+        changes.extend(match (self.has_replicas, after.has_replicas) {
+            _ if kept.has_replicas => Some(Effect::Keep.on_setting(REPLICAS)),
+            (false, true) => Some(Effect::Add.on_setting(REPLICAS)),
+            (true, false) => Some(Effect::Remove.on_setting(REPLICAS)),
+            _ => None,
+        });
+        changes.extend(difference("boards", self.peers.as_deref(), after.peers.as_deref()));
+        changes.extend(match (&self.broker, &after.broker) {
+            (Some(address), None) => {
+                Some(Effect::Remove.on_setting(format!("the stack's Mosquitto at {address}")))
+            }
+            (old, new) => difference("broker", old.as_deref(), new.as_deref()),
+        });
+        changes
+    }
+}
+
+fn changes_of<V: PartialEq>(
+    before: &BTreeMap<String, V>,
+    after: &BTreeMap<String, V>,
+    kept: &BTreeMap<String, V>,
+) -> Vec<Difference> {
+    let effect_on = |name: &String| match (before.get(name), after.get(name)) {
+        (None, _) => Some(Effect::Add),
+        (_, None) => Some(Effect::Remove),
+        (old, new) if old != new => Some(Effect::Change),
+        _ => kept.contains_key(name).then_some(Effect::Keep),
+    };
+    let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    names.into_iter().filter_map(|name| Some(effect_on(name)?.on_setting(name))).collect()
+}
+
+fn difference(name: &str, before: Option<&str>, after: Option<&str>) -> Option<Difference> {
+    let (before, after) = before.zip(after)?;
+    (before != after).then(|| Effect::Change.on_setting(format!("{name}: {before} -> {after}")))
+}
+
+/// Returns the file `variables` of a bundle, in the syntax of systemd or of Docker.
+pub(crate) fn encode(own: &Variables, derived: &Variables, mode: Mode) -> String {
+    let line = |(name, value): (&String, &String)| match mode {
+        Mode::Service => format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\"")),
+        Mode::Swarm => format!("{name}={value}\n"),
+    };
+    own.iter().map(line).chain([DERIVED.to_owned()]).chain(derived.iter().map(line)).collect()
+}
+
+pub(crate) fn decode(text: &str, mode: Mode) -> Result<Variables, String> {
+    match mode {
+        Mode::Service => env_file::parse(text).map_err(|(line, mistake)| format!("{line}: {mistake}")),
+        Mode::Swarm => {
+            let assignments = text.lines().filter_map(|line| line.split_once('='));
+            Ok(assignments.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        }
+    }
+}
+
+pub(crate) fn has_secret_ending(name: &str) -> bool {
+    SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending))
+}

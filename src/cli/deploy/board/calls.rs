@@ -1,0 +1,174 @@
+//! The requests that a board understands, and the script that carries out each.
+//!
+//! A board's own FogFun does all that it has a command for: it reports its status, installs a folder,
+//! restores a snapshot and replaces a member. The scripts do the rest, because a board may have no FogFun or
+//! an old one.
+
+use fogfun_core::admin::wording::quoted;
+
+use super::facts::{Runner, Slot};
+use crate::cli::deploy::rollout::watch::Baseline;
+use crate::cli::deploy::settings::Mode;
+
+const SURVEY: &str = include_str!("survey.sh");
+const STEPS: &str = include_str!("steps.sh");
+const SERVICE: &str = include_str!("../service/steps.sh");
+const SWARM: &str = include_str!("../swarm/steps.sh");
+const ON: &str = include_str!("on.sh");
+
+pub(crate) enum Call<'c> {
+    /// Prints the facts about the node.
+    Probe,
+    /// Prints all facts. `hosts` are the names of all boards.
+    Survey {
+        hosts: &'c [String],
+    },
+    /// Prints these files of the service's folder as facts.
+    Files {
+        names: &'c [String],
+    },
+    /// Prints the token with which a manager joins the Swarm.
+    Token,
+    PrintStack,
+    /// Prints an archive of a version that the board keeps.
+    Pack(Slot),
+    /// Prints each of the paths that is a file, and the newest snapshot of each that is a directory.
+    NewestSnapshot {
+        paths: &'c [String],
+    },
+    /// Prints what `snapshot inspect` says about a snapshot on the board. It needs a staged bundle.
+    Inspect {
+        path: &'c str,
+    },
+    /// Prints the end of the log, after a failure.
+    LastWords,
+    /// Runs a command of the board's FogFun, whose advice then names the board as `login`.
+    Fogfun {
+        runner: &'c Runner,
+        login: &'c str,
+        words: &'c [&'c str],
+    },
+    Logs {
+        lines: u32,
+        follows: bool,
+    },
+    /// Changes the board. It runs to its end, even if the connection breaks.
+    Change(Change<'c>),
+}
+
+pub(crate) enum Change<'c> {
+    /// Removes these machines from the Swarm.
+    RemoveMachines(&'c [String]),
+    InitSwarm {
+        address: &'c str,
+    },
+    /// Takes the token as its input.
+    Join {
+        address: &'c str,
+        manager: &'c str,
+    },
+    /// Takes FogFun's package or image as its input.
+    Upgrade,
+    /// Takes the service's list of users with this name as its input.
+    Users(&'c str),
+    /// Takes the bundle as its input, and prepares the place for snapshots. Only a new place must be
+    /// writable, so that a share which is out of reach does not hold up a fix.
+    Stage {
+        snapshots: Option<&'c str>,
+        is_new_place: bool,
+        /// The board keeps this until [`Change::Accept`].
+        baseline: &'c Baseline,
+        /// Whether `--back` must not lead to the version that runs.
+        replaces_unproven: bool,
+    },
+    /// Restores the snapshot at `path`, or else its input. `label` lets a later run recognise the state.
+    Restore {
+        label: &'c str,
+        path: Option<&'c str>,
+    },
+    Broker(Slot),
+    Stack(Slot),
+    /// Only a service takes its options from here. Without `peers` it keeps those that it has.
+    Switch {
+        serial: u64,
+        snapshots: Option<&'c str>,
+        peers: Option<&'c str>,
+    },
+    /// Returns to the version from before the run.
+    Revert,
+    Finish,
+    /// Notes that the running version works, so that a later `--back` may lead to it.
+    Accept(&'c Baseline),
+}
+
+impl Call<'_> {
+    pub(crate) fn script(&self, mode: Mode) -> String {
+        let (name, steps) = match mode {
+            Mode::Service => ("service", SERVICE),
+            Mode::Swarm => ("swarm", SWARM),
+        };
+        let line = match self {
+            Self::Probe => line_of(&["probe"]),
+            Self::Survey { hosts } => line_with(&["survey", name], hosts),
+            Self::Files { names } => line_with(&["files"], names),
+            Self::Token => line_of(&["token"]),
+            Self::PrintStack => line_of(&["print_stack"]),
+            Self::Pack(slot) => line_of(&["pack", slot.directory()]),
+            Self::NewestSnapshot { paths } => line_with(&["newest_snapshot"], paths),
+            Self::Inspect { path } => line_of(&["inspect", path]),
+            Self::LastWords => line_of(&["last_words"]),
+            Self::Change(change) => format!("step {}", change.line()),
+            Self::Fogfun { runner, login, words } => {
+                let (function, place) = match runner {
+                    Runner::Service { program } => ("in_service", program),
+                    Runner::Container { id } => ("in_container", id),
+                };
+                return format!("{ON}{}", line_with(&[function, place, login], words));
+            }
+            Self::Logs { lines, follows } => {
+                let follow = if *follows { "--follow" } else { "" };
+                return format!("{ON}{}", line_of(&["logs", &lines.to_string(), follow]));
+            }
+        };
+        format!("{ON}{SURVEY}{STEPS}{steps}{line}")
+    }
+}
+
+impl Change<'_> {
+    fn line(&self) -> String {
+        match *self {
+            Self::RemoveMachines(ids) => line_with(&["remove_machines"], ids),
+            Self::InitSwarm { address } => line_of(&["init_swarm", address]),
+            Self::Join { address, manager } => line_of(&["join", address, manager]),
+            Self::Upgrade => line_of(&["upgrade"]),
+            Self::Users(name) => line_of(&["set_users", name]),
+            Self::Stage { snapshots, is_new_place, baseline, replaces_unproven } => {
+                let place = if is_new_place { "new" } else { "known" };
+                let running = if replaces_unproven { "unproven" } else { "works" };
+                line_of(&["stage", snapshots.unwrap_or_default(), place, &baseline.encode(), running])
+            }
+            Self::Restore { label, path } => line_of(&["restore", label, path.unwrap_or_default()]),
+            Self::Broker(slot) => line_of(&["broker", slot.directory()]),
+            Self::Stack(slot) => line_of(&["stack", slot.directory()]),
+            Self::Switch { serial, snapshots, peers } => line_of(&[
+                "switch",
+                &serial.to_string(),
+                snapshots.unwrap_or_default(),
+                peers.unwrap_or_default(),
+            ]),
+            Self::Revert => line_of(&["revert"]),
+            Self::Finish => line_of(&["finish"]),
+            Self::Accept(baseline) => line_of(&["accept", &baseline.encode()]),
+        }
+    }
+}
+
+fn line_with(words: &[&str], more: &[impl AsRef<str>]) -> String {
+    line_of(&words.iter().copied().chain(more.iter().map(AsRef::as_ref)).collect::<Vec<_>>())
+}
+
+/// Joins words so that Bash reads the same words again.
+pub(crate) fn line_of(words: &[&str]) -> String {
+    let quote = |word: &&str| if word.is_empty() { "''".to_owned() } else { quoted(word) };
+    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,421 @@
+//! What a board reports about itself. `survey.sh` prints one fact a line, as a key and its value.
+
+use std::collections::BTreeMap;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fogfun_advice::probes::{NotReady, Observation, readiness};
+use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
+
+use crate::cli::deploy::rollout::watch::Baseline;
+use crate::cli::deploy::settings::membership::Membership;
+use crate::cli::deploy::settings::{assignment, name_from};
+use crate::cli::deploy::swarm::mounts::name_in_folder;
+
+/// `None` stands for a fact that the board does not have, or that could not be read.
+#[derive(Default)]
+pub(crate) struct Facts {
+    /// The board as the user names it to ssh.
+    pub(crate) login: String,
+    /// The host name to which ssh connects.
+    pub(crate) host: String,
+    /// The name that the board gives itself.
+    pub(crate) hostname: Option<String>,
+    /// The address at which ssh has reached the board, if other machines can use that.
+    address: Option<String>,
+    other_addresses: Vec<String>,
+    /// The hosts of the other boards that this one cannot resolve.
+    pub(crate) unresolved: Vec<String>,
+    pub(crate) architecture: Option<String>,
+    pub(crate) free_mib: Option<u64>,
+    /// The mount points, apart from `/`.
+    pub(crate) mounts: Vec<String>,
+    /// Debian's names for what is installed and works.
+    pub(crate) packages: Vec<String>,
+    /// Whether Docker's command is missing, and is a package of its own on this system.
+    pub(crate) lacks_docker_cli: bool,
+    /// The TCP ports at which a program listens, apart from the stack's node.
+    pub(crate) ports: Vec<u16>,
+    pub(crate) has_lossy_broker: bool,
+    /// The board's time zone, and the variables of `/etc/default/fogfun`.
+    pub(crate) variables: Vec<(String, String)>,
+    /// Keys and passwords, as `name=value`.
+    secrets: Vec<String>,
+
+    /// The time and commit of FogFun's build, which sort by age. A build by pip has none.
+    pub(crate) build: Option<String>,
+    /// Whether that build is older than `0b7a19d`.
+    pub(crate) is_ancient: bool,
+    pub(crate) runner: Option<Runner>,
+    /// Why the Swarm runs no container here.
+    pub(crate) stack_error: Option<String>,
+    /// Whether FogFun runs as a service here although a Swarm is wanted, or the reverse.
+    pub(crate) has_other_mode: bool,
+    /// Whether the service has state.
+    pub(crate) has_data: bool,
+    /// The node's `--boards`.
+    pub(crate) boards: Option<usize>,
+    /// The application's name, or the namespaces of one that was installed by hand.
+    pub(crate) names: Vec<String>,
+    /// The digest of the bundle that runs.
+    pub(crate) version: Option<String>,
+    /// Whether a run has changed the board, and has not cleaned up.
+    pub(crate) is_unfinished: bool,
+    /// The snapshot that such a run has restored here, as the user has named it.
+    pub(crate) restored: Option<String>,
+    /// Whether the application's packages were installed for another Python than the board has now.
+    pub(crate) has_lost_packages: bool,
+    /// Whether the version's variables lie outside its directory, where they may be those of another one.
+    pub(crate) lacks_own_variables: bool,
+    pub(crate) deployed: Deployed,
+    pub(crate) node: Node,
+    pub(crate) swarm: Swarm,
+}
+
+/// Where a board's FogFun runs.
+pub(crate) enum Runner {
+    Service { program: String },
+    Container { id: String },
+}
+
+/// What the board remembers of earlier runs.
+#[derive(Default)]
+pub(crate) struct Deployed {
+    /// Grows with each version. It is zero if an earlier `deploy` has set the board up, or none.
+    pub(crate) serial: u64,
+    /// The file `variables` of the bundle.
+    pub(crate) variables: Option<String>,
+    /// The paths of the files in the version's folder. In a Swarm, the secret ones are not among them.
+    pub(crate) folder: Vec<String>,
+    /// The secret files, each by its path in the folder.
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
+    pub(crate) snapshots: Option<String>,
+    pub(crate) peers: Option<String>,
+    /// Whether the stack runs the functions on every board.
+    pub(crate) has_replicas: bool,
+    /// Whether the stack has Mosquitto.
+    pub(crate) has_mosquitto: bool,
+    pub(crate) module: Option<String>,
+    /// The documents that the Python application has added to the module.
+    pub(crate) wiring: Option<String>,
+    /// What the Python application that last ran has declared.
+    pub(crate) declarations: Option<String>,
+    /// What the running version is compared to, as long as it has not passed its watch.
+    pub(crate) unproven: Option<Baseline>,
+    /// What the latest version that has passed its watch was compared to.
+    pub(crate) passed: Baseline,
+    pub(crate) kept: Vec<Kept>,
+    pub(crate) membership: Membership,
+}
+
+/// A version that the board keeps besides the one that runs.
+pub(crate) struct Kept {
+    pub(crate) slot: Slot,
+    pub(crate) version: String,
+    pub(crate) serial: u64,
+    pub(crate) binary: Binary,
+}
+
+/// How the program of a kept version relates to the one that runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Binary {
+    /// They are equal, or neither version is a program in Rust.
+    Same,
+    /// They differ, but name the same FogFun with the same formats.
+    Compatible,
+    Other,
+}
+
+/// The directories of `steps.sh`, from the oldest version to the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Slot {
+    Back,
+    Previous,
+    Current,
+    New,
+}
+
+#[derive(Default)]
+pub(crate) struct Swarm {
+    /// The board's id in its Swarm.
+    pub(crate) id: Option<String>,
+    /// Only a manager knows the machines.
+    pub(crate) machines: Vec<Machine>,
+    /// The digest of the deployed stack.
+    pub(crate) stack: Option<String>,
+    volumes: Vec<String>,
+    pub(crate) is_by_hand: bool,
+}
+
+pub(crate) struct Machine {
+    pub(crate) id: String,
+    pub(crate) hostname: String,
+    pub(crate) is_up: bool,
+}
+
+/// What a rollout needs from a node's status.
+#[derive(Default)]
+pub(crate) struct Node {
+    pub(crate) role: Role,
+    /// Why the running node is not ready.
+    pub(crate) obstacle: Option<String>,
+    pub(crate) has_idle_program: bool,
+    /// Whether a program has ended again and again.
+    pub(crate) is_failing: bool,
+    pub(crate) is_connected: bool,
+    pub(crate) cluster: Option<u64>,
+    /// The number of the cluster's voters, and how many of them this board reaches, including itself.
+    pub(crate) voters: usize,
+    pub(crate) reached: usize,
+    /// The host name of the active board.
+    pub(crate) active: Option<String>,
+    pub(crate) status: Option<Box<Status>>,
+}
+
+/// The variants stand in the order in which boards are updated.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    #[default]
+    Stopped,
+    /// The node runs, but a majority cannot rely on it.
+    Waiting,
+    Standby,
+    Active,
+}
+
+/// Chosen: a program that has been started this often without serving will not serve.
+const STARTS_MAX: u64 = 4;
+
+impl Facts {
+    pub(crate) fn parse(login: &str, answer: &str) -> Self {
+        let mut facts = Self { login: login.to_owned(), host: login.to_owned(), ..Self::default() };
+        facts.note(answer);
+        facts
+    }
+
+    pub(crate) fn note(&mut self, answer: &str) {
+        let lines = answer.lines().filter_map(|line| line.split_once(' '));
+        for (key, value) in lines.filter(|(_, value)| !value.is_empty()) {
+            self.note_machine(key, value);
+            self.note_installation(key, value);
+            self.deployed.note(key, value);
+            self.swarm.note(key, value);
+        }
+    }
+
+    fn note_machine(&mut self, key: &str, value: &str) {
+        match key {
+            "hostname" => self.hostname = Some(value.to_owned()),
+            "address" => self.address = Some(value.to_owned()),
+            "other-address" => self.other_addresses.push(value.to_owned()),
+            "unresolved" => self.unresolved.push(value.to_owned()),
+            "architecture" => self.architecture = Some(value.to_owned()),
+            "free-kib" => {
+                let mib = value.parse::<u64>().ok().map(|kib| kib / 1024);
+                self.free_mib = self.free_mib.into_iter().chain(mib).min();
+            }
+            "mount" => self.mounts.push(value.to_owned()),
+            "has" => self.packages.push(value.to_owned()),
+            "lacks-docker-cli" => self.lacks_docker_cli = true,
+            "port" => self.ports.extend(value.parse::<u16>().ok()),
+            "own-port" => self.ports.retain(|port| value.parse() != Ok(*port)),
+            "lossy-broker" => self.has_lossy_broker = true,
+            "variable" => self.variables.extend(assignment(value)),
+            "secret" => self.secrets.push(value.to_owned()),
+            _ => {}
+        }
+    }
+
+    fn note_installation(&mut self, key: &str, value: &str) {
+        match key {
+            "build" => self.build = Some(value.to_owned()),
+            "ancient" => self.is_ancient = true,
+            "program" => self.runner = Some(Runner::Service { program: value.to_owned() }),
+            "container" => self.runner = Some(Runner::Container { id: value.to_owned() }),
+            "stack-error" => self.stack_error = Some(value.to_owned()),
+            "other-mode" => self.has_other_mode = true,
+            "data" => self.has_data = true,
+            "boards" => self.boards = value.parse().ok(),
+            "name" => self.names.push(name_from(value)),
+            "version" => self.version = Some(value.to_owned()),
+            "unfinished" => self.is_unfinished = true,
+            "restored" => self.restored = Some(value.to_owned()),
+            "lost-packages" => self.has_lost_packages = true,
+            "lacks-own-variables" => self.lacks_own_variables = true,
+            "status" => self.node = Status::decode(value).map(Node::of).unwrap_or_default(),
+            "starting" if self.node.obstacle.is_none() => {
+                self.node.obstacle = Some("the container has not passed its health check".to_owned());
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the board's address, or else the name by which ssh reaches it.
+    pub(crate) fn address(&self) -> &str {
+        self.address.as_deref().unwrap_or(&self.host)
+    }
+
+    pub(crate) fn has_address(&self, address: &str) -> bool {
+        self.address() == address || self.other_addresses.iter().any(|other| other == address)
+    }
+
+    /// Whether a cluster or a Swarm may know this board as `name`.
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        self.hostname.as_deref() == Some(name) || self.host == name || self.has_address(name)
+    }
+
+    pub(crate) fn has(&self, package: &str) -> bool {
+        self.packages.iter().any(|name| name == package)
+    }
+
+    pub(crate) fn has_architecture(&self, architecture: &str) -> bool {
+        self.architecture.as_deref() == Some(architecture)
+    }
+
+    pub(crate) fn secret(&self, name: &str) -> Option<&str> {
+        let secret = self.secrets.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        secret.filter(|secret| !secret.is_empty())
+    }
+
+    pub(crate) fn has_application(&self) -> bool {
+        !self.names.is_empty()
+    }
+
+    /// Whether the service, or the stack `name`, has a data directory here.
+    pub(crate) fn has_state(&self, name: &str) -> bool {
+        self.has_data || self.swarm.volumes.contains(&format!("{name}_data"))
+    }
+
+    /// Whether the Mosquitto of the stack `name` has its volume here.
+    pub(crate) fn has_broker(&self, name: &str) -> bool {
+        self.swarm.volumes.contains(&format!("{name}_broker"))
+    }
+}
+
+impl Deployed {
+    fn note(&mut self, key: &str, value: &str) {
+        let bytes = |encoded: &str| BASE64_STANDARD.decode(encoded).ok();
+        let text = || bytes(value).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        match key {
+            "serial" => self.serial = value.parse().unwrap_or_default(),
+            "deployed-variables" => self.variables = text(),
+            "file" => {
+                let (content, path) = value.split_once(' ').unwrap_or_default();
+                self.files.extend(name_in_folder(path).map(str::to_owned).zip(bytes(content)));
+            }
+            "in-folder" => self.folder.push(value.to_owned()),
+            "wiring" => self.wiring = text(),
+            "snapshots" => self.snapshots = Some(value.to_owned()),
+            "peers" => self.peers = Some(value.to_owned()),
+            "mosquitto" => self.has_mosquitto = true,
+            "replicas" => self.has_replicas = true,
+            "module" => self.module = text(),
+            "declarations" => self.declarations = text(),
+            "unproven" => self.unproven = text().map(|text| Baseline::decode(&text)),
+            "passed" => self.passed = Baseline::decode(&text().unwrap_or_default()),
+            "kept" => self.kept.extend(Kept::parse(value)),
+            _ => self.membership.note(key, value),
+        }
+    }
+}
+
+impl Kept {
+    fn parse(value: &str) -> Option<Self> {
+        let [slot, version, serial, binary] = value.split(' ').collect::<Vec<_>>()[..] else { return None };
+        Some(Self {
+            slot: [Slot::Back, Slot::Previous, Slot::New].into_iter().find(|it| it.directory() == slot)?,
+            version: version.to_owned(),
+            serial: serial.parse().ok()?,
+            binary: match binary {
+                "same" => Binary::Same,
+                "compatible" => Binary::Compatible,
+                _ => Binary::Other,
+            },
+        })
+    }
+}
+
+impl Slot {
+    pub(crate) fn directory(self) -> &'static str {
+        match self {
+            Self::Back => "back",
+            Self::Previous => "previous",
+            Self::Current => "current",
+            Self::New => "new",
+        }
+    }
+}
+
+impl Swarm {
+    fn note(&mut self, key: &str, value: &str) {
+        match (key, &value.split(' ').collect::<Vec<_>>()[..]) {
+            ("node", _) => self.id = Some(value.to_owned()),
+            ("machine", &[state, id, hostname]) => self.machines.push(Machine {
+                id: id.to_owned(),
+                hostname: hostname.to_owned(),
+                is_up: state == "Ready",
+            }),
+            ("stack", _) => self.stack = Some(value.to_owned()),
+            ("volume", _) => self.volumes.push(value.to_owned()),
+            ("by-hand", _) => self.is_by_hand = true,
+            _ => {}
+        }
+    }
+
+    pub(crate) fn is_manager(&self) -> bool {
+        !self.machines.is_empty()
+    }
+}
+
+impl Machine {
+    pub(crate) fn is(&self, board: &Facts) -> bool {
+        board.swarm.id.as_ref() == Some(&self.id)
+    }
+}
+
+impl Node {
+    pub(crate) fn of(status: Status) -> Self {
+        let idle = status.node.programs.iter().find(|program| program.state != ProgramState::Serving);
+        let mut node = Self {
+            obstacle: idle.map(|program| format!("`{}` does not serve", program.program)),
+            has_idle_program: idle.is_some(),
+            is_failing: idle.is_some_and(|program| program.starts >= STARTS_MAX),
+            is_connected: status.connectors().all(ConnectorStatus::is_connected),
+            status: Some(Box::new(status.clone())),
+            ..Self::default()
+        };
+        if let Some(cluster) = &status.node.cluster {
+            node.cluster = cluster.number;
+            node.voters = cluster.boards.len();
+            node.reached = node.voters.saturating_sub(cluster.away.len());
+            node.active.clone_from(&cluster.serves);
+        }
+        let is_active = status.node.serving;
+        let readiness = readiness(&Observation::Answered(Box::new(status)));
+        node.role = match readiness {
+            _ if is_active => Role::Active,
+            Ok(_) | Err(NotReady::ProgramNeverServed(_)) => Role::Standby,
+            Err(_) => Role::Waiting,
+        };
+        node.obstacle = node.obstacle.or(readiness.err().map(|why| why.to_string()));
+        node
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.role != Role::Stopped && self.obstacle.is_none()
+    }
+}
+
+pub(crate) fn active(boards: &[Facts]) -> Option<&Facts> {
+    boards.iter().find(|board| board.node.role == Role::Active)
+}
+
+/// Returns the board that has the latest settings. Another one may have missed a deployment.
+pub(crate) fn newest(boards: &[Facts]) -> Option<&Facts> {
+    let rank = |board: &&Facts| (board.deployed.serial, board.deployed.variables.is_some(), board.node.role);
+    boards.iter().filter(|board| board.has_application()).max_by_key(rank)
+}
+
+/// Returns the position of the Swarm's first manager, or of the board that becomes that.
+pub(crate) fn manager(boards: &[Facts]) -> usize {
+    boards.iter().position(|board| board.swarm.is_manager()).unwrap_or(0)
+}

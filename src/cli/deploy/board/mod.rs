@@ -1,0 +1,8 @@
+//! How `deploy` talks to a board: the connection, the calls, and the facts that come back.
+
+pub(crate) mod calls;
+pub(crate) mod facts;
+pub(crate) mod frame;
+pub(crate) mod password;
+pub(crate) mod ssh;
+pub(crate) mod survey;

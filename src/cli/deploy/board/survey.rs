@@ -1,0 +1,95 @@
+//! Asks the boards for their facts, and for the secret files of the version that they run.
+
+use super::calls::Call;
+use super::facts::{Facts, active, newest};
+use super::ssh::{self, Ssh, SshError};
+use crate::cli::Failure;
+use crate::cli::deploy::application::outline::Outline;
+use crate::cli::deploy::settings::{Mode, Settings};
+use crate::cli::deploy::swarm::mounts::PAGE_USERS;
+
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// The boards that have answered.
+    pub(crate) boards: Vec<Facts>,
+    /// The logins to which ssh has got no connection.
+    pub(crate) dead: Vec<String>,
+    /// Why the other boards have not answered.
+    pub(crate) problems: Vec<String>,
+    /// The module of the newest version on the boards.
+    pub(crate) running: Outline,
+}
+
+impl Survey {
+    pub(crate) fn take(ssh: &Ssh, settings: &Settings) -> Result<Self, Failure> {
+        let hosts: Vec<String> = settings.present().map(|login| ssh::host_of(login)).collect();
+        let mut survey = Self::default();
+        for (login, host) in settings.present().zip(&hosts) {
+            ssh.console.say(&format!("{login}: check"));
+            match facts_of(ssh, login, settings.mode, &hosts) {
+                Ok(mut board) => {
+                    board.host.clone_from(host);
+                    survey.boards.push(board);
+                }
+                Err(error @ SshError::Interrupted) => return Err(error.into_failure()),
+                Err(error) => {
+                    if matches!(error, SshError::NoConnection { .. }) {
+                        survey.dead.push(login.clone());
+                    }
+                    survey.problems.push(error.to_string());
+                }
+            }
+        }
+        if let Some(board) = newest(&survey.boards) {
+            survey.running = Outline::running(settings.mode, board);
+        }
+        survey.review();
+        Ok(survey)
+    }
+
+    /// Counts the running version as unproven again, if its calls since the watch show that it is broken.
+    fn review(&mut self) {
+        let Some(active) = active(&self.boards) else { return };
+        let Some(status) = &active.node.status else { return };
+        let Some(baseline) = active.deployed.passed.review(status) else { return };
+        let version = active.version.clone();
+        for board in self.boards.iter_mut().filter(|board| board.version == version) {
+            board.deployed.unproven.get_or_insert_with(|| baseline.clone());
+        }
+    }
+
+    /// Whether all boards answer, and their latest update has ended with a version that works.
+    pub(crate) fn is_well(&self) -> bool {
+        self.problems.is_empty() && active(&self.boards).is_some() && self.is_settled()
+    }
+
+    /// Whether the boards that answer have ended their latest update with a version that works.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.boards.iter().all(|board| !board.is_unfinished && board.deployed.unproven.is_none())
+    }
+
+    /// Returns the paths of the lists of users that the running version reads.
+    pub(crate) fn names_of_user_lists(&self, mode: Mode) -> Vec<String> {
+        let mut names: Vec<String> = self.running.users_file.iter().cloned().collect();
+        let has_page =
+            newest(&self.boards).is_some_and(|board| board.deployed.files.contains_key(PAGE_USERS));
+        if mode == Mode::Swarm && has_page {
+            names.push(PAGE_USERS.to_owned());
+        }
+        names
+    }
+}
+
+/// A Swarm keeps its secrets apart. A service's lie among its files, and its module tells which they are.
+fn facts_of(ssh: &Ssh, login: &str, mode: Mode, hosts: &[String]) -> Result<Facts, SshError> {
+    let mut board = Facts::parse(login, &ssh.ask(login, &Call::Survey { hosts })?);
+    if mode == Mode::Service {
+        let outline = Outline::running(mode, &board);
+        let names: Vec<String> =
+            board.deployed.folder.iter().filter(|it| outline.is_secret(it)).cloned().collect();
+        if !names.is_empty() {
+            board.note(&ssh.ask(login, &Call::Files { names: &names })?);
+        }
+    }
+    Ok(board)
+}

@@ -1,0 +1,376 @@
+//! The option `--on BOARD`: runs a command at the node of that board, in its service or its container.
+
+pub(crate) mod address;
+pub(crate) mod logs;
+pub(crate) mod passwd;
+
+use std::io::{self, ErrorKind, IsTerminal, Read, Write};
+use std::sync::Arc;
+
+use fogfun_advice::judgement::THIS_BOARD;
+use fogfun_core::admin::wording::quoted;
+use fogfun_process::clock::wall_ms;
+
+use self::address::Address;
+use super::board::calls::Call;
+use super::board::facts::{Facts, Role};
+use super::board::ssh::{Errors, Input, Ssh, SshError, is_named};
+use super::console::Console;
+use super::settings::Mode;
+use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand, StateCommand};
+use crate::cli::data::{OF_SERVICE, uses_data};
+use crate::cli::{Exit, Failure, help, print, print_error, why};
+
+/// Returns the board, and the words to run there. Returns `None` unless `--on` is an option of `words`.
+pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w str>)> {
+    let at = words.iter().take_while(|word| **word != "--").position(|word| *word == "--on")?;
+    if help::parse("fogfun", words).is_ok() {
+        // The word is the value of another option, or the command has the option itself.
+        return None;
+    }
+    Some((words.get(at + 1)?, [&words[..at], &words[at + 2..]].concat()))
+}
+
+/// `command` is what the `words` say.
+pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<Exit, Failure> {
+    let asks_node = uses_data(&mut command);
+    let target = Target::of(&command)?;
+    if !asks_node && !matches!(target, Target::Files | Target::Place) {
+        return Err(Failure::usage(
+            "--on is for commands that ask a node, such as status, why, state and dlq",
+        ));
+    }
+    let words = if asks_node { with_data_of_service(words) } else { words.to_vec() };
+    let words = match imported_file(&command) {
+        Some(file) => with_file_as_input(words, file)?,
+        None => words,
+    };
+    let (session, board) = Session::open(board)?;
+    let run = |board: &Facts| session.run(board, &words, input_of(&command));
+    match target {
+        Target::Named | Target::Files => run(&board),
+        Target::Place => {
+            let missing = || format!("{} writes no snapshots by itself: name a directory", board.login);
+            let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
+            session.run(&board, &with(&words, &[place]), Input::None)
+        }
+        Target::Advice => session.advise(&board, &words),
+        Target::Status => {
+            let exit = session.advise(&board, &words)?;
+            // Only the active board knows the problems with messages.
+            let Ok(Some(active)) = session.active_beside(&board) else { return Ok(exit) };
+            let of_active = show_status(&session.ssh, &active)?;
+            Ok(if exit == Exit::Done { of_active } else { exit })
+        }
+        Target::Active => run(&session.active_or(board)?),
+        Target::LatestCalls => session.find_latest_calls(&session.active_or(board)?, &words),
+        Target::Journals => session.search_journals(&board, &words),
+        Target::OneJournal => {
+            session.name_other_journals(&board);
+            run(&board)
+        }
+    }
+}
+
+/// Runs a command at this very board, and writes its standard output to `to`.
+pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) -> Result<(), Failure> {
+    let (session, board) = Session::open(board)?;
+    let words = with_data_of_service(words);
+    let mut copy = |output: &mut dyn Read| io::copy(output, to).map(drop);
+    let ended =
+        session.ssh.call(&board.login, &at(&board, &words)?, Input::None, Errors::Shown, &mut copy)?;
+    match exit_of(Some(ended.code)) {
+        Exit::Done => Ok(()),
+        exit => Err(Failure(exit, format!("`fogfun {}` has failed on {}", words[0], board.login))),
+    }
+}
+
+/// Which boards get a command.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The board that the user names.
+    Named,
+    /// That board, whose answer advises further commands.
+    Advice,
+    /// That board, and then the active one.
+    Status,
+    /// That board, although the command reads only files.
+    Files,
+    /// That board, with the place of its snapshots as a further word.
+    Place,
+    Active,
+    /// The active board, and the others if that has no call.
+    LatestCalls,
+    /// All boards, since each has its own journal.
+    Journals,
+    /// The named board, because the answer must be one document.
+    OneJournal,
+}
+
+impl Target {
+    pub(crate) fn of(command: &Command) -> Result<Self, Failure> {
+        Ok(match command {
+            Command::Why(why) if why.erase => Self::Named,
+            Command::Why(arguments) => match (why::query(arguments)?.is_search(), arguments.json) {
+                (true, true) => Self::OneJournal,
+                (true, false) => Self::Journals,
+                (false, true) => Self::Active,
+                (false, false) => Self::LatestCalls,
+            },
+            Command::Status(it) if it.json || it.healthy || it.ready || it.serves => Self::Named,
+            Command::Status(status) if status.all => Self::Advice,
+            Command::Status(_) => Self::Status,
+            Command::Doctor(doctor) if !doctor.json => Self::Advice,
+            Command::Doctor(_) | Command::Passwd(_) => Self::Named,
+            Command::Snapshot(snapshot) => match &snapshot.command {
+                SnapshotCommand::List(list) if list.place.is_none() => Self::Place,
+                SnapshotCommand::List(_) | SnapshotCommand::Inspect(_) => Self::Files,
+                SnapshotCommand::Create(_) | SnapshotCommand::Restore(_) => Self::Named,
+            },
+            Command::Cluster(cluster) => match cluster.command {
+                ClusterCommand::Status(_) | ClusterCommand::Recover(_) => Self::Named,
+                _ => Self::Active,
+            },
+            _ => Self::Active,
+        })
+    }
+}
+
+fn imported_file(command: &Command) -> Option<&str> {
+    let Command::State(state) = command else { return None };
+    let StateCommand::Import(import) = &state.command else { return None };
+    Some(&import.file)
+}
+
+/// The file is on this machine, so the board reads it from its standard input.
+fn with_file_as_input<'w>(mut words: Vec<&'w str>, file: &str) -> Result<Vec<&'w str>, Failure> {
+    if file != STANDARD_STREAM {
+        std::fs::File::open(file).map_err(|error| format!("{file}: {error}"))?;
+    }
+    if let Some(word) = words.iter_mut().rfind(|word| **word == file) {
+        *word = STANDARD_STREAM;
+    }
+    Ok(words)
+}
+
+/// Other commands leave standard input alone, so that they can stand in a loop which reads it.
+fn input_of(command: &Command) -> Input<'_> {
+    if let Some(file) = imported_file(command) {
+        return if file == STANDARD_STREAM { Input::Own } else { Input::File(file.as_ref()) };
+    }
+    match command {
+        Command::Passwd(_) => Input::Own,
+        Command::Snapshot(snapshot) => match &snapshot.command {
+            SnapshotCommand::Inspect(inspect) if inspect.file == STANDARD_STREAM => Input::Own,
+            _ => Input::None,
+        },
+        _ => Input::None,
+    }
+}
+
+/// The connections of one command, and the boards of `deploy.conf`.
+pub(crate) struct Session {
+    ssh: Ssh,
+    known: Vec<String>,
+}
+
+impl Session {
+    /// Also returns the facts of the board that the user names.
+    pub(crate) fn open(board: &str) -> Result<(Self, Facts), Failure> {
+        let Address { logins, settings, is_known } = address::resolve(board)?;
+        let ssh = Ssh::new(Mode::Service, Console::Output, Arc::default())?;
+        let mut answer = probe(&ssh, &logins[0]);
+        for login in &logins[1..] {
+            if matches!(answer, Err(SshError::NoConnection { .. })) {
+                answer = probe(&ssh, login);
+            }
+        }
+        let known = if is_known { settings.boards } else { Vec::new() };
+        Ok((Self { ssh, known }, answer.map_err(SshError::into_failure)?))
+    }
+
+    pub(crate) fn show(&self, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
+        show(&self.ssh, login, call, input)
+    }
+
+    fn run(&self, board: &Facts, words: &[&str], input: Input<'_>) -> Result<Exit, Failure> {
+        self.show(&board.login, &at(board, words)?, input)
+    }
+
+    fn advise(&self, board: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+        let exit = self.run(board, words, Input::None)?;
+        // A FogFun knows how it was addressed since it has this command.
+        if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
+            let on = quoted(&board.login);
+            print_error(&format!(
+                "The board has an older FogFun. Add --on {on} to the commands that it advises."
+            ));
+        }
+        Ok(exit)
+    }
+
+    /// After an update or a failover, the latest calls are in the journal of a standby.
+    fn find_latest_calls(&self, active: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+        let exit = self.run(active, words, Input::None)?;
+        if exit != Exit::NotFound {
+            return Ok(exit);
+        }
+        // A standby answers only a search.
+        let now = (wall_ms() / 1000 + 1).to_string();
+        Ok(self.ask_others(active, &with(words, &["--until", &now]), exit))
+    }
+
+    fn search_journals(&self, named: &Facts, words: &[&str]) -> Result<Exit, Failure> {
+        if self.others(named).next().is_some() {
+            print(&format!("On {}:", named.login));
+        } else {
+            self.name_other_journals(named);
+        }
+        match self.run(named, words, Input::None)? {
+            Exit::Usage => Ok(Exit::Usage),
+            exit => Ok(self.ask_others(named, words, exit)),
+        }
+    }
+
+    /// Returns [`Exit::Done`] if another board does, and else the `exit` of the board that was `asked`.
+    fn ask_others(&self, asked: &Facts, words: &[&str], mut exit: Exit) -> Exit {
+        for login in self.others(asked) {
+            print(&format!("\nOn {login}:"));
+            let board = probe(&self.ssh, login).map_err(Failure::from);
+            match board.and_then(|board| self.run(&board, words, Input::None)) {
+                Ok(Exit::Done) => exit = Exit::Done,
+                Ok(_) => {}
+                Err(Failure(_, why)) => print_error(&format!("Its journal was not searched. {why}")),
+            }
+        }
+        exit
+    }
+
+    fn name_other_journals(&self, board: &Facts) {
+        let cluster = board.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
+        let members = cluster.iter().flat_map(|cluster| &cluster.boards).map(|member| member.name.as_str());
+        let others: Vec<&str> = members.filter(|name| *name != THIS_BOARD).collect();
+        if !others.is_empty() {
+            print_error(&format!(
+                "Each board has its own journal. Calls may also be on {}.",
+                others.join(", ")
+            ));
+        }
+    }
+
+    /// The other boards of `deploy.conf`, if this one is among them.
+    fn others(&self, board: &Facts) -> impl Iterator<Item = &String> {
+        let is_known = self.known.contains(&board.login);
+        self.known.iter().filter(move |login| is_known && **login != board.login)
+    }
+
+    fn active_or(&self, board: Facts) -> Result<Facts, SshError> {
+        if let Some(active) = self.active_beside(&board)? {
+            print_error(&format!("Asking {}, which is active.", active.login));
+            return Ok(active);
+        }
+        if board.node.role == Role::Stopped {
+            let login = &board.login;
+            print_error(&format!(
+                "No node runs on {login}. If it is in a cluster, its data may be outdated."
+            ));
+        }
+        Ok(board)
+    }
+
+    /// Finds the active board of another board's cluster: among the known boards, or else by its host name.
+    fn active_beside(&self, board: &Facts) -> Result<Option<Facts>, SshError> {
+        if board.node.role == Role::Active {
+            return Ok(None);
+        }
+        let name = board.node.active.as_deref().unwrap_or_default();
+        // A stopped node does not tell its cluster.
+        let is_it = |other: &Facts| {
+            other.node.role == Role::Active
+                && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
+        };
+        if self.known.contains(&board.login) {
+            // Asking the likely board first avoids the wait for one that is off.
+            let (likely, rest): (Vec<_>, Vec<_>) =
+                self.others(board).partition(|login| login.contains(name) || is_named(login, name));
+            return Ok(likely
+                .iter()
+                .chain(&rest)
+                .filter_map(|login| probe(&self.ssh, login).ok())
+                .find(is_it));
+        }
+        if name.is_empty()
+            || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte))
+        {
+            return Ok(None);
+        }
+        let user = board.login.rfind('@').map_or("", |at| &board.login[..=at]);
+        Ok(Some(probe(&self.ssh, &format!("{user}{name}"))?).filter(is_it))
+    }
+}
+
+pub(crate) fn probe(ssh: &Ssh, login: &str) -> Result<Facts, SshError> {
+    Ok(Facts::parse(login, &ssh.ask(login, &Call::Probe)?))
+}
+
+pub(crate) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
+    let heading = format!("\n$ fogfun status --on {}", board.login);
+    let words = with_data_of_service(&["status"]);
+    let call = at(board, &words)?;
+    if ssh.console == Console::Output {
+        print(&heading);
+        return show(ssh, &board.login, &call, Input::None);
+    }
+    // Among the lines of many sites, only a status with a problem is worth reading.
+    let mut bytes = Vec::new();
+    let mut keep = |output: &mut dyn Read| output.read_to_end(&mut bytes).map(drop);
+    let exit = exit_of(Some(ssh.call(&board.login, &call, Input::None, Errors::Returned, &mut keep)?.code));
+    if exit != Exit::Done {
+        ssh.console.say(&format!("{heading}\n{}", String::from_utf8_lossy(&bytes)));
+    }
+    Ok(exit)
+}
+
+/// Returns the call that runs a command of a board's FogFun.
+pub(crate) fn at<'c>(board: &'c Facts, words: &'c [&'c str]) -> Result<Call<'c>, String> {
+    let login = &board.login;
+    let runner = board.runner.as_ref().ok_or_else(|| match &board.stack_error {
+        Some(error) => format!("{login} has no running container. The Swarm says: {error}"),
+        None => format!(
+            "{login} has neither FogFun's service nor a running container; `fogfun deploy` sets it up"
+        ),
+    })?;
+    Ok(Call::Fogfun { runner, login, words })
+}
+
+/// Makes a call with this process's output, and returns its exit code.
+fn show(ssh: &Ssh, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
+    if io::stdin().is_terminal() && io::stdout().is_terminal() {
+        return Ok(exit_of(ssh.call_on_terminal(login, call)?));
+    }
+    let mut pass_on = |output: &mut dyn Read| {
+        io::copy(output, &mut io::stdout())?;
+        io::stdout().flush()
+    };
+    match ssh.call(login, call, input, Errors::Shown, &mut pass_on) {
+        // A reader such as `head` has seen enough.
+        Err(SshError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(Exit::Failed),
+        ended => Ok(exit_of(Some(ended?.code))),
+    }
+}
+
+pub(crate) fn with_data_of_service<'w>(words: &[&'w str]) -> Vec<&'w str> {
+    let has_data = words.iter().take_while(|word| **word != "--").any(|word| *word == "--data");
+    with(words, if has_data { &[] } else { &["--data", OF_SERVICE] })
+}
+
+/// Adds words to a command, before a `--`.
+fn with<'w>(words: &[&'w str], more: &[&'w str]) -> Vec<&'w str> {
+    let (options, rest) = words.split_at(words.iter().position(|word| *word == "--").unwrap_or(words.len()));
+    [options, more, rest].concat()
+}
+
+pub(crate) fn exit_of(code: Option<i32>) -> Exit {
+    let exits = [Exit::Done, Exit::Usage, Exit::NotFound, Exit::Degraded, Exit::Interrupted];
+    exits.into_iter().find(|exit| code == Some(*exit as i32)).unwrap_or(Exit::Failed)
+}

@@ -1,0 +1,133 @@
+//! The command `passwd --file NAME --on BOARD`: changes a list of users on all boards of that application,
+//! and in its folder.
+//!
+//! A service reads the file again by itself. A Swarm never changes a secret, so its running version is
+//! deployed again with the new list.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+
+use fogfun_disk::files::private;
+
+use super::address::{self, Address};
+use crate::cli::arguments::Passwd;
+use crate::cli::deploy::application::outline::name_of;
+use crate::cli::deploy::application::source::Source;
+use crate::cli::deploy::application::users::UserList;
+use crate::cli::deploy::back::Packed;
+use crate::cli::deploy::board::calls::{Call, Change};
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::ssh::{Input, Ssh};
+use crate::cli::deploy::board::survey::Survey;
+use crate::cli::deploy::console::Console;
+use crate::cli::deploy::settings::site::{SETTINGS_FILE, Site};
+use crate::cli::deploy::settings::{Mode, Settings};
+use crate::cli::deploy::update::{Update, refusal};
+use crate::cli::temporary::TemporaryDirectory;
+use crate::cli::{Exit, Failure, passwd, print_error};
+
+pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exit, Failure> {
+    let Address { settings, is_known, .. } = address::resolve(board)?;
+    let ssh = Ssh::new(settings.mode, Console::Errors, Arc::default())?;
+    let survey = Survey::take(&ssh, &settings)?;
+    require_boards(&settings, &survey)?;
+
+    let deploy = settings.site.command();
+    let name = name_of(file);
+    let before = find_list(&name, settings.mode, &survey)?.with(&UserList::default());
+    let directory = TemporaryDirectory::guarded()?;
+    let copy = directory.path.join("users");
+    fs::write(&copy, before.text())?;
+    let changed = passwd::change(&copy, arguments)?;
+    let mut list = UserList::parse(&fs::read(&copy)?);
+    list.note_changes(&before);
+
+    let site = settings.site.clone();
+    match settings.mode {
+        Mode::Service => {
+            for board in &survey.boards {
+                ssh.step(&board.login, &Call::Change(Change::Users(&name)), Input::Text(&list.text()))?;
+            }
+        }
+        Mode::Swarm => deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?,
+    }
+    changed.announce(&arguments.name, "");
+    let kept = if is_known {
+        update_folder(&site, &name, &list, &arguments.name)
+    } else {
+        Err(format!("no {SETTINGS_FILE} here names {board}"))
+    };
+    if let Err(why) = kept {
+        print_error(&format!("Only the boards have this change, so a restore would lack it: {why}."));
+    }
+    if survey.dead.is_empty() {
+        return Ok(Exit::Done);
+    }
+    let dead = survey.dead.join(" and ");
+    Err(Failure(
+        Exit::Degraded,
+        format!("The old list is still on {dead}. Run `{deploy}` when that answers."),
+    ))
+}
+
+/// No snapshot has the list, so a new card gets that of the folder.
+fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &str) -> Result<(), String> {
+    let path = site.path(name);
+    if path != site.find(name) && site.find(name).exists() {
+        return Err(format!(
+            "the sites share `{name}`. Copy it to {} to give this one its own",
+            path.display()
+        ));
+    }
+    let write = || {
+        let folder = if path.exists() { UserList::parse(&fs::read(&path)?) } else { UserList::default() };
+        let mut file = private().create(true).truncate(true).open(&path)?;
+        file.write_all(folder.following(of_boards, changed_user).text().as_bytes())
+    };
+    write().map_err(|error: io::Error| format!("{}: {error}", path.display()))
+}
+
+/// A majority of services is enough, because any later majority has one of them, with the newest list.
+fn require_boards(settings: &Settings, survey: &Survey) -> Result<(), Failure> {
+    let count = settings.boards.len();
+    let may_go_on = settings.mode == Mode::Service && survey.dead.len() <= count / 2;
+    let missing_max = if may_go_on { survey.dead.len() } else { 0 };
+    if survey.boards.len() + missing_max < count {
+        return Err(refusal(&survey.problems));
+    }
+    let has_others = |board: &&Facts| board.has_other_mode || board.boards.is_some_and(|all| all > count);
+    match survey.boards.iter().find(has_others) {
+        Some(board) => Err(refusal(&[format!(
+            "{} is one of several boards. Run this command in the folder whose {SETTINGS_FILE} names them all.",
+            board.login
+        )])),
+        None => Ok(()),
+    }
+}
+
+fn find_list(name: &str, mode: Mode, survey: &Survey) -> Result<UserList, Failure> {
+    let names = survey.names_of_user_lists(mode);
+    if names.iter().any(|known| known == name) {
+        return Ok(UserList::of_boards(name, &survey.boards).unwrap_or_default());
+    }
+    let remedy = match names.is_empty() {
+        true => "Give the listener a `usersFile` in the folder, and run `fogfun deploy`.".to_owned(),
+        false => format!("Write --file {}.", names.join(" or --file ")),
+    };
+    Err(Failure(Exit::NotFound, format!("The boards have no list of users with the name {name}. {remedy}")))
+}
+
+fn deploy_again(
+    ssh: &Ssh,
+    mut settings: Settings,
+    survey: &Survey,
+    name: String,
+    list: UserList,
+) -> Result<(), Failure> {
+    let mut source = Source::of_boards(Packed::running(ssh, &survey.boards)?, &settings, survey)?;
+    source.application.user_lists.insert(name, list);
+    settings.name.clone_from(&source.application.name);
+    Ok(Update::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)
+}

@@ -1,0 +1,349 @@
+//! Takes the steps of a plan on the boards, waits for each board, and takes the way back after a failure.
+
+pub(crate) mod observation;
+pub(crate) mod plan;
+pub(crate) mod report;
+pub(crate) mod watch;
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use fogfun_core::admin::wording::duration;
+
+use self::plan::{Action, Goal, Step};
+use self::watch::Baseline;
+use super::application::bundle::Bundle;
+use super::application::release::Files;
+use super::application::{Application, Origin};
+use super::board::calls::{Call, Change};
+use super::board::facts::{Facts, Role, Slot, active, manager};
+use super::board::ssh::{Input, Ssh, SshError};
+use super::console::Console;
+use super::on::{at, probe, with_data_of_service};
+use super::restore::{self, Snapshot};
+use super::settings::Settings;
+use super::side_by_side::side_by_side;
+
+/// Chosen: more than a small board needs to replay its log and to start a program with large imports.
+const READY_TIME_MAX: Duration = Duration::from_secs(300);
+/// Chosen: ample for an election, or for a standby to catch up.
+const MAJORITY_TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const AGAIN: &str = "The deployment is not finished. The same command continues it.";
+
+pub(crate) struct Rollout<'r> {
+    pub(crate) ssh: &'r Ssh,
+    pub(crate) settings: &'r Settings,
+    pub(crate) application: &'r Application,
+    /// The facts from before the first step.
+    pub(crate) boards: &'r [Facts],
+    pub(crate) files: &'r Files,
+    pub(crate) bundle: &'r Bundle,
+    pub(crate) goal: &'r Goal,
+    pub(crate) snapshot: Option<&'r Snapshot>,
+    pub(crate) baseline: &'r Baseline,
+}
+
+/// Why a step or a run has not succeeded.
+pub(crate) enum Halt {
+    /// The new version may be the cause.
+    Failed(String),
+    /// A connection or a majority is missing, which the way back would need too.
+    Paused(String),
+}
+
+impl From<SshError> for Halt {
+    fn from(error: SshError) -> Self {
+        match error {
+            SshError::Failed { .. } => Self::Failed(error.to_string()),
+            _ => Self::Paused(error.to_string()),
+        }
+    }
+}
+
+impl Rollout<'_> {
+    pub(crate) fn run(&self, steps: &[Step]) -> Result<(), Halt> {
+        for step in steps {
+            match self.take(step) {
+                Ok(()) => {}
+                Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
+                Err(Halt::Failed(why)) => {
+                    self.ssh.console.warn(&why);
+                    let way_back = plan::way_back(step.action, self.settings, self.goal, self.boards);
+                    return Err(Halt::Failed(self.go_back(&way_back)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what the user needs to know afterwards.
+    fn go_back(&self, steps: &[Step]) -> String {
+        let outcome = match steps.iter().try_for_each(|step| self.take(step)) {
+            Ok(()) if steps.is_empty() => "The new version was not deployed.",
+            Ok(()) if !self.files.programs.is_empty() => {
+                "The new version has failed. If its binary has another FogFun than the old one, a board on which \
+                 it has run keeps it, because the old one may not read its data. The other boards are as before."
+            }
+            Ok(()) if !self.boards.iter().all(Facts::has_application) => {
+                "The new version has failed. The boards that had an older one run that again."
+            }
+            Ok(()) => "The new version has failed, and the boards run the old application.",
+            Err(Halt::Failed(why) | Halt::Paused(why)) => {
+                &format!("{why}\nNot all boards have returned to the old application.")
+            }
+        };
+        format!("\n{outcome} Mend the error above, and run the same command again.")
+    }
+
+    fn take(&self, step: &Step) -> Result<(), Halt> {
+        if step.action == Action::Stage && self.goal.stack.is_some() {
+            return self.stage_side_by_side(&step.boards);
+        }
+        if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
+            return step.boards.iter().try_for_each(|&board| self.act(step.action, board));
+        }
+        // Another board may have become active since the survey.
+        let mut pending = step.boards.clone();
+        while !pending.is_empty()
+            && let Some(board) = plan::take_next(&mut pending, &self.probe_all()?)
+        {
+            self.act(step.action, board)?;
+        }
+        Ok(())
+    }
+
+    /// Each board of a Swarm builds an image, which takes long and stops no node.
+    fn stage_side_by_side(&self, boards: &[usize]) -> Result<(), Halt> {
+        let outcomes = side_by_side(boards, |&at| self.act(Action::Stage, at));
+        outcomes.into_iter().collect()
+    }
+
+    fn act(&self, action: Action, at: usize) -> Result<(), Halt> {
+        let board = &self.boards[at];
+        self.ssh.console.say(&action.describe(board, self.files));
+        let _progress = show_progress(self.ssh.console.clone());
+        let snapshots = self.goal.snapshots_of(board);
+        match action {
+            Action::RemoveMachines => {
+                self.change(board, Change::RemoveMachines(&plan::lost_machines(self.settings, self.boards)))
+            }
+            Action::InitSwarm => self.change(board, Change::InitSwarm { address: board.address() }),
+            Action::Join => self.join(board),
+            Action::Upgrade => self.upgrade(at),
+            Action::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
+                self.send(board, Change::Users(name), Input::Text(&list.text()))
+            }),
+            Action::Stage => {
+                let is_new_place = snapshots != board.deployed.snapshots.as_deref();
+                // A run without a watch has no baseline to leave.
+                let replaces_unproven = board.deployed.unproven.is_some()
+                    && !matches!(self.application.origin, Origin::Running { .. });
+                self.send(
+                    board,
+                    Change::Stage { snapshots, is_new_place, baseline: self.baseline, replaces_unproven },
+                    Input::File(&self.bundle.archive()),
+                )
+            }
+            Action::Restore => self.restore(board),
+            Action::Broker => self.change(board, Change::Broker(Slot::New)),
+            Action::Stack => {
+                // The Swarm chooses the order of the standbys.
+                for other in 0..self.boards.len() {
+                    self.await_majority_without(other)?;
+                }
+                self.deploy_stack(board, Slot::New)
+            }
+            Action::Switch => {
+                let peers = self.goal.peers.as_deref();
+                self.restart(at, Change::Switch { serial: self.goal.serial, snapshots, peers })
+            }
+            Action::Replace => self.replace(at),
+            Action::Await => self.await_ready(board),
+            Action::Finish => self.change(board, Change::Finish),
+            Action::RevertStack => self.deploy_stack(board, Slot::Previous),
+            Action::Revert => self.restart(at, Change::Revert),
+        }
+    }
+
+    fn join(&self, board: &Facts) -> Result<(), Halt> {
+        let manager = &self.boards[manager(self.boards)];
+        let token = self.ssh.ask(&manager.login, &Call::Token)?;
+        self.send(
+            board,
+            Change::Join { address: board.address(), manager: manager.address() },
+            Input::Text(&token),
+        )
+    }
+
+    fn upgrade(&self, at: usize) -> Result<(), Halt> {
+        let board = &self.boards[at];
+        let Some(file) = self.files.upgrade_for(board) else { return Ok(()) };
+        let was_ready = self.await_majority_without(at)?[at].node.is_ready();
+        self.send(board, Change::Upgrade, Input::File(&file.path))?;
+        if was_ready { self.await_ready(board) } else { Ok(()) }
+    }
+
+    fn restore(&self, board: &Facts) -> Result<(), Halt> {
+        let label = self.settings.restore.as_deref().unwrap_or_default();
+        match self.snapshot {
+            Some(Snapshot::Here(path)) => {
+                self.send(board, Change::Restore { label, path: None }, Input::File(path))
+            }
+            Some(Snapshot::There(path)) => {
+                let description = self.ssh.ask(&board.login, &Call::Inspect { path })?;
+                self.ssh.console.say(&description);
+                restore::require_own(&description, self.application).map_err(Halt::Failed)?;
+                self.change(board, Change::Restore { label, path: Some(path) })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The board that deploys the stack is updated last, so the active one does that if it can.
+    fn deploy_stack(&self, first: &Facts, slot: Slot) -> Result<(), Halt> {
+        if self.goal.broker.is_some() || self.settings.absent.is_empty() {
+            self.change(first, Change::Broker(slot))?;
+        }
+        let active = self.probe_all()?.iter().position(|board| board.node.role == Role::Active);
+        let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
+        self.change(active.map(|at| &self.boards[at]).filter(is_able).unwrap_or(first), Change::Stack(slot))
+    }
+
+    /// Makes a change that stops the board's node.
+    fn restart(&self, at: usize, change: Change<'_>) -> Result<(), Halt> {
+        let board = &self.boards[at];
+        let before = self.await_majority_without(at)?;
+        self.change(board, change)?;
+        // A new board cannot be ready before the other new boards are there, or before it has a place.
+        let is_served =
+            active(&before).is_some_and(|active| active.node.voters == self.settings.boards.len());
+        let is_member = board.has_application() && !plan::newcomers(self.settings, self.boards).contains(&at);
+        if before[at].node.role >= Role::Standby || is_served && is_member {
+            self.await_ready(board)?;
+        }
+        Ok(())
+    }
+
+    /// Has the cluster replace a lost member now. An older FogFun refuses, and waits for `--replace-after`.
+    fn replace(&self, position: usize) -> Result<(), Halt> {
+        let begin = Instant::now();
+        let mut delay = None;
+        while begin.elapsed() < READY_TIME_MAX + delay.unwrap_or_default() {
+            let boards = self.probe_all()?;
+            let node = &boards[position].node;
+            if node.is_failing {
+                return Err(self.not_ready(&boards[position]));
+            }
+            if let Some(active) = active(&boards) {
+                if node.role >= Role::Standby
+                    || plan::lost_members(&active.node, self.settings, self.boards) == 0
+                {
+                    return Ok(());
+                }
+                if delay.is_none() {
+                    delay = self.hasten_replacement(active)?;
+                }
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Err(self.not_ready(&probe(self.ssh, &self.boards[position].login)?))
+    }
+
+    /// Returns the time for which the cluster waits, if that cannot be shortened.
+    fn hasten_replacement(&self, active: &Facts) -> Result<Option<Duration>, Halt> {
+        let cluster = active.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
+        let Some((cluster, replacement)) = cluster.and_then(|it| Some((it, it.replacement.as_ref()?))) else {
+            return Ok(None);
+        };
+        if let Some(lost) = plan::member_to_replace(&cluster.away, self.settings, self.boards) {
+            let words = with_data_of_service(&["cluster", "remove", "--", lost]);
+            match self.ssh.ask(&active.login, &at(active, &words).map_err(Halt::Paused)?) {
+                Ok(_) => return Ok(None),
+                Err(SshError::Failed { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if replacement.in_seconds > 0 {
+            let time = duration(replacement.in_seconds * 1000);
+            self.ssh.console.say(&format!("    The cluster replaces {} in {time}.", replacement.lost));
+        }
+        Ok(Some(Duration::from_secs(replacement.in_seconds)))
+    }
+
+    /// Returns the boards as they are once this one may stop.
+    fn await_majority_without(&self, at: usize) -> Result<Vec<Facts>, Halt> {
+        let begin = Instant::now();
+        while begin.elapsed() < MAJORITY_TIME_MAX {
+            let boards = self.probe_all()?;
+            if plan::may_stop(at, self.settings, &boards) {
+                return Ok(boards);
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        let login = &self.boards[at].login;
+        Err(Halt::Paused(format!(
+            "{login} was not stopped, because the others would have no majority. To see why:\n    fogfun cluster status --on {login}"
+        )))
+    }
+
+    fn await_ready(&self, board: &Facts) -> Result<(), Halt> {
+        let begin = Instant::now();
+        loop {
+            let board = probe(self.ssh, &board.login)?;
+            if board.node.is_ready() {
+                return Ok(());
+            }
+            if board.node.is_failing || begin.elapsed() > READY_TIME_MAX {
+                return Err(self.not_ready(&board));
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Shows the end of the board's log.
+    fn not_ready(&self, board: &Facts) -> Halt {
+        let _has_no_log = self.ssh.step(&board.login, &Call::LastWords, Input::None);
+        let node = &board.node;
+        let obstacle = node.obstacle.as_deref().unwrap_or("its node does not run");
+        let why = format!("{} is not ready: {obstacle}.", board.login);
+        // A board that waits for the cluster or for its copy says nothing about the new version.
+        if node.role == Role::Waiting && !node.is_failing { Halt::Paused(why) } else { Halt::Failed(why) }
+    }
+
+    /// Lets the boards note that their version works, with the failures that the `active` board has now.
+    pub(crate) fn accept(&self, active: &Facts) -> Result<(), SshError> {
+        let mut baseline = self.baseline.clone();
+        if let Some(status) = &active.node.status {
+            baseline = baseline.excusing(status);
+        }
+        let accept = Call::Change(Change::Accept(&baseline));
+        self.boards.iter().try_for_each(|board| self.ssh.step(&board.login, &accept, Input::None))
+    }
+
+    fn change(&self, board: &Facts, change: Change<'_>) -> Result<(), Halt> {
+        self.send(board, change, Input::None)
+    }
+
+    fn send(&self, board: &Facts, change: Change<'_>, input: Input<'_>) -> Result<(), Halt> {
+        Ok(self.ssh.step(&board.login, &Call::Change(change), input)?)
+    }
+
+    pub(crate) fn probe_all(&self) -> Result<Vec<Facts>, SshError> {
+        self.boards.iter().map(|board| probe(self.ssh, &board.login)).collect()
+    }
+}
+
+/// Prints the time that has passed, until the returned value is dropped.
+fn show_progress(console: Console) -> mpsc::Sender<()> {
+    let (sender, receiver) = mpsc::channel();
+    let begin = Instant::now();
+    let _silent_without_thread = thread::Builder::new().spawn(move || {
+        while receiver.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            console.say(&format!("    … {} s", begin.elapsed().as_secs()));
+        }
+    });
+    sender
+}

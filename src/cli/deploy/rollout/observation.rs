@@ -1,0 +1,76 @@
+//! Looks at the active node before and after an update, for the judgement of [`watch`].
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::plan::Step;
+use super::watch::{self, Baseline, Verdict, WATCH_TIME};
+use super::{POLL_INTERVAL, Rollout};
+use crate::cli::deploy::application::Origin;
+use crate::cli::deploy::board::facts::{Facts, Role, active, newest};
+use crate::cli::deploy::board::ssh::{Ssh, SshError};
+use crate::cli::deploy::on::probe;
+
+/// Chosen: more than the 5 s after which `status` says why a session has no connection.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
+/// A node is busy if so many polls find new calls. Chosen: one burst of records spans at most two.
+const POLLS_WITH_CALLS_MIN: usize = 3;
+
+/// Returns how the last version that has worked behaves, or has behaved.
+pub(crate) fn baseline(ssh: &Ssh, boards: &[Facts], steps: &[Step]) -> Result<Baseline, SshError> {
+    if let Some(kept) = newest(boards).and_then(|board| board.deployed.unproven.as_ref()) {
+        return Ok(kept.clone());
+    }
+    let Some(board) = active(boards) else { return Ok(Baseline::default()) };
+    let Some(status) = board.node.status.as_deref() else { return Ok(Baseline::default()) };
+    let mut baseline = Baseline::of(status);
+    if baseline.has_frequent_calls && steps.iter().any(Step::starts_version) {
+        baseline.is_busy = is_busy(ssh, &board.login, watch::calls(status))?;
+    }
+    Ok(baseline)
+}
+
+/// An average says nothing about now: the calls may come in bursts, or only by day.
+fn is_busy(ssh: &Ssh, login: &str, mut calls: u64) -> Result<bool, SshError> {
+    let mut polls_with_calls = 0;
+    for _ in 0..WATCH_TIME.as_secs() / POLL_INTERVAL.as_secs() {
+        thread::sleep(POLL_INTERVAL);
+        let now = probe(ssh, login)?.node.status.as_deref().map_or(calls, watch::calls);
+        if now > calls {
+            polls_with_calls += 1;
+        }
+        if polls_with_calls == POLLS_WITH_CALLS_MIN {
+            return Ok(true);
+        }
+        calls = now;
+    }
+    Ok(false)
+}
+
+/// Returns the active board, once it has had time to connect.
+pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<Facts, SshError> {
+    let begin = Instant::now();
+    loop {
+        let board = rollout.probe_all()?.into_iter().max_by_key(|board| board.node.role).unwrap_or_default();
+        if board.node.role == Role::Active && board.node.is_connected || begin.elapsed() > CONNECT_TIME_MAX {
+            return Ok(board);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Keeps the facts of the active `board` up to date, until there is a verdict.
+pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut Facts) -> Result<Verdict, SshError> {
+    let mut baseline = rollout.baseline.clone();
+    // The version of `--back` has worked, so a silence is that of the devices.
+    baseline.is_busy &= rollout.application.origin == Origin::Folder;
+    let begin = Instant::now();
+    loop {
+        thread::sleep(POLL_INTERVAL);
+        *board = probe(rollout.ssh, &board.login)?;
+        let Some(now) = board.node.status.as_deref() else { return Ok(Verdict::Stopped) };
+        if let Some(verdict) = baseline.judge(now, begin.elapsed()) {
+            return Ok(verdict);
+        }
+    }
+}

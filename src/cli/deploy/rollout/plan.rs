@@ -1,0 +1,296 @@
+//! Decides which steps lead from the boards' facts to the goal, and which board may stop. It is pure.
+//!
+//! | a run ends | the next run |
+//! |---|---|
+//! | in an upgrade | upgrades the boards that are older, or whose package is half installed |
+//! | between two switches | switches the others; each board has kept the version from before the first run |
+//! | on the way back | starts again, and returns to that same version if it fails again |
+//! | before all boards have cleaned up | lets them clean up first |
+//! | before the new version has passed its watch | takes no step, but watches again |
+//!
+//! A board with a new card takes the lost one's place first, because no other board may stop until then.
+
+use crate::cli::deploy::application::Application;
+use crate::cli::deploy::application::release::Files;
+use crate::cli::deploy::application::users::{UserList, UserLists};
+use crate::cli::deploy::board::facts::{Facts, Machine, Node, Role, active, manager, newest};
+use crate::cli::deploy::settings::{Mode, Settings};
+
+/// What the boards are to run.
+#[derive(Default)]
+pub(crate) struct Goal {
+    /// The digests of the bundle, and of a Swarm's stack.
+    pub(crate) version: String,
+    pub(crate) stack: Option<String>,
+    pub(crate) serial: u64,
+    pub(crate) peers: Option<String>,
+    /// The place of snapshots, unless each board with the `latest_serial` keeps the one that it has.
+    pub(crate) snapshots: Option<String>,
+    pub(crate) latest_serial: Option<u64>,
+    /// The position of the board with the stack's Mosquitto, unless it is absent.
+    pub(crate) broker: Option<usize>,
+    pub(crate) user_lists: UserLists,
+}
+
+pub(crate) struct Step {
+    pub(crate) action: Action,
+    /// Positions in the list of boards, with the active board last.
+    pub(crate) boards: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    RemoveMachines,
+    InitSwarm,
+    Join,
+    Upgrade,
+    Users,
+    Stage,
+    Restore,
+    Broker,
+    Stack,
+    Switch,
+    Replace,
+    Await,
+    Finish,
+    RevertStack,
+    Revert,
+}
+
+impl Goal {
+    pub(crate) fn new(
+        version: String,
+        stack: Option<String>,
+        settings: &Settings,
+        application: &Application,
+        boards: &[Facts],
+    ) -> Self {
+        let newest = newest(boards);
+        let serial = newest.map(|board| board.deployed.serial);
+        // The operator may have given each service a place of its own.
+        let keeps_places = settings.mode == Mode::Service && !settings.sets_snapshots();
+        let broker = application.mosquitto.as_ref();
+        let mut goal = Self {
+            version,
+            stack,
+            serial: serial.unwrap_or(0),
+            peers: application.peers.clone(),
+            snapshots: application.snapshots.clone(),
+            latest_serial: if keeps_places { serial } else { None },
+            broker: broker.and_then(|address| boards.iter().position(|board| board.has_address(address))),
+            user_lists: application.user_lists.clone(),
+        };
+        if newest.is_none_or(|board| !goal.is_on(board)) {
+            goal.serial += 1;
+        }
+        goal
+    }
+
+    pub(crate) fn snapshots_of<'g>(&'g self, board: &'g Facts) -> Option<&'g str> {
+        let keeps_own = board.has_application() && self.latest_serial == Some(board.deployed.serial);
+        if keeps_own { board.deployed.snapshots.as_deref() } else { self.snapshots.as_deref() }
+    }
+
+    fn is_on(&self, board: &Facts) -> bool {
+        board.version.as_ref() == Some(&self.version)
+            && board.deployed.snapshots.as_deref() == self.snapshots_of(board)
+            && (self.peers.is_none() || self.peers == board.deployed.peers)
+    }
+
+    fn has_users(&self, board: &Facts) -> bool {
+        self.user_lists
+            .iter()
+            .all(|(name, list)| UserList::of_board(name, board).unwrap_or_default() == *list)
+    }
+
+    /// The right version may still need a new installation, as after an upgrade of the board's Python.
+    fn needs_switch(&self, board: &Facts) -> bool {
+        !self.is_on(board)
+            || board.node.role == Role::Stopped
+            || board.node.has_idle_program
+            || board.has_lost_packages
+            || board.lacks_own_variables
+            || self.stack.is_some() && !self.has_users(board)
+    }
+}
+
+pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[Facts]) -> Vec<Step> {
+    let mut plan = Plan { boards, steps: Vec::new() };
+    let manager = manager(boards);
+    if settings.mode == Mode::Swarm {
+        let has_lost = !lost_machines(settings, boards).is_empty();
+        plan.add(Action::RemoveMachines, |at, _| has_lost && at == manager);
+        plan.add(Action::InitSwarm, |at, board| board.swarm.id.is_none() && at == manager);
+        plan.add(Action::Join, |at, board| board.swarm.id.is_none() && at != manager);
+    }
+    let version = &boards[manager].version;
+    let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
+    // In a Swarm, the stack may be ahead of all boards.
+    if is_settled && (settings.mode == Mode::Service || version.is_some()) {
+        plan.add(Action::Finish, |_, board| board.is_unfinished);
+    }
+
+    if settings.mode == Mode::Service {
+        plan.add(Action::Users, |_, board| !board.deployed.folder.is_empty() && !goal.has_users(board));
+    }
+
+    let newcomers = newcomers(settings, boards);
+    let is_new = |at: usize| newcomers.contains(&at);
+    let lacks_broker =
+        |at: usize, board: &Facts| goal.broker == Some(at) && !board.has_broker(&settings.name);
+    plan.add(Action::Upgrade, |at, board| is_new(at) && files.upgrade_for(board).is_some());
+    plan.add(Action::Stage, |at, _| is_new(at));
+    plan.add(Action::Broker, |at, board| is_new(at) && lacks_broker(at, board));
+    plan.add(Action::Switch, |at, board| is_new(at) && goal.needs_switch(board));
+    plan.add(Action::Replace, |at, _| is_new(at));
+
+    plan.add(Action::Upgrade, |at, board| !is_new(at) && files.upgrade_for(board).is_some());
+    let has_stack = boards.iter().any(|board| board.swarm.stack == goal.stack);
+    let is_behind = |(at, board)| !is_new(at) && (goal.needs_switch(board) || lacks_broker(at, board));
+    let has_work = !has_stack || boards.iter().enumerate().any(is_behind);
+    if has_work {
+        let restores =
+            settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
+        plan.add(Action::Stage, |at, _| !is_new(at));
+        plan.add(Action::Restore, |at, _| restores && at == 0);
+        plan.add(Action::Broker, |at, board| has_stack && !is_new(at) && lacks_broker(at, board));
+        plan.add(Action::Stack, |at, _| !has_stack && at == goal.broker.unwrap_or(manager));
+        plan.add(Action::Switch, |at, board| !is_new(at) && goal.needs_switch(board));
+    }
+    if has_work || !is_settled {
+        plan.add(Action::Await, |_, _| true);
+        plan.add(Action::Finish, |_, _| true);
+    }
+    plan.steps
+}
+
+struct Plan<'p> {
+    boards: &'p [Facts],
+    steps: Vec<Step>,
+}
+
+impl Plan<'_> {
+    fn add(&mut self, action: Action, is_needed: impl Fn(usize, &Facts) -> bool) {
+        let mut pending: Vec<usize> =
+            (0..self.boards.len()).filter(|&at| is_needed(at, &self.boards[at])).collect();
+        let boards: Vec<usize> = std::iter::from_fn(|| take_next(&mut pending, self.boards)).collect();
+        if !boards.is_empty() {
+            self.steps.push(Step { action, boards });
+        }
+    }
+}
+
+/// Returns the boards without state that take the places of lost members.
+pub(crate) fn newcomers(settings: &Settings, boards: &[Facts]) -> Vec<usize> {
+    if active(boards).is_none_or(|active| lost_members(&active.node, settings, boards) == 0) {
+        return Vec::new();
+    }
+    let is_new = |board: &Facts| match board.node.role {
+        Role::Stopped => !board.has_state(&settings.name),
+        _ => board.node.voters == 0,
+    };
+    (0..boards.len()).filter(|&at| is_new(&boards[at])).collect()
+}
+
+/// Counts the members that the active `node` does not reach, and that are neither stopped nor left out.
+pub(crate) fn lost_members(node: &Node, settings: &Settings, boards: &[Facts]) -> usize {
+    let is_stopped = |board: &&Facts| board.node.role == Role::Stopped && board.has_state(&settings.name);
+    let may_return = settings.absent.len() + boards.iter().filter(is_stopped).count();
+    node.voters.saturating_sub(node.reached + may_return)
+}
+
+/// Returns one of the members that are `away` whose place a newcomer may take. A board that is left out may
+/// have any name, so then only a newcomer's own name is sure to be that of a lost board.
+pub(crate) fn member_to_replace<'a>(
+    away: &'a [String],
+    settings: &Settings,
+    boards: &[Facts],
+) -> Option<&'a String> {
+    let newcomers = newcomers(settings, boards);
+    let board_of = |name: &str| boards.iter().position(|board| board.is_called(name));
+    let namesake = away.iter().find(|name| board_of(name).is_some_and(|at| newcomers.contains(&at)));
+    let has_stopped = |board: &Facts| board.node.role == Role::Stopped && board.has_state(&settings.name);
+    let is_each_known = settings.absent.is_empty() && !boards.iter().any(has_stopped);
+    namesake.or_else(|| away.iter().find(|name| is_each_known && board_of(name).is_none()))
+}
+
+/// Returns the machines of the Swarm that are down, and that one of the boards has replaced.
+pub(crate) fn lost_machines(settings: &Settings, boards: &[Facts]) -> Vec<String> {
+    let has_new_board = settings.absent.is_empty() && boards.iter().any(|board| board.swarm.id.is_none());
+    let is_lost = |machine: &&Machine| {
+        !machine.is_up
+            && !boards.iter().any(|board| machine.is(board))
+            && (has_new_board || boards.iter().any(|board| board.is_called(&machine.hostname)))
+    };
+    boards[manager(boards)].swarm.machines.iter().filter(is_lost).map(|machine| machine.id.clone()).collect()
+}
+
+/// Returns the steps that lead back to the old application. They also undo what an earlier run has begun.
+pub(crate) fn way_back(failed: Action, settings: &Settings, goal: &Goal, boards: &[Facts]) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let has_switched = match failed {
+        Action::Stage => boards.iter().any(|board| board.is_unfinished && board.version != boards[0].version),
+        _ => matches!(failed, Action::Broker | Action::Stack | Action::Switch | Action::Await),
+    };
+    if has_switched && boards.iter().any(Facts::has_application) {
+        if settings.mode == Mode::Swarm {
+            steps.push(Step {
+                action: Action::RevertStack,
+                boards: vec![goal.broker.unwrap_or(manager(boards))],
+            });
+        }
+        steps.push(Step { action: Action::Revert, boards: (0..boards.len()).collect() });
+    }
+    steps
+}
+
+/// Removes the board that the cluster misses least from `pending`.
+pub(crate) fn take_next(pending: &mut Vec<usize>, boards: &[Facts]) -> Option<usize> {
+    let rank = |node: &Node| (node.role, node.is_ready());
+    let next = (0..pending.len()).min_by_key(|&at| rank(&boards[pending[at]].node))?;
+    Some(pending.remove(next))
+}
+
+/// Whether the other boards keep a majority while this one is stopped, or there is none to lose. If the user
+/// has left out so many that they cannot, it is enough that all of them are ready.
+pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[Facts]) -> bool {
+    let node = &boards[board].node;
+    let majority = node.voters / 2 + 1;
+    let needed = if settings.absent.is_empty() { majority } else { majority.min(boards.len() - 1) };
+    let others =
+        boards.iter().enumerate().filter(|(at, other)| *at != board && other.node.role >= Role::Standby);
+    node.voters <= 1 || node.reached < majority || others.count() >= needed
+}
+
+impl Step {
+    pub(crate) fn starts_version(&self) -> bool {
+        matches!(self.action, Action::Switch | Action::Stack)
+    }
+}
+
+impl Action {
+    pub(crate) fn describe(self, board: &Facts, files: &Files) -> String {
+        let text = match self {
+            Self::RemoveMachines => "remove the lost board from the Swarm",
+            Self::InitSwarm => "create the Swarm",
+            Self::Join => "join the Swarm",
+            Self::Upgrade => {
+                let build = files.upgrade_for(board).and_then(|file| file.build.as_deref());
+                &format!("install FogFun {}", build.unwrap_or_default())
+            }
+            Self::Users => "update the users",
+            Self::Stage => "prepare the application",
+            Self::Restore => "restore the snapshot",
+            Self::Broker => "start the broker",
+            Self::Stack => "deploy the stack",
+            Self::Switch => "start the new version",
+            Self::Replace => "take the place of the lost board",
+            Self::Await => "wait until it is ready",
+            Self::Finish => "clean up",
+            Self::RevertStack => "return to the old stack",
+            Self::Revert if !files.programs.is_empty() => "return, unless a new binary has run",
+            Self::Revert => "return to the old application",
+        };
+        format!("{}: {text}", board.login)
+    }
+}

@@ -1,0 +1,258 @@
+//! What `deploy` tells the user before its steps, and what it finds after them.
+
+use std::path::Path;
+
+use fogfun_core::admin::wording::quoted;
+
+use super::Rollout;
+use super::observation;
+use super::plan::{self, Step};
+use super::watch::{self, NewFailure, SILENCE_TIME_MAX, Verdict};
+use crate::cli::deploy::application::Origin;
+use crate::cli::deploy::application::difference::{Difference, Effect, Subject};
+use crate::cli::deploy::application::values::{DEVICES_PASSWORD, Values};
+use crate::cli::deploy::back;
+use crate::cli::deploy::board::facts::{Facts, Slot, newest};
+use crate::cli::deploy::board::ssh::pasteable;
+use crate::cli::deploy::console::Console;
+use crate::cli::deploy::on::show_status;
+use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::swarm::stack;
+use crate::cli::{Exit, Failure};
+
+pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";
+
+/// Returns the list of the differences, and how to remove what only the boards have.
+pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
+    let mut texts = Vec::new();
+    if !differences.is_empty() {
+        texts.push("Changes:".to_owned());
+        texts.extend(differences.iter().map(|difference| format!("    {difference}")));
+    }
+    for kept in differences.iter().filter(|difference| difference.effect == Effect::Keep) {
+        let remedy = match &kept.subject {
+            Subject::Users { list, .. } => {
+                format!("`fogfun passwd --file {} --delete NAME --on BOARD` removes a user.", quoted(list))
+            }
+            _ => "`--unset NAME` removes a setting from the boards.".to_owned(),
+        };
+        if !texts.contains(&remedy) {
+            texts.push(remedy);
+        }
+    }
+    texts
+}
+
+/// Returns what else the user should know before the boards change.
+pub(crate) fn announcements(settings: &Settings, before: &Values, after: &Values) -> Vec<String> {
+    let mut texts = Vec::new();
+    for name in settings.unset.iter().filter(|name| !before.has(name)) {
+        let names: Vec<&str> =
+            before.variables.keys().chain(before.files.keys()).map(String::as_str).collect();
+        let known =
+            if names.is_empty() { String::new() } else { format!(" They have {}.", names.join(", ")) };
+        texts.push(format!("--unset: `deploy` has not set {name} on these boards.{known}"));
+    }
+    if let Some((old, new)) = before.broker.as_ref().zip(after.broker.as_ref())
+        && old != new
+    {
+        texts.push(format!(
+            "The broker moves from {old} to {new}, because no board has its address. Your devices must follow."
+        ));
+    }
+    if !settings.absent.is_empty() {
+        texts.push(of_absent_boards(settings));
+    }
+    texts
+}
+
+/// Says so if the run replaces a version to which `--back` will not lead.
+pub(crate) fn unproven(goal: &plan::Goal, boards: &[Facts]) -> Option<String> {
+    let board = newest(boards)?;
+    let is_replaced = board.version.as_ref() != Some(&goal.version);
+    (is_replaced && board.deployed.unproven.is_some())
+        .then(|| "The running version has not worked, so the boards do not keep it for --back.".to_owned())
+}
+
+/// Says so if boards that this folder was deployed to before have no state any more.
+pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[Facts]) -> Option<String> {
+    let is_empty = settings.restore.is_none() && !boards.iter().any(|board| board.has_state(&settings.name));
+    (is_empty && !written.name.is_empty()).then(|| {
+        "No board has state, so the application begins empty. --restore FILE continues from a snapshot."
+            .to_owned()
+    })
+}
+
+fn of_absent_boards(settings: &Settings) -> String {
+    let absent = settings.absent.join(" and ");
+    let has_spare = settings.present().count() > settings.boards.len() / 2 + 1;
+    let effect = match has_spare {
+        true => "the others keep their majority",
+        false => "the service will pause whenever one of the others restarts",
+    };
+    format!(
+        "Without {absent}, {effect}. A rename waits for the missing board.\n\
+         When that board returns with the old version, run `fogfun deploy` again."
+    )
+}
+
+/// Warns if snapshots would go to a board's system disk. That is no obstacle, since a job may copy them away.
+pub(crate) fn warning(place: Option<&str>, board: &Facts) -> Option<String> {
+    let place = place.filter(|place| place.starts_with('/'))?;
+    let is_mounted = board.mounts.iter().any(|mount| Path::new(place).starts_with(mount));
+    (!is_mounted).then(|| {
+        format!(
+            "warning: {} has nothing mounted at or above {place}, so its snapshots would be lost with its disk.",
+            board.login
+        )
+    })
+}
+
+/// Warns if a Swarm's containers need a directory that vanishes with its share.
+pub(crate) fn warning_of_share(place: Option<&str>, board: &Facts) -> Option<String> {
+    let bound = stack::bound_directory(place?)?;
+    let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));
+    let mount = above.max_by_key(|mount| mount.len()).filter(|mount| *mount != bound)?;
+    Some(format!(
+        "warning: {} starts no node while {mount} is not mounted. If that is a share, write --snapshots {mount}.",
+        board.login
+    ))
+}
+
+pub(crate) fn warn(console: &Console, goal: &plan::Goal, boards: &[Facts]) {
+    for board in boards {
+        let place = goal.snapshots_of(board);
+        let of_share = || goal.stack.as_ref().and(warning_of_share(place, board));
+        if let Some(warning) = warning(place, board).or_else(of_share) {
+            console.warn(&warning);
+        }
+    }
+}
+
+/// Watches the boards after the `steps`, says how the deployment has ended, and shows `status`.
+pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Failure> {
+    let application = rollout.application;
+    let console = &rollout.ssh.console;
+    let mut board = observation::await_connection(rollout)?;
+    let has_restarted = steps.iter().any(Step::starts_version);
+    let is_in_doubt = has_restarted || rollout.boards.iter().any(|board| board.deployed.unproven.is_some());
+    let needs_watch = is_in_doubt && !rollout.settings.accepts;
+    let verdict = if needs_watch { observation::verdict(rollout, &mut board)? } else { Verdict::Works };
+    if is_in_doubt && verdict == Verdict::Works {
+        rollout.accept(&board)?;
+    }
+    console.say(match verdict {
+        Verdict::Works if application.origin == Origin::Previous && !has_restarted => {
+            "\nThe last version that has worked runs already. Another --back goes to the one before it, if the \
+             boards have that."
+        }
+        Verdict::Works if steps.is_empty() => UP_TO_DATE,
+        Verdict::Works if application.origin == Origin::Previous => {
+            "\nThe boards run the previous version again. This folder is unchanged."
+        }
+        Verdict::Works => "\nDeployed.",
+        Verdict::Fails(_) => "\nThe boards run the new version, but its calls fail.",
+        Verdict::Hangs(_) => "\nThe boards run the new version, but a call hangs.",
+        Verdict::Disconnected => "\nThe boards run the new version, but it has lost a connection.",
+        Verdict::Silent => "\nThe boards run the new version, but it gets no calls.",
+        Verdict::Stopped => "\nThe boards have the new version, but its node has stopped.",
+    });
+    if has_restarted && verdict == Verdict::Works {
+        for function_type in board.node.status.as_deref().map(watch::failing).unwrap_or_default() {
+            console.warn(&format!(
+                "warning: calls of `{function_type}` still fail. See `fogfun why {function_type} --on {}`.",
+                board.login
+            ));
+        }
+    }
+    warn(console, rollout.goal, rollout.boards);
+    advise(rollout);
+    let exit = show_status(rollout.ssh, &board)?;
+    if application.origin == Origin::Previous
+        && let Some(status) = &board.node.status
+    {
+        for advice in back::dead_letters(status, &board.login) {
+            console.say(&format!("\n{advice}"));
+        }
+    }
+    if verdict != Verdict::Works {
+        return Err(Failure(
+            Exit::Degraded,
+            format!("\n{}\n{}", describe(&verdict, &board), remedies(rollout)),
+        ));
+    }
+    Ok(if board.node.is_connected { exit } else { Exit::Degraded })
+}
+
+fn describe(verdict: &Verdict, board: &Facts) -> String {
+    let login = &board.login;
+    match verdict {
+        Verdict::Works => String::new(),
+        Verdict::Fails(failures) => describe_failures(failures, board),
+        Verdict::Hangs(address) => format!(
+            "The call of `{address}` has no answer, and that function has completed no call in {} s.",
+            SILENCE_TIME_MAX.as_secs()
+        ),
+        Verdict::Disconnected => "The node lacks a connection, and had all of them before.".to_owned(),
+        Verdict::Silent => format!(
+            "The application was busy before, and has had no call for {} s. Check its topics and its broker.",
+            SILENCE_TIME_MAX.as_secs()
+        ),
+        Verdict::Stopped => format!("The node does not answer. See `fogfun logs --on {login}`."),
+    }
+}
+
+fn describe_failures(failures: &[NewFailure], board: &Facts) -> String {
+    let tracebacks = board.node.status.as_deref().map(watch::tracebacks).unwrap_or_default();
+    let mut lines: Vec<String> = tracebacks.iter().map(|line| format!("    {line}")).collect();
+    for NewFailure { function_type, cause } in failures {
+        let cause =
+            cause.clone().unwrap_or_else(|| format!("see `fogfun why {function_type} --on {}`", board.login));
+        lines.push(format!("Calls of `{function_type}` fail that did not fail before: {cause}"));
+    }
+    lines.join("\n")
+}
+
+fn remedies(rollout: &Rollout<'_>) -> String {
+    let deploy = rollout.settings.site.command();
+    let mut text =
+        format!("Mend that, and run `{deploy}` again. If the version is not to blame, add --accept.");
+    let has_working_version = newest(rollout.boards).is_some_and(|board| {
+        let is_replaced = board.version.as_ref() != Some(&rollout.goal.version);
+        is_replaced && board.deployed.unproven.is_none()
+            || board
+                .deployed
+                .kept
+                .iter()
+                .any(|kept| kept.slot != Slot::New && kept.version != rollout.goal.version)
+    });
+    if has_working_version
+        && rollout.application.origin == Origin::Folder
+        && rollout.application.package.is_none()
+    {
+        text += &format!("\nTo return to the last version that has worked:\n    {deploy} --back");
+    }
+    text
+}
+
+fn advise(rollout: &Rollout<'_>) {
+    let Rollout { application, boards, .. } = *rollout;
+    let console = &rollout.ssh.console;
+    if let Some(address) = &application.mosquitto {
+        console.say(&format!(
+            "Devices connect to {address}:1883 as the user `devices`, with the password in the file {}.",
+            rollout.settings.site.find(DEVICES_PASSWORD).display()
+        ));
+    }
+    if let [board] = boards
+        && board.has_lossy_broker
+        && application.local_broker.is_some()
+    {
+        let remedy = "sudo cp /usr/share/doc/fogfun/examples/mosquitto/fogfun.conf /etc/mosquitto/conf.d/ && \
+                      sudo systemctl restart mosquitto";
+        console.say(&format!(
+            "Mosquitto drops messages during a long downtime, unless it has FogFun's settings:\n    {}",
+            pasteable(&board.login, remedy)
+        ));
+    }
+}

@@ -1,0 +1,220 @@
+//! Judges a new version by its first calls, against the last version that has worked. It is pure.
+//!
+//! A failure is new unless the function has failed in the same way before. The values in its message and its
+//! line's number do not count for that, so a device that keeps sending nonsense does not blame each update.
+//! The text of that line does count.
+//!
+//! A function that gets no call during the watch is judged later: the boards keep the baseline with which
+//! their version has passed, and the next run compares that with the calls since.
+//!
+//! | a new version does not work if it | and the last one that has worked |
+//! |---|---|
+//! | has a function that fails | had no failure of that kind in that line of code |
+//! | has a call without an answer after 30 s, in a function that has completed none | had no failure there |
+//! | lacks a connection | had all its connections |
+//! | gets no call for 30 s | was busy: it had calls in three of the six seconds before the update |
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::admin::{ConnectorStatus, FunctionStatus, Status};
+use serde::{Deserialize, Serialize};
+
+/// Chosen: it covers the devices that report every few seconds, and is short beside an update.
+pub(crate) const WATCH_TIME: Duration = Duration::from_secs(6);
+/// Chosen: enough for the messages that have waited during the restart.
+const QUIET_WATCH_TIME: Duration = Duration::from_secs(1);
+/// Chosen: the devices of a busy application have connected to its listener again by then.
+pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How a version that works has behaved. The boards keep it as JSON until a later version has passed, so that
+/// a broken version is no excuse for its mend.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Baseline {
+    /// The function types that have failed, each with the [`kind`] of its latest failures.
+    failures: BTreeMap<String, Vec<String>>,
+    /// Whether it had a call in each [`WATCH_TIME`], on average since its start.
+    pub(crate) has_frequent_calls: bool,
+    /// Whether it was seen to get calls steadily, just before its update.
+    pub(crate) is_busy: bool,
+    is_connected: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Works,
+    Fails(Vec<NewFailure>),
+    /// The call of this address has no answer, and its function has completed none.
+    Hangs(String),
+    Disconnected,
+    Silent,
+    /// The node has ended during the watch.
+    Stopped,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct NewFailure {
+    pub(crate) function_type: String,
+    pub(crate) cause: Option<String>,
+}
+
+impl Baseline {
+    pub(crate) fn of(status: &Status) -> Self {
+        let kinds = |function_type| causes(status, function_type).iter().map(|it| kind(it)).collect();
+        let calls = u128::from(calls(status));
+        Self {
+            failures: failing(status).into_iter().map(|it| (it.to_owned(), kinds(it))).collect(),
+            has_frequent_calls: calls > 0 && calls * WATCH_TIME.as_millis() >= status.node.uptime_ms.into(),
+            is_busy: false,
+            is_connected: is_connected(status),
+        }
+    }
+
+    /// Returns this baseline, which also excuses the failures in `status`.
+    pub(crate) fn excusing(mut self, status: &Status) -> Self {
+        for (function_type, kinds) in Self::of(status).failures {
+            let known = self.failures.entry(function_type).or_default();
+            known.extend(kinds);
+            known.sort();
+            known.dedup();
+        }
+        self
+    }
+
+    /// Judges the version that has passed with this baseline again. If it has a new failure in a function
+    /// that has completed no call, it has not worked, and this returns what its mend is compared to.
+    pub(crate) fn review(&self, now: &Status) -> Option<Self> {
+        let failures = self.new_failures(now);
+        let is_broken = failures.iter().any(|failure| !has_completed_call(now, &failure.function_type));
+        is_broken.then(|| Self { failures: self.failures.clone(), has_frequent_calls: true, ..Self::of(now) })
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// A text that cannot be read excuses no failure.
+    pub(crate) fn decode(text: &str) -> Self {
+        serde_json::from_str(text).unwrap_or_default()
+    }
+
+    /// Judges the version that has been `watched` for this long. Returns `None` while it is too early.
+    pub(crate) fn judge(&self, now: &Status, watched: Duration) -> Option<Verdict> {
+        let failures = self.new_failures(now);
+        if failures.iter().any(|failure| failure.cause.is_some() && has_raised(now, failure)) {
+            return Some(Verdict::Fails(failures));
+        }
+        let has_calls = calls(now) > 0;
+        if watched < if self.has_frequent_calls || has_calls { WATCH_TIME } else { QUIET_WATCH_TIME } {
+            None
+        } else if !failures.is_empty() {
+            Some(Verdict::Fails(failures))
+        } else if let Some(address) = self.new_hang(now) {
+            (watched >= SILENCE_TIME_MAX).then(|| Verdict::Hangs(address.to_owned()))
+        } else if self.is_connected && !is_connected(now) {
+            Some(Verdict::Disconnected)
+        } else if self.is_busy && !has_calls {
+            (watched >= SILENCE_TIME_MAX).then_some(Verdict::Silent)
+        } else {
+            Some(Verdict::Works)
+        }
+    }
+
+    fn new_hang<'s>(&self, now: &'s Status) -> Option<&'s str> {
+        let endpoints = now.workers.iter().flat_map(|worker| &worker.endpoints);
+        let is_untested = |function_type: &str| {
+            !has_completed_call(now, function_type) && !self.failures.contains_key(function_type)
+        };
+        endpoints.filter_map(|endpoint| endpoint.unanswered.as_deref()).find(|address| {
+            let mut types = now.functions().map(|function| &function.function_type);
+            types.any(|it| address.starts_with(&format!("{it}/")) && is_untested(it))
+        })
+    }
+
+    fn new_failures(&self, now: &Status) -> Vec<NewFailure> {
+        let mut failures = Vec::new();
+        for function_type in failing(now) {
+            let mut causes = causes(now, function_type).into_iter();
+            let cause = match self.failures.get(function_type) {
+                None => causes.next(),
+                // The function has failed before for an unknown reason, which may be this one.
+                Some(known) if known.is_empty() => continue,
+                Some(known) => match causes.find(|cause| !known.contains(&kind(cause))) {
+                    None => continue,
+                    cause => cause,
+                },
+            };
+            failures.push(NewFailure { function_type: function_type.to_owned(), cause });
+        }
+        failures
+    }
+}
+
+/// Counts the completed calls since the node's start.
+pub(crate) fn calls(status: &Status) -> u64 {
+    status.functions().map(|function| function.r#in).sum()
+}
+
+fn has_completed_call(status: &Status, function_type: &str) -> bool {
+    status.functions().any(|function| function.function_type == function_type && function.r#in > 0)
+}
+
+fn is_connected(status: &Status) -> bool {
+    status.connectors().all(ConnectorStatus::is_connected)
+}
+
+/// Whether a function has raised an error. A call that gets no answer may still succeed when it is repeated.
+fn has_raised(status: &Status, failure: &NewFailure) -> bool {
+    status.functions().any(|it| it.function_type == failure.function_type && it.invocation_failures > 0)
+}
+
+/// Returns the function types that have failed since the node's start.
+pub(crate) fn failing(status: &Status) -> Vec<&str> {
+    let has_failed =
+        |function: &&FunctionStatus| function.invocation_failures > 0 || function.ids_failing > 0;
+    let mut types: Vec<&str> = status.functions().filter(has_failed).map(|it| &*it.function_type).collect();
+    types.sort_unstable();
+    types.dedup();
+    types
+}
+
+/// Returns the latest reasons for which a function has failed since the node's start.
+fn causes(status: &Status, function_type: &str) -> Vec<String> {
+    let mut causes = Vec::new();
+    for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
+        let last = endpoint.last_error.iter().filter(|it| it.call.starts_with(&format!("{function_type}/")));
+        causes.extend(last.map(|failed| failed.cause.clone()));
+        let failing = endpoint.failing.iter().filter(|it| it.function_type == function_type);
+        causes.extend(failing.map(|failing| failing.error.clone()));
+    }
+    let start_ms = status.node.runtime_ms.saturating_sub(status.node.uptime_ms);
+    let newest = status
+        .dead_letters()
+        .filter(|it| it.of == function_type && it.kind.is_empty())
+        .filter_map(|it| it.newest.as_ref());
+    let recent = newest.filter(|letter| letter.at_ms >= start_ms);
+    causes.extend(recent.map(|letter| FailedCall::from(letter.reason.clone()).cause));
+    causes
+}
+
+/// Removes the numbers and the quoted values from a cause, but not from the line of Python at its end.
+fn kind(cause: &str) -> String {
+    let place = cause.rsplit_once(", line ").and_then(|(_, rest)| rest.split_once(", in "));
+    let code = place.map_or("", |(_, code)| code);
+    let outside_quotes = cause[..cause.len() - code.len()].split(['\'', '"']).step_by(2);
+    let words =
+        outside_quotes.flat_map(str::chars).filter(|letter| !letter.is_ascii_digit() && *letter != '.');
+    words.chain(code.chars()).collect()
+}
+
+/// Returns what the programs have printed, from their first traceback on.
+pub(crate) fn tracebacks(status: &Status) -> Vec<&str> {
+    let mut lines = Vec::new();
+    for program in &status.node.programs {
+        let first = program.output.iter().position(|line| line.starts_with("Traceback"));
+        lines.extend(program.output[first.unwrap_or(0)..].iter().map(String::as_str));
+    }
+    lines
+}

@@ -1,0 +1,3 @@
+//! The back end for systemd services.
+
+pub(crate) mod sdk;

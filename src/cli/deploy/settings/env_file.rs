@@ -1,0 +1,157 @@
+//! Reads `deploy.env` and `deploy.conf` as Docker Compose and the dotenv libraries read such a file, but
+//! expands no `$`.
+//!
+//! ```text
+//! export A=1        # A comment begins a line, or follows a blank or a closing quote.
+//! B=a#b
+//! C='as it stands'
+//! D="with \", \\ and \n"
+//! ```
+//! A value in quotes may have several lines. The last line of a name counts.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use fogfun_disk::files::read_small_text;
+
+pub(crate) const VARIABLES_FILE: &str = "deploy.env";
+
+pub(crate) type Variables = BTreeMap<String, String>;
+
+/// The messages never quote a line, since it may be secret.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Mistake {
+    #[error("expected NAME=value")]
+    NoAssignment,
+    #[error("the value has no closing quote")]
+    Unclosed,
+    #[error("only a comment may follow the closing quote; put the whole value in the other kind of quotes")]
+    AfterQuote,
+}
+
+/// A missing file has no variables.
+pub(crate) fn read(path: &Path) -> Result<Variables, String> {
+    let file = path.display();
+    let text = match read_small_text(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        text => text.map_err(|error| format!("{file}: {error}"))?,
+    };
+    parse(&text).map_err(|(line, mistake)| format!("{file}:{line}: {mistake}"))
+}
+
+/// An error has the number of the line on which the assignment begins.
+pub(crate) fn parse(text: &str) -> Result<Variables, (usize, Mistake)> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut variables = Variables::new();
+    let mut rest = text.trim_start();
+    while !rest.is_empty() {
+        if rest.starts_with('#') {
+            rest = first_line(rest).1;
+        } else {
+            let number = text[..text.len() - rest.len()].matches('\n').count() + 1;
+            let (name, value, after) = assignment(rest).map_err(|mistake| (number, mistake))?;
+            variables.insert(name.to_owned(), value);
+            rest = after;
+        }
+        rest = rest.trim_start();
+    }
+    Ok(variables)
+}
+
+/// Returns the value in a form that [`parse`] reads as it is.
+pub(crate) fn written(value: &str) -> String {
+    if value.contains(['#', '"', '\'', '\n']) || value != value.trim() {
+        format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
+    } else {
+        value.to_owned()
+    }
+}
+
+/// Returns the name and the value with which `text` begins, and the following lines.
+fn assignment(text: &str) -> Result<(&str, String, &str), Mistake> {
+    let (left, right) = text.split_once('=').filter(|(left, _)| !left.contains('\n')).unwrap_or_default();
+    let name = match left.split_whitespace().collect::<Vec<_>>()[..] {
+        [name] | ["export", name] if is_name(name) => name,
+        _ => return Err(Mistake::NoAssignment),
+    };
+    let start = right.trim_start_matches([' ', '\t']);
+    let (value, after) = if let Some(inside) = start.strip_prefix('\'') {
+        let (value, after) = inside.split_once('\'').ok_or(Mistake::Unclosed)?;
+        (value.to_owned(), after)
+    } else if let Some(inside) = start.strip_prefix('"') {
+        unescape(inside)?
+    } else {
+        let (line, rest) = first_line(right);
+        let end = [" #", "\t#"].iter().filter_map(|comment| line.find(comment)).min().unwrap_or(line.len());
+        return Ok((name, line[..end].trim().to_owned(), rest));
+    };
+    let (tail, rest) = first_line(after);
+    let tail = tail.trim_start();
+    if tail.is_empty() || tail.starts_with('#') { Ok((name, value, rest)) } else { Err(Mistake::AfterQuote) }
+}
+
+/// Returns the value before the closing double quote, and the text after that.
+fn unescape(text: &str) -> Result<(String, &str), Mistake> {
+    let mut value = String::new();
+    let mut letters = text.chars();
+    loop {
+        match letters.next().ok_or(Mistake::Unclosed)? {
+            '"' => return Ok((value, letters.as_str())),
+            '\\' => match letters.next().ok_or(Mistake::Unclosed)? {
+                'n' => value.push('\n'),
+                letter @ ('"' | '\\' | '$') => value.push(letter),
+                letter => value.extend(['\\', letter]),
+            },
+            letter => value.push(letter),
+        }
+    }
+}
+
+fn first_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
+}
+
+pub(crate) fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+/// Whether a variable of the boards also fits this computer. The others say where programs and files are.
+pub(crate) fn is_portable(name: &str) -> bool {
+    !["PATH", "HOME", "TMPDIR"].contains(&name) && !["PYTHON", "LD_"].iter().any(|it| name.starts_with(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_what_other_tools_read() {
+        for (line, value) in [
+            ("A=a#b", "a#b"),
+            ("A=#b", "#b"),
+            ("A= # none", ""),
+            ("A=two words \t# since May", "two words"),
+            ("\u{feff}export  A = $HOME\r\n", "$HOME"),
+            (r##"A="Garden #7"# "new""##, "Garden #7"),
+            (r#"A='"\n' # it's so"#, r#""\n"#),
+            (r#"A="\"\\n\n\d""#, "\"\\n\n\\d"),
+            ("A='one\r\nB=two'", "one\nB=two"),
+            ("A=first\n\n  # A=none\nA=last=x", "last=x"),
+        ] {
+            assert_eq!(parse(line), Ok(Variables::from([("A".to_owned(), value.to_owned())])), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_line() {
+        for (line, mistake) in [
+            ("TOKEN\nB=1", Mistake::NoAssignment),
+            ("set B=1", Mistake::NoAssignment),
+            ("B=\"open\nC=1", Mistake::Unclosed),
+            ("B='it's'", Mistake::AfterQuote),
+        ] {
+            assert_eq!(parse(&format!("A='1\n2'\n{line}")), Err((3, mistake)));
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! The arguments of `deploy`, and the file `deploy.conf`, in which it remembers some. That holds no secret.
+
+pub(crate) mod env_file;
+pub(crate) mod membership;
+pub(crate) mod site;
+
+use std::fs;
+
+use fogfun_core::admin::wording::quoted;
+
+use self::env_file::is_name;
+use self::site::{SETTINGS_FILE, Site};
+use crate::cli::arguments::Deploy;
+
+/// The key in that file, and the name for `--unset`.
+pub(crate) const SNAPSHOTS: &str = "snapshots";
+/// The key in that file, and the name for `--unset`.
+pub(crate) const REPLICAS: &str = "replicas";
+
+#[derive(Clone, Default)]
+pub(crate) struct Settings {
+    pub(crate) site: Site,
+    /// Identifies the application on the boards, and names its stack. It is empty before the first run.
+    pub(crate) name: String,
+    pub(crate) boards: Vec<String>,
+    pub(crate) mode: Mode,
+    pub(crate) release: Option<String>,
+    /// The `release` of the application's folder, which serves each site without one of its own.
+    pub(crate) shared_release: Option<String>,
+    pub(crate) snapshots: Option<String>,
+    /// Whether the user asks for replicas. Otherwise the boards keep what they have.
+    pub(crate) has_replicas: bool,
+
+    /// Those of `boards` that this run leaves out.
+    pub(crate) absent: Vec<String>,
+    /// The values that this run removes from the boards.
+    pub(crate) unset: Vec<String>,
+    /// The snapshot that this run restores, as the user names it.
+    pub(crate) restore: Option<String>,
+    /// Whether this run counts its version as working, without a watch.
+    pub(crate) accepts: bool,
+    /// Whether this run may change the boards' site, or their user at a named broker.
+    pub(crate) allows_new_user: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    #[default]
+    Service,
+    Swarm,
+}
+
+impl Settings {
+    pub(crate) fn read(site: &Site) -> Result<Self, String> {
+        let mut settings = Self { site: site.clone(), ..Self::default() };
+        if site.name.is_some() {
+            settings.shared_release = Self::read(&Site::default())?.release.filter(|it| !it.is_empty());
+        }
+        let path = site.path(SETTINGS_FILE);
+        for (key, value) in env_file::read(&path)? {
+            match (key.as_str(), value.as_str()) {
+                ("name", _) => settings.name = value,
+                ("boards", _) => settings.boards = value.split_whitespace().map(str::to_owned).collect(),
+                ("swarm", "true") => settings.mode = Mode::Swarm,
+                ("swarm", "false") => settings.mode = Mode::Service,
+                ("release", _) => settings.release = Some(value),
+                (SNAPSHOTS, _) => settings.snapshots = Some(value),
+                (REPLICAS, "true") => settings.has_replicas = true,
+                _ => {
+                    let keys = "name, boards, swarm (true or false), release, snapshots and replicas (true)";
+                    return Err(format!(
+                        "{}: `{key}={value}` is no setting; there are {keys}",
+                        path.display()
+                    ));
+                }
+            }
+        }
+        Ok(settings)
+    }
+
+    /// Applies the command line, and checks the result. `is_named` tells whether a name stands for a login.
+    pub(crate) fn with(
+        mut self,
+        arguments: &Deploy,
+        is_named: fn(&str, &str) -> bool,
+    ) -> Result<Self, String> {
+        if self.site.name.is_none() && !arguments.boards.is_empty() {
+            self.boards.clone_from(&arguments.boards);
+        }
+        if self.site.name.is_some() && self.boards.is_empty() {
+            let path = self.site.path(SETTINGS_FILE);
+            return Err(format!(
+                "{}: name the site's boards in a line such as boards=pi@attic",
+                path.display()
+            ));
+        }
+        if arguments.swarm {
+            self.mode = Mode::Swarm;
+        }
+        self.unset.clone_from(&arguments.unset);
+        if self.unset.iter().any(|name| name == SNAPSHOTS) {
+            self.snapshots = None;
+        }
+        self.has_replicas = (self.has_replicas || arguments.replicas) && !self.unsets_replicas();
+        self.release = arguments.release.clone().or(self.release).filter(|folder| !folder.is_empty());
+        self.snapshots = arguments.snapshots.clone().or(self.snapshots).filter(|place| !place.is_empty());
+        self.restore.clone_from(&arguments.restore);
+        self.accepts = arguments.accept;
+        self.allows_new_user = arguments.new_user;
+        for name in &arguments.without {
+            let login = self.boards.iter().find(|login| is_named(login, name));
+            let login =
+                login.ok_or_else(|| format!("--without: {name} is none of {}", self.boards.join(", ")))?;
+            if !self.absent.contains(login) {
+                self.absent.push(login.clone());
+            }
+        }
+        match self.mistake().or_else(|| conflict(arguments, self.mode)) {
+            Some(mistake) => Err(mistake.to_owned()),
+            None => Ok(self),
+        }
+    }
+
+    fn mistake(&self) -> Option<&'static str> {
+        let is_place = |place: &String| {
+            (place.starts_with('/') || place.starts_with("s3://")) && quoted(place) == *place
+        };
+        Some(match (self.mode, self.boards.len()) {
+            (_, 0) => "name the boards as you do for ssh: fogfun deploy pi@attic",
+            (Mode::Service, 2 | 4 | 6 | 8..) => {
+                "name one board, or 3, 5 or 7: a cluster needs a majority when one fails"
+            }
+            (Mode::Swarm, 1 | 2 | 4 | 6..) => "name three or five boards for a Swarm",
+            (Mode::Service, _) if self.has_replicas => {
+                "--replicas needs --swarm. To use all cores of the active board, set `processes`"
+            }
+            (_, count) if self.absent.len() > count / 2 => {
+                "--without: most of the boards must take part, since a cluster needs a majority"
+            }
+            _ if !self.snapshots.as_ref().is_none_or(is_place) => {
+                "--snapshots: expected an absolute path on the boards, or s3://BUCKET/PREFIX, without blanks"
+            }
+            _ if name_from(&self.name) != self.name => {
+                "deploy.conf: `name` may have only a to z, digits and `-`"
+            }
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn write(&self) -> Result<(), String> {
+        let name = &self.name;
+        let boards = self.boards.join(" ");
+        let is_swarm = self.mode == Mode::Swarm;
+        let release = env_file::written(self.release.as_deref().unwrap_or_default());
+        let snapshots = self.snapshots.as_deref().unwrap_or_default();
+        let mut text = format!(
+            "# `fogfun deploy` remembers its arguments here. Variables and secrets belong in deploy.env.\n\
+             name={name}\nboards={boards}\nswarm={is_swarm}\nrelease={release}\nsnapshots={snapshots}\n"
+        );
+        if self.has_replicas {
+            text += "replicas=true\n";
+        }
+        let path = self.site.path(SETTINGS_FILE);
+        fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    /// The folder with FogFun's packages or images, if the user has named one.
+    pub(crate) fn release(&self) -> Option<&str> {
+        self.release.as_deref().or(self.shared_release.as_deref())
+    }
+
+    /// The boards that take part in this run.
+    pub(crate) fn present(&self) -> impl Iterator<Item = &String> {
+        self.boards.iter().filter(|login| !self.absent.contains(login))
+    }
+
+    /// Whether the user decides about snapshots in this run. Otherwise the boards keep what they have.
+    pub(crate) fn sets_snapshots(&self) -> bool {
+        self.snapshots.is_some() || self.unset.iter().any(|name| name == SNAPSHOTS)
+    }
+
+    pub(crate) fn unsets_replicas(&self) -> bool {
+        self.unset.iter().any(|name| name == REPLICAS)
+    }
+
+    /// The place of the snapshots. In a directory, the application `name` gets one of its own.
+    pub(crate) fn place_of_snapshots(&self, name: &str) -> Option<String> {
+        let place = self.snapshots.as_ref()?;
+        Some(if place.starts_with('/') {
+            format!("{}/{name}", place.trim_end_matches('/'))
+        } else {
+            place.clone()
+        })
+    }
+}
+
+/// Returns why the options do not go together.
+fn conflict(arguments: &Deploy, mode: Mode) -> Option<&'static str> {
+    let changes_more = arguments.snapshots.is_some()
+        || arguments.release.is_some()
+        || arguments.restore.is_some()
+        || arguments.replicas
+        || !arguments.unset.is_empty();
+    if arguments.print_stack && mode == Mode::Service {
+        Some("there is no stack, because this folder was not deployed with --swarm")
+    } else if arguments.back && changes_more {
+        Some(
+            "--back changes only the application: leave out --snapshots, --replicas, --release, --restore and --unset",
+        )
+    } else if arguments.restore.is_some() && !arguments.without.is_empty() {
+        Some("--restore needs all boards, because a missing one may still have the old state")
+    } else if arguments.snapshots.is_some() && arguments.unset.iter().any(|name| name == SNAPSHOTS) {
+        Some("give either --snapshots or --unset snapshots")
+    } else if arguments.replicas && arguments.unset.iter().any(|name| name == REPLICAS) {
+        Some("give either --replicas or --unset replicas")
+    } else {
+        None
+    }
+}
+
+/// Makes a name that Docker accepts for a stack and an image.
+pub(crate) fn name_from(text: &str) -> String {
+    text.to_ascii_lowercase()
+        .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
+        .trim_matches('-')
+        .to_owned()
+}
+
+/// Parses `NAME=value` as systemd does: it removes quotes around the value, and a `#` is a part of that.
+pub(crate) fn assignment(line: &str) -> Option<(String, String)> {
+    let (name, value) = line.split_once('=')?;
+    let name = name.trim();
+    let value = value.trim();
+    let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+    is_name(name).then(|| (name.to_owned(), inside('"').or(inside('\'')).unwrap_or(value).to_owned()))
+}
