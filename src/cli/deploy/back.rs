@@ -5,24 +5,21 @@
 //! boards, which use it again only if it has the FogFun that runs.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fs, io};
 
 use fogfun_core::admin::wording::{count, quoted};
 use fogfun_core::admin::{Rename, Status};
 use fogfun_module::Specification;
 
-use super::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
+use super::application::values::Values;
 use super::application::{Application, Origin};
 use super::board::calls::Call;
 use super::board::facts::{Binary, Facts, Kept, Slot, newest};
 use super::board::ssh::Ssh;
-use super::placement;
+use super::settings::Settings;
 use super::settings::membership::Membership;
-use super::settings::{Mode, Settings};
-use super::swarm::mounts::{PAGE_USERS, name_in_folder};
-use super::swarm::stack;
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
 
@@ -32,7 +29,7 @@ const OTHER_BINARY: &str = "The previous version has another binary, whose FogFu
                             Build your old code with the present FogFun, and run `fogfun deploy`.";
 
 /// A version that a board has sent.
-pub(super) struct Packed {
+pub(crate) struct Packed {
     directory: TemporaryDirectory,
     origin: Origin,
     kept_version: Option<String>,
@@ -96,55 +93,22 @@ impl Packed {
             variables: old.variables,
             membership: Membership::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
             snapshots: remembered.snapshots.clone(),
-            peers: placement::peers(settings, remembered.peers.as_deref(), boards),
-            has_replicas: self.path(stack::REPLICA_SECRET).exists(),
             ..Application::default()
         };
-        if settings.mode == Mode::Swarm {
-            application.outline.files = self.return_secrets()?;
-            application.ports = stack::ports_in(&self.text("stack.yaml"));
-        }
-        if has_mosquitto {
-            let before = remembered.broker.as_deref().or(old.broker.as_deref());
-            application.use_mosquitto(placement::broker(settings, name, before, boards));
-            // The devices keep their password.
-            let logins = self.text("logins");
-            application.logins =
-                logins.lines().filter(|it| !it.starts_with("devices:")).map(str::to_owned).collect();
-            if let Some(password) = remembered.files.get(DEVICES_PASSWORD) {
-                fs::write(application.folder.join(DEVICES_PASSWORD), password)?;
-            }
-        }
+        let backend = settings.mode.backend();
+        backend.unpack(self, &mut application, settings, remembered, boards)?;
+        backend.complete(&mut application, settings, remembered, boards);
         application.note_removed_broker(remembered);
         application.share_variables(&self.text("app/module.yaml"), settings.mode, boards);
         Ok(application)
     }
 
-    /// Moves the secrets of a stack into the folder, and returns their paths there.
-    fn return_secrets(&self) -> io::Result<Vec<PathBuf>> {
-        let mounts = self.text("mounts");
-        let mut secrets = Vec::new();
-        for (file, target) in mounts.lines().filter_map(|line| line.split_once(' ')) {
-            // The page's users belong to no version, so the boards' present list counts, or none.
-            if let Some((file, name)) = name_in_folder(file).zip(name_in_folder(target))
-                && name != PAGE_USERS
-            {
-                fs::rename(self.path(file), self.path("app").join(name))?;
-                secrets.push(PathBuf::from(name));
-            }
-        }
-        if self.path(stack::ACCESS_FILE).exists() && self.text(stack::ACCESS_FILE) != ALL_TOPICS {
-            fs::rename(self.path(stack::ACCESS_FILE), self.path("app").join(ACCESS_LIST))?;
-        }
-        Ok(secrets)
-    }
-
     /// A missing file has no text.
-    fn text(&self, name: &str) -> String {
+    pub(super) fn text(&self, name: &str) -> String {
         String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
     }
 
-    fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+    pub(super) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.directory.path.join(name)
     }
 }

@@ -6,19 +6,17 @@ use super::application::Application;
 use super::application::outline::Outline;
 use super::application::release::{ARCHITECTURES, Files};
 use super::application::values::DEVICES_PASSWORD;
-use super::board::facts::{Facts, Role, manager};
+use super::board::facts::{Facts, Role};
 use super::board::ssh::pasteable;
 use super::service::sdk::PROTOBUF;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
-use super::settings::{Mode, SNAPSHOTS, Settings};
+use super::settings::{SNAPSHOTS, Settings};
 
-/// Chosen: two versions with their packages, and the node's log.
-const SERVICE_MIB_MIN: u64 = 200;
-/// Chosen: the image with Python unpacks to about 130 MiB for each of three architectures.
-const SWARM_MIB_MIN: u64 = 700;
-const SET_ASIDE: &str =
+pub(super) const SET_ASIDE: &str =
     "sudo systemctl disable --now fogfun && sudo mv /var/lib/fogfun /var/lib/fogfun.$(date +%s)";
+pub(super) const UNKNOWN_SYSTEM: &str = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64. \
+                                         docs/reference/install.md has other ways.";
 
 pub(super) fn problems(
     settings: &Settings,
@@ -26,20 +24,16 @@ pub(super) fn problems(
     files: &Files,
     boards: &[Facts],
 ) -> Vec<String> {
-    let mut checks = Checks { settings, application, boards, problems: Vec::new() };
+    let mut checks = Checks { settings, application, files, boards, problems: Vec::new() };
     checks.addresses();
     for board in boards {
         checks.machine(board);
-        checks.installation(board);
     }
-    checks.packages();
-    checks.files(files);
-    // A board that does not answer would look like one that the user has left out.
-    if boards.len() == settings.present().count() {
+    checks.programs();
+    settings.mode.backend().check(&mut checks);
+    if checks.have_all_answered() {
         checks.cluster();
-        checks.swarm();
         checks.absence();
-        checks.restore();
     }
     checks.problems
 }
@@ -71,13 +65,7 @@ pub(super) fn of_variables(
             return Err(format!("--unset {name}: remove that file from this folder first."));
         }
     }
-    match own.iter().find(|(_, value)| value.contains('\n')) {
-        Some((name, _)) if settings.mode == Mode::Swarm => Err(format!(
-            "{VARIABLES_FILE}: Docker takes no value of several lines. Put that of {name} into a file, such as one \
-             whose name ends in .key."
-        )),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Refuses a board of another site. The boards of the application's own folder may become a site once that
@@ -118,14 +106,29 @@ pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -
     ))
 }
 
-struct Checks<'c> {
-    settings: &'c Settings,
-    application: &'c Application,
-    boards: &'c [Facts],
+/// Collects problems. A back end calls the public checks with its own limits and remedies.
+pub(crate) struct Checks<'c> {
+    pub(crate) settings: &'c Settings,
+    pub(crate) application: &'c Application,
+    files: &'c Files,
+    pub(crate) boards: &'c [Facts],
     problems: Vec<String>,
 }
 
-impl Checks<'_> {
+/// How a user builds the file with FogFun that some boards lack.
+pub(crate) struct ReleaseAdvice {
+    pub(crate) kind: &'static str,
+    /// The folder below `target` in which the file appears.
+    pub(crate) folder: &'static str,
+    pub(crate) command: String,
+}
+
+impl<'c> Checks<'c> {
+    /// A board that does not answer would look like one that the user has left out.
+    pub(crate) fn have_all_answered(&self) -> bool {
+        self.boards.len() == self.settings.present().count()
+    }
+
     fn addresses(&mut self) {
         if self.settings.boards.len() == 1 {
             return;
@@ -144,19 +147,15 @@ impl Checks<'_> {
     }
 
     fn machine(&mut self, board: &Facts) {
-        let is_swarm = self.settings.mode == Mode::Swarm;
-        if !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian))
-            || !is_swarm && !board.has("systemd")
-        {
-            let text = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64";
-            self.add(board, &format!("{text}. docs/reference/install.md has other ways."), "");
+        if !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian)) {
+            self.add(board, UNKNOWN_SYSTEM, "");
         }
-        let mib_min = if is_swarm { SWARM_MIB_MIN } else { SERVICE_MIB_MIN };
-        if let Some(free_mib) = board.free_mib
-            && free_mib < mib_min
-        {
-            let text = format!("has {free_mib} MiB free, and needs {mib_min}. This may free enough:");
-            self.add(board, &text, "sudo apt clean && sudo journalctl --vacuum-size=20M");
+        if board.is_ancient {
+            let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a time:\n    \
+                        1. Take the steps for your build in docs/reference/upgrade.md, which also says which board goes first.\n    \
+                        2. Stop the service, and copy /var/lib/fogfun as your way back.\n    \
+                        3. Copy the new package to the board, and run: sudo apt install ./fogfun_*.deb";
+            self.add(board, text, "");
         }
         let first = self.boards.iter().find(|other| other.address() == board.address());
         if let Some(first) = first.filter(|first| !std::ptr::eq(*first, board)) {
@@ -176,45 +175,35 @@ impl Checks<'_> {
         }
     }
 
-    fn installation(&mut self, board: &Facts) {
+    pub(crate) fn free_space(&mut self, mib_min: u64) {
+        for board in self.boards {
+            if let Some(free_mib) = board.free_mib
+                && free_mib < mib_min
+            {
+                let text = format!("has {free_mib} MiB free, and needs {mib_min}. This may free enough:");
+                self.add(board, &text, "sudo apt clean && sudo journalctl --vacuum-size=20M");
+            }
+        }
+    }
+
+    /// `removal` returns the command that removes the application with this name.
+    pub(crate) fn other_application(&mut self, removal: fn(&str) -> String) {
         let name = &self.application.name;
-        if let Some(other) = board.names.first()
-            && !board.names.contains(name)
-        {
-            let text = format!(
-                "has the application `{other}`, and this is `{name}`. If they are the same, write name={other} into \
-                 deploy.conf.\nTo remove the other one, and keep its state:"
-            );
-            let remove = match self.settings.mode {
-                Mode::Service => {
-                    format!("{SET_ASIDE}; sudo fogfun uninstall; sudo mv /etc/fogfun/module.yaml{{,.old}}")
-                }
-                Mode::Swarm => format!("sudo docker stack rm {other}; sudo rm -rf /opt/fogfun/deploy"),
-            };
-            self.add(board, &text, &remove);
-        } else if board.swarm.is_by_hand {
-            let text = "runs a stack that was deployed by hand. Remove it first; its state and its key stay:";
-            self.add(board, text, &format!("sudo docker stack rm {name}"));
-        }
-        if self.settings.mode == Mode::Swarm && board.has_other_mode {
-            let text = "has the state of a service, which a Swarm would not use. Leave out --swarm, or set it aside:";
-            self.add(board, text, SET_ASIDE);
-        }
-        if board.is_ancient {
-            let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a time:\n    \
-                        1. Take the steps for your build in docs/reference/upgrade.md, which also says which board goes first.\n    \
-                        2. Stop the service, and copy /var/lib/fogfun as your way back.\n    \
-                        3. Copy the new package to the board, and run: sudo apt install ./fogfun_*.deb";
-            self.add(board, text, "");
+        for board in self.boards {
+            if let Some(other) = board.names.first()
+                && !board.names.contains(name)
+            {
+                let text = format!(
+                    "has the application `{other}`, and this is `{name}`. If they are the same, write name={other} into \
+                     deploy.conf.\nTo remove the other one, and keep its state:"
+                );
+                self.add(board, &text, &removal(other));
+            }
         }
     }
 
     /// Gives one command that installs what any board lacks.
-    fn packages(&mut self) {
-        let needs = match self.settings.mode {
-            Mode::Swarm => vec!["docker.io"],
-            Mode::Service => [&["adduser", "procps"], &self.application.needs[..]].concat(),
-        };
+    pub(crate) fn packages(&mut self, needs: &[&str]) {
         let mut missing = Vec::new();
         let mut commands = Vec::new();
         for board in self.boards {
@@ -245,44 +234,30 @@ impl Checks<'_> {
         }
     }
 
-    fn files(&mut self, files: &Files) {
-        let is_swarm = self.settings.mode == Mode::Swarm;
-        let is_rust = self.application.package.is_some();
+    fn programs(&mut self) {
+        if self.application.package.is_none() {
+            return;
+        }
+        for architecture in self.architectures(|board| self.files.program_for(board).is_none()) {
+            let text = "answered too late for the build. Run the command again.";
+            self.problems.push(format!("A board with {architecture} has {text}"));
+        }
+    }
+
+    /// Requires a FogFun for each board that has none. `advice` gets the clone and the missing architectures.
+    pub(crate) fn release(&mut self, advice: impl Fn(&str, &[&str]) -> ReleaseAdvice) {
+        let files = self.files;
         // A new board must be able to read what the others store.
         let oldest = self.boards.iter().filter(|board| board.has("fogfun")).map(|board| &board.build).min();
-        let lacks_fogfun = |board: &Facts| {
+        let missing = self.architectures(|board| {
             !board.has("fogfun") && files.upgrade_for(board).is_none_or(|file| Some(&file.build) < oldest)
-        };
-        let mut used = Vec::new();
-        let mut missing = Vec::new();
-        for architecture in &ARCHITECTURES {
-            let boards = || self.boards.iter().filter(|board| board.has_architecture(architecture.debian));
-            used.extend(boards().next().map(|_| architecture.debian));
-            if (is_swarm || !is_rust) && boards().any(lacks_fogfun) {
-                missing.push(architecture.debian);
-            }
-            if is_rust && boards().any(|board| files.program_for(board).is_none()) {
-                let text = "answered too late for the build. Run the command again.";
-                self.problems.push(format!("A board with {} has {text}", architecture.debian));
-            }
-        }
+        });
         if missing.is_empty() {
             return;
         }
         let clone =
             files.clone.as_ref().map_or_else(|| "CLONE".to_owned(), |clone| quoted(&clone.to_string_lossy()));
-        let (kind, folder, command) = if is_swarm {
-            // One file has the images of all architectures.
-            let version = env!("CARGO_PKG_VERSION");
-            (
-                "image",
-                "dist",
-                format!("{clone}/cross/release --install --only {} {version}", used.join(" --only ")),
-            )
-        } else {
-            let build = format!("{clone}/cross/package --install ");
-            ("package", "debian", build.clone() + &missing.join(&format!(" && {build}")))
-        };
+        let ReleaseAdvice { kind, folder, command } = advice(&clone, &missing);
         let mut text = format!(
             "No current {kind} of FogFun for {} was found. Build it in your clone of FogFun:\n    {command}",
             missing.join(", ")
@@ -293,6 +268,13 @@ impl Checks<'_> {
             );
         }
         self.problems.push(text);
+    }
+
+    /// Returns the architectures of the boards that `is_meant` selects.
+    pub(crate) fn architectures(&self, is_meant: impl Fn(&Facts) -> bool) -> Vec<&'static str> {
+        let is_used =
+            |name: &&str| self.boards.iter().any(|board| board.has_architecture(name) && is_meant(board));
+        ARCHITECTURES.iter().map(|architecture| architecture.debian).filter(is_used).collect()
     }
 
     fn cluster(&mut self) {
@@ -336,28 +318,6 @@ impl Checks<'_> {
         }
     }
 
-    fn swarm(&mut self) {
-        let boards = self.boards;
-        let manager = &boards[manager(boards)];
-        let up = || manager.swarm.machines.iter().filter(|machine| machine.is_up);
-        for board in boards.iter().filter(|board| board.swarm.id.is_some()) {
-            if !up().any(|machine| machine.is(board)) {
-                let text = format!(
-                    "is in a Swarm, but not up in one that {} manages. To see its state:",
-                    manager.login
-                );
-                self.add(board, &text, "sudo docker node ls");
-            }
-        }
-        let unnamed = up().filter(|machine| !boards.iter().any(|board| machine.is(board)));
-        for machine in unnamed.skip(self.settings.absent.len()) {
-            let host = &machine.hostname;
-            let text =
-                format!("is in a Swarm with {host}, and the stack runs on every machine. Name all of them.");
-            self.add(manager, &text, "");
-        }
-    }
-
     fn absence(&mut self) {
         let count = self.settings.boards.len();
         if !self.settings.absent.is_empty() && self.boards.iter().all(|board| board.boards != Some(count)) {
@@ -367,41 +327,20 @@ impl Checks<'_> {
         }
     }
 
-    /// The state of an unfinished restore of the same snapshot is no obstacle.
-    fn restore(&mut self) {
+    /// Returns the boards whose state prevents `--restore`. That of an unfinished restore of the same
+    /// snapshot does not.
+    pub(crate) fn boards_that_prevent_restore(&self) -> Vec<&'c Facts> {
         let snapshot = &self.settings.restore;
         let name = &self.application.name;
-        if snapshot.is_none()
-            || self.boards.iter().any(|board| board.restored == *snapshot && board.has_state(name))
-        {
-            return;
+        let is_begun = self.boards.iter().any(|board| board.restored == *snapshot && board.has_state(name));
+        if snapshot.is_none() || is_begun || !self.have_all_answered() {
+            return Vec::new();
         }
-        let has_state = |board: &&Facts| board.has_state(name) || board.swarm.stack.is_some();
-        let with_state: Vec<&Facts> = self.boards.iter().filter(has_state).collect();
-        let text = "has state, and a restore never replaces that.";
-        if self.settings.mode == Mode::Service {
-            for board in with_state {
-                self.add(board, &format!("{text} To set it aside:"), SET_ASIDE);
-            }
-        } else if let Some(first) = with_state.first() {
-            let containers = format!("sudo docker ps -aq --filter volume={name}_data");
-            let remove =
-                format!("{containers} | xargs -r sudo docker rm -f; sudo docker volume rm {name}_data");
-            let mut commands = vec![
-                format!("fogfun snapshot create - --on {} > before.snapshot", quoted(&first.login)),
-                pasteable(&first.login, &format!("sudo docker stack rm {name}")),
-            ];
-            commands.extend(with_state.iter().map(|board| pasteable(&board.login, &remove)));
-            self.add(
-                first,
-                &format!("{text} To save it, and delete it:\n    {}", commands.join("\n    ")),
-                "",
-            );
-        }
+        self.boards.iter().filter(|board| board.has_state(name) || board.swarm.stack.is_some()).collect()
     }
 
     /// Adds a sentence about a board, and the command that mends it there unless that is empty.
-    fn add(&mut self, board: &Facts, text: &str, command: &str) {
+    pub(crate) fn add(&mut self, board: &Facts, text: &str, command: &str) {
         let remedy = if command.is_empty() {
             String::new()
         } else {

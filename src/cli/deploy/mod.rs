@@ -3,20 +3,21 @@
 //! ```text
 //! settings ─► survey ─► build ─► source ─► checks ─► bundle ─► plan ─► rollout ─► observation ─► report
 //!               ▲                                                         │
-//!           survey.sh ◄───────────────────── ssh, calls ──► service.sh, swarm.sh
+//!               └──────────────── board: ssh, calls and scripts ◄─────────┘
 //! ```
 //! `update` leads through these parts, of which `checks` and `plan` are pure. The command remembers no
 //! progress: each run surveys the boards, and plans what is left. So the same command finishes a run that was
-//! interrupted. `fleet` makes one such run for each site.
+//! interrupted. `fleet` makes one such run for each site. `backend` has all that differs between services
+//! and a Swarm.
 
 mod application;
 mod back;
+mod backend;
 mod board;
 mod checks;
 mod console;
 mod fleet;
 pub(super) mod on;
-mod placement;
 mod restore;
 mod rollout;
 mod service;

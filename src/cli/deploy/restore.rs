@@ -14,7 +14,7 @@ use super::settings::Settings;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
 
-pub(super) enum Snapshot {
+pub(crate) enum Snapshot {
     Here(PathBuf),
     /// A file on the first board, or in a bucket. That board verifies it.
     There(String),

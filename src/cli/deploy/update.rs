@@ -23,8 +23,8 @@ use super::rollout::plan::{self, Goal, Step};
 use super::rollout::report;
 use super::rollout::watch::Baseline;
 use super::rollout::{Halt, Rollout};
+use super::settings::Settings;
 use super::settings::site::Site;
-use super::settings::{Mode, Settings};
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure};
 
@@ -49,7 +49,7 @@ pub(super) fn run(
 ) -> Result<Outcome, Failure> {
     let written = Settings::read(site)?;
     let settings = written.clone().with(arguments, ssh::is_named).map_err(Failure::usage)?;
-    let ssh = Ssh::new(settings.mode, console, passwords)?;
+    let ssh = Ssh::new(Some(settings.mode), console, passwords)?;
     if let (true, Some(login)) = (arguments.print_stack, settings.present().next()) {
         ssh.console.say(&ssh.ask(login, &Call::PrintStack)?);
         return Ok(Outcome::Unchanged(Exit::Done));
@@ -105,7 +105,7 @@ fn survey_of(
     passwords: Arc<Passwords>,
 ) -> Result<Survey, Failure> {
     let settings = Settings::read(site)?.with(arguments, ssh::is_named).map_err(Failure::usage)?;
-    Survey::take(&Ssh::new(settings.mode, console, passwords)?, &settings)
+    Survey::take(&Ssh::new(Some(settings.mode), console, passwords)?, &settings)
 }
 
 /// `written` are the settings of the last run.
@@ -161,11 +161,8 @@ fn advice_for_misspelt_site(site: &Site, arguments: &Deploy, survey: &Survey) ->
 }
 
 fn load(arguments: &Deploy, ssh: &Ssh, settings: &Settings, survey: &Survey) -> Result<Source, Failure> {
-    // All further advice would be that for services.
-    if settings.mode == Mode::Service
-        && let Some(board) = survey.boards.iter().find(|board| board.has_other_mode)
-    {
-        return Err(refusal(&[format!("{} runs FogFun in a Swarm. Add --swarm.", board.login)]));
+    if let Some(problem) = settings.mode.backend().refusal(&survey.boards) {
+        return Err(refusal(&[problem]));
     }
     let has_home = !Settings::read(&Site::default())?.boards.is_empty();
     if let Some(problem) = checks::of_site(settings, has_home, &survey.boards) {
@@ -267,7 +264,7 @@ impl<'u> Update<'u> {
                 console.say(&step.action.describe(&boards[board], &self.files));
             }
         }
-        report::warn(console, &self.goal, boards);
+        report::warn(console, self.settings, &self.goal, boards);
         console.say("Nothing was changed.");
     }
 }

@@ -24,28 +24,23 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use fogfun_host::cluster::key::ClusterKey;
-use fogfun_host::users::random_password;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::outline::{Outline, name_of};
 use super::release::Files;
 use super::tree::{entries, files_in};
-use super::values::{self, ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
+use super::values::{self, DEVICES_PASSWORD, Values};
 use super::{Application, Origin};
 use crate::cli::Failure;
 use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::settings::env_file::VARIABLES_FILE;
 use crate::cli::deploy::settings::site::{SETTINGS_FILE, SITES, Site};
-use crate::cli::deploy::settings::{Mode, Settings};
-use crate::cli::deploy::swarm::mounts::target_of;
-use crate::cli::deploy::swarm::stack::{self, Stack};
 use crate::cli::install::copy;
 use crate::cli::temporary::TemporaryDirectory;
 
 /// The boards compare this file of their folders, so `status` names one that has missed a deployment.
-const MARK: &str = ".deployed";
-const RUST_DOCKERFILE: &str = "FROM fogfun-python\nCOPY --chown=10001:10001 .program /fogfun\nCOPY --chown=10001:10001 . /etc/fogfun/\n";
+pub(crate) const MARK: &str = ".deployed";
 
 pub(crate) struct Bundle {
     directory: TemporaryDirectory,
@@ -57,7 +52,9 @@ pub(crate) struct Bundle {
     /// The paths of the folder's files, including the secret ones.
     folder: BTreeSet<String>,
     /// The files with lists of users.
-    unversioned: Vec<PathBuf>,
+    pub(crate) unversioned: Vec<PathBuf>,
+    /// The password for devices that the folder or the boards have.
+    pub(crate) password_of_devices: Option<String>,
 }
 
 impl Bundle {
@@ -85,9 +82,10 @@ impl Bundle {
             values,
             folder: BTreeSet::new(),
             unversioned: Vec::new(),
+            password_of_devices: None,
         };
         fs::create_dir_all(bundle.path("bin"))?;
-        let of_devices = bundle.add_folder(&settings.site, application, kept)?;
+        bundle.password_of_devices = bundle.add_folder(&settings.site, application, kept)?;
         for program in boards.iter().filter_map(|board| files.program_for(board)) {
             fs::copy(&program.path, bundle.path("bin").join(program.architecture))?;
         }
@@ -95,10 +93,7 @@ impl Bundle {
             "variables",
             &values::encode(&application.variables, &application.derived, settings.mode),
         )?;
-        match settings.mode {
-            Mode::Service => bundle.add_for_service(settings, application, boards)?,
-            Mode::Swarm => bundle.add_for_swarm(settings, application, of_devices, boards)?,
-        }
+        settings.mode.backend().pack(&mut bundle, settings, application, boards)?;
         bundle.folder.extend(bundle.files_of_folder().into_iter().map(|(name, _)| name));
         bundle.folder.extend(bundle.values.files.keys().cloned());
         if let Origin::Running { version } = &application.origin {
@@ -214,156 +209,20 @@ impl Bundle {
         Ok(())
     }
 
-    fn add_for_service(
-        &mut self,
-        settings: &Settings,
-        application: &Application,
-        boards: &[Facts],
-    ) -> io::Result<()> {
-        self.unversioned = application.user_lists.keys().map(|name| self.path("app").join(name)).collect();
-        self.version = self.digest_of_version(&settings.name, application)?;
-        for (name, path) in self.files_of_folder() {
-            if application.outline.is_secret(&name) && path.metadata()?.len() > 0 {
-                self.values.files.insert(name, fs::read(path)?);
-            }
-        }
-        if let Some(sdk) = &application.sdk {
-            sdk.copy_to(&self.path("sdk"))?;
-        }
-        if application.peers.is_some() {
-            self.add_secret("cluster-key", &ClusterKey::random()?.text(), boards)?;
-        }
-        Ok(())
-    }
-
-    fn add_for_swarm(
-        &mut self,
-        settings: &Settings,
-        application: &Application,
-        of_devices: Option<String>,
-        boards: &[Facts],
-    ) -> Result<(), Failure> {
-        // This password is also the salt of every digest, so that none gives a weak password away.
-        let password = self.add_secret("mqtt-password", &random_password()?, boards)?;
-        if application.has_replicas {
-            self.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
-        }
-        let mut stack = Stack { secrets: self.move_secrets(application)?, ..Stack::default() };
-        self.complete_context(application)?;
-        if application.mosquitto.is_some() {
-            self.add_mosquitto(application, &password, of_devices, boards)?;
-            stack.broker = Some(self.digest(&["mosquitto", "logins"], &password)?);
-        }
-        self.write(&format!("app/{MARK}"), &self.digest(&["app"], "")?)?;
-        // A change of the node's service must change its image's tag too.
-        let without_digests = Stack { secrets: stack.secrets.clone(), ..Stack::default() };
-        let without_digests = without_digests.whole(settings, application).to_string();
-        self.version = self.digest_of_version(&without_digests, application)?;
-        stack.node = self.digest(&["secrets", "variables", "mqtt-password"], &without_digests)?;
-        self.stack = Some(stack.digest());
-        self.write("stack.yaml", &format!("{:#}\n", stack.whole(settings, application)))?;
-        self.write("broker.yaml", &format!("{:#}\n", stack.with_broker_only(settings)))?;
-        let mosquitto = if stack.broker.is_some() { stack::IMAGE_OF_MOSQUITTO } else { "" };
-        let line = format!(
-            "name={} snapshots={} image={} mosquitto={mosquitto} logins={}\n",
-            settings.name,
-            application.snapshots.as_deref().unwrap_or_default(),
-            stack.image(settings),
-            stack.of_broker(settings, "logins")
-        );
-        self.write("settings", &line)?;
-        Ok(())
-    }
-
-    /// Moves the secrets out of the image's context. Returns each with its path in the container.
-    fn move_secrets(&mut self, application: &Application) -> io::Result<Vec<(String, String)>> {
-        let mut secrets = vec![("mqtt-password".to_owned(), "/run/secrets/mqtt-password".to_owned())];
-        fs::create_dir(self.path("secrets"))?;
-        for (name, path) in self.files_of_folder() {
-            let is_secret = application.outline.is_secret(&name);
-            // Docker refuses an empty secret.
-            if is_secret && path.metadata()?.len() > 0 {
-                let file = format!("secrets/{}", secrets.len());
-                secrets.push((file.clone(), target_of(&name)));
-                if application.user_lists.contains_key(&name) {
-                    self.unversioned.push(self.path(&file));
-                }
-                self.values.files.insert(name, fs::read(&path)?);
-                fs::rename(&path, self.path(&file))?;
-            }
-        }
-        if application.has_replicas {
-            secrets.push((stack::REPLICA_SECRET.to_owned(), stack::REPLICA_SECRET_TARGET.to_owned()));
-        }
-        let line = |(file, target): &(String, String)| format!("{file} {target}\n");
-        self.write("mounts", &secrets.iter().map(line).collect::<String>())?;
-        Ok(secrets)
-    }
-
-    fn complete_context(&self, application: &Application) -> io::Result<()> {
-        if let Some(module) = &application.module {
-            self.write("app/module.yaml", module)?;
-        }
-        let dockerfile = match application.package {
-            Some(_) => RUST_DOCKERFILE,
-            None if application.needs.contains(&"npm") => {
-                include_str!("../../templates/javascript.Dockerfile")
-            }
-            None => include_str!("../../templates/python.Dockerfile"),
-        };
-        for (name, text) in [("app/Dockerfile", dockerfile), ("app/requirements.txt", "")] {
-            if !self.path(name).exists() {
-                self.write(name, text)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn add_mosquitto(
-        &mut self,
-        application: &Application,
-        password: &str,
-        of_devices: Option<String>,
-        boards: &[Facts],
-    ) -> Result<(), Failure> {
-        fs::create_dir(self.path("mosquitto"))?;
-        for (_, file, text) in stack::MOSQUITTO_CONFIGS {
-            self.write(file, text)?;
-        }
-        self.write(stack::ACCESS_FILE, ALL_TOPICS)?;
-        if fs::rename(self.path("app").join(ACCESS_LIST), self.path(stack::ACCESS_FILE)).is_ok() {
-            self.values.files.insert(ACCESS_LIST.to_owned(), fs::read(self.path(stack::ACCESS_FILE))?);
-        }
-        let of_devices = match of_devices {
-            Some(chosen) => self.add_secret(DEVICES_PASSWORD, chosen.trim(), &[])?,
-            None => self.add_secret(DEVICES_PASSWORD, &random_password()?, boards)?,
-        };
-        self.values.files.insert(DEVICES_PASSWORD.to_owned(), format!("{of_devices}\n").into());
-        let mut logins = String::new();
-        for login in
-            application.logins.iter().chain(&[format!("fogfun:{password}"), format!("devices:{of_devices}")])
-        {
-            if logins.lines().all(|known| known.split(':').next() != login.split(':').next()) {
-                logins += &format!("{login}\n");
-            }
-        }
-        Ok(self.write("logins", &logins)?)
-    }
-
     /// Adds the secret that a board has under this name, or else the new one, and returns it.
-    fn add_secret(&self, name: &str, new: &str, boards: &[Facts]) -> io::Result<String> {
+    pub(crate) fn add_secret(&self, name: &str, new: &str, boards: &[Facts]) -> io::Result<String> {
         let secret = boards.iter().find_map(|board| board.secret(name)).unwrap_or(new);
         self.write(name, &format!("{secret}\n"))?;
         Ok(secret.to_owned())
     }
 
     /// Returns a digest of `text`, and of the files with these names or below them.
-    fn digest(&self, names: &[&str], text: &str) -> io::Result<String> {
+    pub(crate) fn digest(&self, names: &[&str], text: &str) -> io::Result<String> {
         self.digest_of(names.iter().flat_map(|name| files_in(&self.path(name))), text)
     }
 
     /// Returns a digest of `text`, of the site, and of all files so far that belong to the version.
-    fn digest_of_version(&self, text: &str, application: &Application) -> io::Result<String> {
+    pub(crate) fn digest_of_version(&self, text: &str, application: &Application) -> io::Result<String> {
         self.digest_of(
             files_in(&self.path("")).into_iter().filter(|path| !self.unversioned.contains(path)),
             &format!("{text}{}", application.membership.text()),
@@ -381,17 +240,17 @@ impl Bundle {
     }
 
     /// Returns each file of the folder, by its name there.
-    fn files_of_folder(&self) -> Vec<(String, PathBuf)> {
+    pub(crate) fn files_of_folder(&self) -> Vec<(String, PathBuf)> {
         let app = self.path("app");
         let name = |path: &Path| path.strip_prefix(&app).unwrap_or(path).to_string_lossy().into_owned();
         files_in(&app).into_iter().map(|path| (name(&path), path)).collect()
     }
 
-    fn write(&self, name: &str, text: &str) -> io::Result<()> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> io::Result<()> {
         fs::write(self.path(name), text)
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path.join("bundle").join(name)
     }
 }

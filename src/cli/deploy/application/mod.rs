@@ -24,21 +24,18 @@ use self::difference::{Difference, Effect};
 use self::outline::{CREDENTIALS, Outline};
 use self::users::{UserList, UserLists};
 use self::values::{REMOVED_BROKER, Values};
+use super::backend::Mode;
 use super::board::facts::{Facts, newest};
-use super::placement;
 use super::service::sdk::{PROTOBUF, Sdk};
 use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
 use super::settings::membership::Membership;
-use super::settings::{Mode, Settings, name_from};
-use super::swarm::mounts::PAGE_USERS;
+use super::settings::{Settings, name_from};
+use super::swarm::broker::{self, OF_STACK, lacks_login, with_login};
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Failure, cargo};
 use crate::loading::module_file::ModuleFile;
 use crate::loading::review::{Review, keep_declarations};
-
-/// The node's login at the Mosquitto of the stack.
-const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
 
 #[derive(Default)]
 pub(crate) struct Application {
@@ -111,7 +108,6 @@ impl Application {
             package: package(),
             needs: needs(),
             variables: kept.variables.clone().into_iter().chain(own).collect(),
-            peers: placement::peers(settings, kept.peers.as_deref(), boards),
             has_replicas: settings.has_replicas || kept.has_replicas,
             ..Self::default()
         };
@@ -119,7 +115,7 @@ impl Application {
         let review = application.import(&source, boards)?;
         let (file, text) = source.with(&review.wiring);
         let may_bring_broker =
-            settings.mode == Mode::Swarm && application.variable("BROKER", boards).is_none();
+            settings.mode.properties().offers_broker && application.variable("BROKER", boards).is_none();
         if may_bring_broker {
             application.derived.insert("BROKER".to_owned(), OF_STACK.to_owned());
         }
@@ -147,7 +143,7 @@ impl Application {
         application.read_files(module, settings, kept)?;
         application.derived.clear();
         if needs_mosquitto {
-            application.use_mosquitto(placement::broker(
+            application.use_mosquitto(broker::address(
                 settings,
                 &application.name,
                 kept.broker.as_deref(),
@@ -156,9 +152,7 @@ impl Application {
         }
         application.note_removed_broker(kept);
         application.share_variables(&text, settings.mode, boards);
-        if settings.mode == Mode::Service && application.needs.contains(&PROTOBUF) {
-            application.sdk = Sdk::find(boards);
-        }
+        settings.mode.backend().complete(&mut application, settings, kept, boards);
         Ok(application)
     }
 
@@ -217,7 +211,7 @@ impl Application {
         // A new card may not have its time zone yet.
         let (old, new): (Vec<_>, Vec<_>) = boards.iter().partition(|board| board.has_application());
         for (name, value) in old.iter().chain(&new).flat_map(|board| board.variables.iter().rev()) {
-            let is_missing = mode == Mode::Swarm
+            let is_missing = mode.properties().is_contained
                 || text.contains(&format!("${{{name}")) && !boards.iter().all(|board| has(board, name));
             if is_missing && !self.variables.contains_key(name) {
                 self.derived.entry(name.clone()).or_insert_with(|| value.clone());
@@ -270,7 +264,7 @@ impl Application {
     }
 
     fn merge_users(&mut self, settings: &Settings, kept: &Values, boards: &[Facts]) -> Result<(), String> {
-        let of_page = (settings.mode == Mode::Swarm).then(|| PAGE_USERS.to_owned());
+        let of_page = settings.mode.properties().page_users.map(str::to_owned);
         for name in self.outline.users_file.clone().into_iter().chain(of_page) {
             let of_boards =
                 if settings.unset.contains(&name) { None } else { UserList::of_boards(&name, boards) };
@@ -303,7 +297,8 @@ impl Application {
         let mut has_foreign_file = false;
         for path in &self.outline.files {
             if path.is_absolute() {
-                has_foreign_file |= settings.mode == Mode::Service || path.starts_with("/run/secrets");
+                has_foreign_file |=
+                    !settings.mode.properties().is_contained || path.starts_with("/run/secrets");
             } else if path.components().any(|part| part == Component::ParentDir) {
                 return Err(format!(
                     "{}: the boards get only this folder, so move the file into it.",
@@ -327,8 +322,6 @@ impl Application {
 
 const NO_PROGRAM: &str = "Replicas run Python classes or an endpoint's `program`, and this application has neither.\n\
                           Add `--unset replicas`. Functions in Rust use all boards without them.";
-/// Stands for the address of the stack's Mosquitto while the module is examined.
-const OF_STACK: &str = "mosquitto.invalid";
 
 fn read_users(path: &Path) -> Result<Option<UserList>, String> {
     let bytes = match fs::read(path) {
@@ -352,25 +345,6 @@ pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> 
         "warning: no endpoint serves `{function}`, and this folder has no Cargo.toml, so the boards get no code \
          for it. If it is in Rust, deploy the folder of its Cargo package. `fogfun new --rust` writes one."
     ))
-}
-
-fn lacks_login(module: &Specification) -> bool {
-    module.at_brokers.iter().any(|session| session.broker.host == OF_STACK && session.user.is_none())
-}
-
-/// Adds [`LOGIN`] before each key `address` whose line uses `${BROKER}`, in a block or between braces.
-pub(crate) fn with_login(module: &str) -> String {
-    let mut text = String::new();
-    for line in module.lines() {
-        match line.split_once("address:") {
-            Some((before, value)) if value.contains("${BROKER") => {
-                let gap = if before.trim().is_empty() { format!("\n{before}") } else { ", ".to_owned() };
-                text += &format!("{before}{}{gap}address:{value}\n", LOGIN.join(&gap));
-            }
-            _ => text += &format!("{line}\n"),
-        }
-    }
-    text
 }
 
 /// Names an application after the namespace of its first ingress or egress.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use fogfun_module::{App, OwnDocuments, Specification};
 
 use super::values;
+use crate::cli::deploy::backend::Mode;
 use crate::cli::deploy::board::facts::Facts;
-use crate::cli::deploy::settings::Mode;
 use crate::loading::module_file::OBJECTS_MARK;
 
 /// The directory in which systemd offers the service its credentials.
@@ -51,9 +51,9 @@ impl Outline {
         let text = deployed.module.clone().unwrap_or_else(|| App::document("app.py"));
         let has_wiring = App::named_in(&text).is_some() || wiring.contains(OBJECTS_MARK);
         let text = if has_wiring { OwnDocuments::of(&text).join(&text, wiring) } else { text };
-        let own = values::decode(deployed.variables.as_deref().unwrap_or_default(), mode).unwrap_or_default();
+        let own = mode.backend().decode_variables(deployed.variables.as_deref().unwrap_or_default());
         let mut variables = vec![(CREDENTIALS.0.to_owned(), CREDENTIALS.1.to_owned())];
-        variables.extend(board.variables.iter().cloned().chain(own));
+        variables.extend(board.variables.iter().cloned().chain(own.unwrap_or_default()));
         let variable = |name: &str| variables.iter().rfind(|(known, _)| known == name).map(|it| it.1.clone());
         Specification::parse("module.yaml", &text, &variable).map(Self::of).unwrap_or_default()
     }

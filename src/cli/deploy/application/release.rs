@@ -1,18 +1,15 @@
 //! Finds the files that were built for the boards: FogFun's packages or image.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use serde_json::Value;
 
 use super::Application;
 use super::tree::entries;
 use crate::cli::deploy::board::facts::Facts;
-use crate::cli::deploy::settings::{Mode, Settings};
+use crate::cli::deploy::settings::Settings;
 
 pub(crate) struct Architecture {
     pub(crate) debian: &'static str,
-    docker: &'static str,
+    pub(crate) docker: &'static str,
     /// Rust's targets. `deploy` builds for the first.
     pub(crate) triples: [&'static str; 2],
     /// The C compiler for that target.
@@ -82,36 +79,9 @@ pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec
     for architecture in &ARCHITECTURES {
         let built = |path, build| Built { path, architecture: architecture.debian, build };
         for path in folders.iter().flat_map(|folder| entries(folder)) {
-            let build = match settings.mode {
-                Mode::Swarm => build_of_image(&path, architecture),
-                // A program in Rust contains FogFun, and installs its own service.
-                Mode::Service if application.package.is_some() => None,
-                Mode::Service => build_of_package(&path, architecture),
-            };
+            let build = settings.mode.backend().build_of(&path, architecture, application);
             files.fogfun.extend(build.map(|build| built(path, Some(build))));
         }
     }
     files
-}
-
-fn build_of_package(path: &Path, architecture: &Architecture) -> Option<String> {
-    let name = path.file_name()?.to_str()?.strip_prefix("fogfun_")?;
-    let version = name.strip_suffix(&format!("_{}.deb", architecture.debian))?;
-    Some(version.split_once('+')?.1.to_owned())
-}
-
-fn build_of_image(path: &Path, architecture: &Architecture) -> Option<String> {
-    path.file_name()?.to_str()?.strip_prefix("fogfun-python-")?.strip_suffix(".oci.tar")?;
-    let member = |name: &str| -> Option<Value> {
-        serde_json::from_slice(
-            &Command::new("tar").arg("-xOf").arg(path).args(["--", name]).output().ok()?.stdout,
-        )
-        .ok()
-    };
-    let manifest = member("manifest.json")?;
-    let mut images = manifest.as_array()?.iter().filter_map(|image| member(image["Config"].as_str()?));
-    let image = images.find(|image| image["architecture"] == architecture.docker)?;
-    Some(
-        image["config"]["Labels"]["org.opencontainers.image.version"].as_str()?.split_once('+')?.1.to_owned(),
-    )
 }

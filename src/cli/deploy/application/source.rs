@@ -12,8 +12,8 @@ use crate::cli::deploy::back::Packed;
 use crate::cli::deploy::board::facts::newest;
 use crate::cli::deploy::board::survey::Survey;
 use crate::cli::deploy::checks;
+use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::settings::membership::Membership;
-use crate::cli::deploy::settings::{Mode, Settings};
 
 /// `deploy` and npm add these files to a board's folder.
 const GENERATED: [&str; 3] = [".deployed", ".program", "package-lock.json"];
@@ -46,11 +46,12 @@ impl Source {
         own.retain(|name, _| !missing.contains(name));
         let has_file = |name: &str| settings.site.find(name).exists() && !missing.contains(name);
         checks::of_variables(settings, &own, &has_file)?;
+        settings.mode.backend().check_variables(&own)?;
         shared.retain(|name, _| settings.unset.contains(name));
         own.extend(shared);
         let mut kept = remembered.kept(settings, &own, &has_file);
         let mut application = Application::load(settings, own, &kept, &survey.boards)?;
-        let is_of_broker = |name: &str| settings.mode == Mode::Swarm && name == ACCESS_LIST;
+        let is_of_broker = |name: &str| settings.mode.properties().offers_broker && name == ACCESS_LIST;
         kept.files.retain(|name, _| application.outline.is_secret(name) || is_of_broker(name));
         of_site.extend(missing.into_iter().filter(|name| kept.has(name)));
         application.membership = Membership { site: Some(settings.site.clone()), own: of_site };

@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::difference::{Difference, Effect};
+use crate::cli::deploy::backend::Mode;
 use crate::cli::deploy::board::facts::{Facts, newest};
-use crate::cli::deploy::settings::env_file::{self, VARIABLES_FILE, Variables};
-use crate::cli::deploy::settings::{Mode, REPLICAS, SNAPSHOTS, Settings};
+use crate::cli::deploy::settings::env_file::{VARIABLES_FILE, Variables};
+use crate::cli::deploy::settings::{REPLICAS, SNAPSHOTS, Settings};
 
 pub(crate) const DEVICES_PASSWORD: &str = "devices-password";
 pub(crate) const ACCESS_LIST: &str = "access.acl";
@@ -69,19 +70,21 @@ impl Values {
         has_mosquitto: bool,
         boards: &[Facts],
     ) -> Result<Self, String> {
+        let backend = mode.backend();
         let mut values = Self::default();
         if has_mosquitto {
-            values.broker = decode(text, mode)?.remove("BROKER");
+            values.broker = backend.decode_variables(text)?.remove("BROKER");
         }
         values.former_broker.clone_from(&values.broker);
         if let Some((own, derived)) = text.split_once(DERIVED) {
-            values.former_broker = decode(derived, mode)?.remove(REMOVED_BROKER).or(values.former_broker);
-            values.variables = decode(own, mode)?;
+            values.former_broker =
+                backend.decode_variables(derived)?.remove(REMOVED_BROKER).or(values.former_broker);
+            values.variables = backend.decode_variables(own)?;
             return Ok(values);
         }
         // An earlier `deploy` has not marked what it has derived.
         let of_boards: Vec<_> = boards.iter().flat_map(|board| &board.variables).collect();
-        values.variables = decode(text, mode)?;
+        values.variables = backend.decode_variables(text)?;
         values.variables.retain(|name, value| {
             !(has_mosquitto && name == "BROKER" || of_boards.contains(&&(name.clone(), value.clone())))
         });
@@ -160,21 +163,8 @@ fn difference(name: &str, before: Option<&str>, after: Option<&str>) -> Option<D
 
 /// Returns the file `variables` of a bundle, in the syntax of systemd or of Docker.
 pub(crate) fn encode(own: &Variables, derived: &Variables, mode: Mode) -> String {
-    let line = |(name, value): (&String, &String)| match mode {
-        Mode::Service => format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\"")),
-        Mode::Swarm => format!("{name}={value}\n"),
-    };
+    let line = |(name, value): (&String, &String)| mode.backend().encode_variable(name, value);
     own.iter().map(line).chain([DERIVED.to_owned()]).chain(derived.iter().map(line)).collect()
-}
-
-pub(crate) fn decode(text: &str, mode: Mode) -> Result<Variables, String> {
-    match mode {
-        Mode::Service => env_file::parse(text).map_err(|(line, mistake)| format!("{line}: {mistake}")),
-        Mode::Swarm => {
-            let assignments = text.lines().filter_map(|line| line.split_once('='));
-            Ok(assignments.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
-        }
-    }
 }
 
 pub(crate) fn has_secret_ending(name: &str) -> bool {

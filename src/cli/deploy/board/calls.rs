@@ -7,13 +7,11 @@
 use fogfun_core::admin::wording::quoted;
 
 use super::facts::{Runner, Slot};
+use crate::cli::deploy::backend::Mode;
 use crate::cli::deploy::rollout::watch::Baseline;
-use crate::cli::deploy::settings::Mode;
 
 const SURVEY: &str = include_str!("survey.sh");
 const STEPS: &str = include_str!("steps.sh");
-const SERVICE: &str = include_str!("../service/steps.sh");
-const SWARM: &str = include_str!("../swarm/steps.sh");
 const ON: &str = include_str!("on.sh");
 
 pub(crate) enum Call<'c> {
@@ -102,14 +100,11 @@ pub(crate) enum Change<'c> {
 }
 
 impl Call<'_> {
-    pub(crate) fn script(&self, mode: Mode) -> String {
-        let (name, steps) = match mode {
-            Mode::Service => ("service", SERVICE),
-            Mode::Swarm => ("swarm", SWARM),
-        };
+    /// Without a `mode`, the script has only the functions that all boards share.
+    pub(crate) fn script(&self, mode: Option<Mode>) -> String {
         let line = match self {
             Self::Probe => line_of(&["probe"]),
-            Self::Survey { hosts } => line_with(&["survey", name], hosts),
+            Self::Survey { hosts } => line_with(&["survey"], hosts),
             Self::Files { names } => line_with(&["files"], names),
             Self::Token => line_of(&["token"]),
             Self::PrintStack => line_of(&["print_stack"]),
@@ -130,7 +125,8 @@ impl Call<'_> {
                 return format!("{ON}{}", line_of(&["logs", &lines.to_string(), follow]));
             }
         };
-        format!("{ON}{SURVEY}{STEPS}{steps}{line}")
+        let of_backend = mode.map_or("", |mode| mode.properties().script);
+        format!("{ON}{SURVEY}{STEPS}{of_backend}{line}")
     }
 }
 

@@ -9,6 +9,7 @@ use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 use crate::cli::deploy::rollout::watch::Baseline;
 use crate::cli::deploy::settings::membership::Membership;
 use crate::cli::deploy::settings::{assignment, name_from};
+use crate::cli::deploy::swarm::facts::SwarmFacts;
 use crate::cli::deploy::swarm::mounts::name_in_folder;
 
 /// `None` stands for a fact that the board does not have, or that could not be read.
@@ -68,7 +69,7 @@ pub(crate) struct Facts {
     pub(crate) lacks_own_variables: bool,
     pub(crate) deployed: Deployed,
     pub(crate) node: Node,
-    pub(crate) swarm: Swarm,
+    pub(crate) swarm: SwarmFacts,
 }
 
 /// Where a board's FogFun runs.
@@ -132,24 +133,6 @@ pub(crate) enum Slot {
     Previous,
     Current,
     New,
-}
-
-#[derive(Default)]
-pub(crate) struct Swarm {
-    /// The board's id in its Swarm.
-    pub(crate) id: Option<String>,
-    /// Only a manager knows the machines.
-    pub(crate) machines: Vec<Machine>,
-    /// The digest of the deployed stack.
-    pub(crate) stack: Option<String>,
-    volumes: Vec<String>,
-    pub(crate) is_by_hand: bool,
-}
-
-pub(crate) struct Machine {
-    pub(crate) id: String,
-    pub(crate) hostname: String,
-    pub(crate) is_up: bool,
 }
 
 /// What a rollout needs from a node's status.
@@ -345,33 +328,6 @@ impl Slot {
     }
 }
 
-impl Swarm {
-    fn note(&mut self, key: &str, value: &str) {
-        match (key, &value.split(' ').collect::<Vec<_>>()[..]) {
-            ("node", _) => self.id = Some(value.to_owned()),
-            ("machine", &[state, id, hostname]) => self.machines.push(Machine {
-                id: id.to_owned(),
-                hostname: hostname.to_owned(),
-                is_up: state == "Ready",
-            }),
-            ("stack", _) => self.stack = Some(value.to_owned()),
-            ("volume", _) => self.volumes.push(value.to_owned()),
-            ("by-hand", _) => self.is_by_hand = true,
-            _ => {}
-        }
-    }
-
-    pub(crate) fn is_manager(&self) -> bool {
-        !self.machines.is_empty()
-    }
-}
-
-impl Machine {
-    pub(crate) fn is(&self, board: &Facts) -> bool {
-        board.swarm.id.as_ref() == Some(&self.id)
-    }
-}
-
 impl Node {
     pub(crate) fn of(status: Status) -> Self {
         let idle = status.node.programs.iter().find(|program| program.state != ProgramState::Serving);
@@ -413,9 +369,4 @@ pub(crate) fn active(boards: &[Facts]) -> Option<&Facts> {
 pub(crate) fn newest(boards: &[Facts]) -> Option<&Facts> {
     let rank = |board: &&Facts| (board.deployed.serial, board.deployed.variables.is_some(), board.node.role);
     boards.iter().filter(|board| board.has_application()).max_by_key(rank)
-}
-
-/// Returns the position of the Swarm's first manager, or of the board that becomes that.
-pub(crate) fn manager(boards: &[Facts]) -> usize {
-    boards.iter().position(|board| board.swarm.is_manager()).unwrap_or(0)
 }

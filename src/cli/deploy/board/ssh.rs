@@ -21,8 +21,8 @@ use fogfun_core::admin::wording::quoted;
 use super::calls::Call;
 use super::frame::{Frame, Progress};
 use super::password::{self, Dialogue, Passwords};
+use crate::cli::deploy::backend::Mode;
 use crate::cli::deploy::console::Console;
-use crate::cli::deploy::settings::Mode;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, print_error};
 
@@ -55,7 +55,8 @@ const TRY_TIME_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Ssh {
     /// Shows the output of steps.
     pub(crate) console: Console,
-    mode: Mode,
+    /// `--on` needs no back end.
+    mode: Option<Mode>,
     sockets: TemporaryDirectory,
     /// The boards that may have a connection. A board's position names its socket.
     logins: Mutex<Vec<String>>,
@@ -116,7 +117,11 @@ pub(crate) enum SshError {
 }
 
 impl Ssh {
-    pub(crate) fn new(mode: Mode, console: Console, passwords: Arc<Passwords>) -> Result<Self, String> {
+    pub(crate) fn new(
+        mode: Option<Mode>,
+        console: Console,
+        passwords: Arc<Passwords>,
+    ) -> Result<Self, String> {
         let sockets = TemporaryDirectory::guarded()?;
         Ok(Self { console, mode, sockets, logins: Mutex::default(), passwords })
     }

@@ -1,4 +1,4 @@
-# What the steps of service.sh and swarm.sh share. Each step can be repeated. $home holds:
+# What the steps of both back ends share. Each step can be repeated. $home holds:
 #   new        the version that is being deployed; with `returning`, it is that of `--back`
 #   previous   the version to return to, until all boards run the new one
 #   back       the last version that has worked, for `--back`, while the board runs its `successor`

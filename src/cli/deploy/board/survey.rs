@@ -5,8 +5,8 @@ use super::facts::{Facts, active, newest};
 use super::ssh::{self, Ssh, SshError};
 use crate::cli::Failure;
 use crate::cli::deploy::application::outline::Outline;
-use crate::cli::deploy::settings::{Mode, Settings};
-use crate::cli::deploy::swarm::mounts::PAGE_USERS;
+use crate::cli::deploy::backend::Mode;
+use crate::cli::deploy::settings::Settings;
 
 #[derive(Default)]
 pub(crate) struct Survey {
@@ -71,25 +71,15 @@ impl Survey {
     /// Returns the paths of the lists of users that the running version reads.
     pub(crate) fn names_of_user_lists(&self, mode: Mode) -> Vec<String> {
         let mut names: Vec<String> = self.running.users_file.iter().cloned().collect();
-        let has_page =
-            newest(&self.boards).is_some_and(|board| board.deployed.files.contains_key(PAGE_USERS));
-        if mode == Mode::Swarm && has_page {
-            names.push(PAGE_USERS.to_owned());
-        }
+        let is_on_boards =
+            |name: &&str| newest(&self.boards).is_some_and(|board| board.deployed.files.contains_key(*name));
+        names.extend(mode.properties().page_users.filter(is_on_boards).map(str::to_owned));
         names
     }
 }
 
-/// A Swarm keeps its secrets apart. A service's lie among its files, and its module tells which they are.
 fn facts_of(ssh: &Ssh, login: &str, mode: Mode, hosts: &[String]) -> Result<Facts, SshError> {
     let mut board = Facts::parse(login, &ssh.ask(login, &Call::Survey { hosts })?);
-    if mode == Mode::Service {
-        let outline = Outline::running(mode, &board);
-        let names: Vec<String> =
-            board.deployed.folder.iter().filter(|it| outline.is_secret(it)).cloned().collect();
-        if !names.is_empty() {
-            board.note(&ssh.ask(login, &Call::Files { names: &names })?);
-        }
-    }
+    mode.backend().complete_survey(ssh, &mut board)?;
     Ok(board)
 }

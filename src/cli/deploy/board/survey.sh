@@ -67,7 +67,7 @@ stack_error() {
     sed -nE 's/.*_fogfun\.[^ ]* +(.*: .+)/\1/p' <<<"$tasks" | sed -n 1p
 }
 
-# survey service|swarm HOST...
+# survey HOST...
 survey() {
     lock
     probe
@@ -88,7 +88,7 @@ survey() {
     fact serial "$(content $home/serial)"
     fact passed "$(encoded $home/passed)"
     fact restored "$(content $home/restored)"
-    "survey_$1" "${@:2}"
+    survey_backend "$@"
     return 0
 }
 
@@ -115,103 +115,6 @@ survey_kept() {
         serial=$(content "$kept/serial")
         fact kept "$slot $(version_in "$kept") ${serial:-0} $binary"
     done
-}
-
-survey_service() {
-    for host; do getent hosts "$host" >/dev/null || fact unresolved "$host"; done
-    [ ! -d /run/systemd/system ] || fact has systemd
-    for tool in adduser npm python3; do ! has $tool || fact has $tool; done
-    [ ! -x /bin/kill ] || fact has procps
-    ! python3 -I -c 'import ensurepip' 2>/dev/null || fact has python3-venv
-    ! python3 -I -c 'import google.protobuf' 2>/dev/null || fact has python3-protobuf
-    [ ! -d /etc/mosquitto/conf.d ] || grep -qrs ^max_queued_messages /etc/mosquitto || fact lossy-broker yes
-    [ -z "$container" ] || fact other-mode yes
-    [ ! -d $data/log ] || [ -e $home/restoring ] || fact data yes
-    content $settings | grep -E '^[A-Za-z_0-9]+=' | sed 's/^/variable /'
-    fact deployed-variables "$(encoded "$(variables_file)")"
-    fact declarations "$(encoded $data/declarations)"
-    fact boards "$(service_option boards)"
-    fact peers "$(service_option peers)"
-    key=$(service_option cluster-key)
-    fact secret "cluster-key=$(content "${key:-/etc/fogfun/cluster.key}")"
-    [ -x "$program" ] || return 0
-
-    "$program" status --help | grep -q -e --ready || fact ancient yes
-    if [ "$program" = /usr/bin/fogfun ]; then
-        dpkg --status fogfun | sed -n 's/^Version: .*+/build /p; s/^Status: .* ok installed$/has fogfun/p'
-    else
-        fact build "$("$program" --version | cut -s -d + -f 2)"
-        fact has fogfun
-    fi
-    app=$(dirname "$(service_word 3)")
-    if [ -e "$app/.deployed" ]; then
-        cat "$app/.deployed"
-    else
-        content "$app"/{module.yaml,app.py} | sed -nE "s/.*(id: *[\"']?|App\([\"'])([A-Za-z0-9_.-]+)[/\"'].*/name \2\n/p"
-    fi
-    [ -z "$(installed)" ] || survey_installed "$(installed)"
-}
-
-survey_installed() {
-    # A new Python looks for its packages in another directory of the environment.
-    has_packages='import os, sysconfig; assert os.path.isdir(sysconfig.get_path("purelib"))'
-    [ ! -d "$1/venv" ] || "$1/venv/bin/python3" -I -c "$has_packages" 2>/dev/null || fact lost-packages yes
-    [ "$(own_variables)" ] || fact lacks-own-variables yes
-    fact wiring "$(encoded $data/wiring)"
-    survey_kept "$1"
-}
-
-# files NAME...: prints these files of the service's folder.
-files() {
-    folder=$(installed)/app
-    for name; do file_fact "$name" "$folder/$name"; done
-}
-
-survey_swarm() {
-    [ ! -d $data/log ] || fact other-mode yes
-    # Since Debian 13, the package docker.io has only the engine.
-    if has dockerd && ! has docker; then
-        fact has docker.io
-        fact lacks-docker-cli yes
-    elif ! has docker && { grep -qsE '^(1[3-9]|[2-9][0-9])' /etc/debian_version || apt-cache show docker-cli 2>/dev/null | grep -q ^Version; }; then
-        fact lacks-docker-cli yes
-    fi
-    docker version >/dev/null 2>&1 || return 0
-    fact has docker.io
-    fact node "$(docker info --format '{{.Swarm.NodeID}}')"
-    docker node ls --format 'machine {{.Status}} {{.ID}} {{.Hostname}}' 2>/dev/null
-    fact build "$(content $home/build)"
-    [ ! -e $home/build ] || [ -z "$(docker images --quiet fogfun-python:latest)" ] || fact has fogfun
-    [ -e $home/restoring ] || docker volume ls --quiet | sed 's/^/volume /'
-    for secret in mqtt-password devices-password replica-secret; do
-        fact secret "$secret=$(content $home/{current,new,previous,back}/$secret | sed -n 1p)"
-    done
-    name=$(content $home/current/deployed | sed -n 's/^name //p')
-    if [ "$container" ]; then
-        name=$(label "$container" com.docker.stack.namespace)
-        [ -d $home ] || fact by-hand yes
-        docker port "$container" | sed 's/.*:/own-port /'
-        for file in declarations wiring; do
-            fact $file "$(docker cp "$container:$data/$file" - 2>/dev/null | tar -xO 2>/dev/null | encoded -)"
-        done
-        [ "$(docker inspect --format '{{.Image}}' "$container")" != "$(content $home/current/image)" ] ||
-            grep ^version $home/current/deployed
-    fi
-    fact name "$name"
-    docker service inspect "${name}_fogfun" 2>/dev/null \
-        --format $'stack {{index .Spec.Labels "fogfun.stack"}}\nboards {{index .Spec.Labels "fogfun.boards"}}'
-    [ ! -d $home/current ] || survey_current $home/current
-}
-
-survey_current() {
-    fact snapshots "$(setting_of current snapshots)"
-    fact deployed-variables "$(encoded "$1/variables")"
-    grep -E '^(site|own) ' "$1/deployed"
-    fact mosquitto "$(setting_of current mosquitto)"
-    [ ! -e "$1/replica-secret" ] || fact replicas yes
-    while read -r file target; do file_fact "$target" "$1/$file"; done <"$1/mounts"
-    file_fact access.acl "$1/mosquitto/access.acl"
-    survey_kept "$1"
 }
 
 # newest_snapshot PATH...

@@ -16,7 +16,6 @@ use super::board::calls::Call;
 use super::board::facts::{Facts, Role};
 use super::board::ssh::{Errors, Input, Ssh, SshError, is_named};
 use super::console::Console;
-use super::settings::Mode;
 use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand, StateCommand};
 use crate::cli::data::{OF_SERVICE, uses_data};
 use crate::cli::{Exit, Failure, help, print, print_error, why};
@@ -178,7 +177,7 @@ impl Session {
     /// Also returns the facts of the board that the user names.
     pub(crate) fn open(board: &str) -> Result<(Self, Facts), Failure> {
         let Address { logins, settings, is_known } = address::resolve(board)?;
-        let ssh = Ssh::new(Mode::Service, Console::Output, Arc::default())?;
+        let ssh = Ssh::new(None, Console::Output, Arc::default())?;
         let mut answer = probe(&ssh, &logins[0]);
         for login in &logins[1..] {
             if matches!(answer, Err(SshError::NoConnection { .. })) {

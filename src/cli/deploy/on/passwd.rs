@@ -4,12 +4,11 @@
 //! A service reads the file again by itself. A Swarm never changes a secret, so its running version is
 //! deployed again with the new list.
 
-use std::fs;
-use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::{fs, io};
 
-use fogfun_disk::files::private;
+use fogfun_disk::files::replace_file;
 
 use super::address::{self, Address};
 use crate::cli::arguments::Passwd;
@@ -17,20 +16,21 @@ use crate::cli::deploy::application::outline::name_of;
 use crate::cli::deploy::application::source::Source;
 use crate::cli::deploy::application::users::UserList;
 use crate::cli::deploy::back::Packed;
+use crate::cli::deploy::backend::Mode;
 use crate::cli::deploy::board::calls::{Call, Change};
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::board::ssh::{Input, Ssh};
 use crate::cli::deploy::board::survey::Survey;
 use crate::cli::deploy::console::Console;
+use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::settings::site::{SETTINGS_FILE, Site};
-use crate::cli::deploy::settings::{Mode, Settings};
 use crate::cli::deploy::update::{Update, refusal};
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, passwd, print_error};
 
 pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exit, Failure> {
     let Address { settings, is_known, .. } = address::resolve(board)?;
-    let ssh = Ssh::new(settings.mode, Console::Errors, Arc::default())?;
+    let ssh = Ssh::new(Some(settings.mode), Console::Errors, Arc::default())?;
     let survey = Survey::take(&ssh, &settings)?;
     require_boards(&settings, &survey)?;
 
@@ -45,13 +45,12 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     list.note_changes(&before);
 
     let site = settings.site.clone();
-    match settings.mode {
-        Mode::Service => {
-            for board in &survey.boards {
-                ssh.step(&board.login, &Call::Change(Change::Users(&name)), Input::Text(&list.text()))?;
-            }
+    if settings.mode.properties().reloads_users {
+        for board in &survey.boards {
+            ssh.step(&board.login, &Call::Change(Change::Users(&name)), Input::Text(&list.text()))?;
         }
-        Mode::Swarm => deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?,
+    } else {
+        deploy_again(&ssh, settings, &survey, name.clone(), list.clone())?;
     }
     changed.announce(&arguments.name, "");
     let kept = if is_known {
@@ -83,8 +82,7 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
     }
     let write = || {
         let folder = if path.exists() { UserList::parse(&fs::read(&path)?) } else { UserList::default() };
-        let mut file = private().create(true).truncate(true).open(&path)?;
-        file.write_all(folder.following(of_boards, changed_user).text().as_bytes())
+        replace_file(&path, &folder.following(of_boards, changed_user).text())
     };
     write().map_err(|error: io::Error| format!("{}: {error}", path.display()))
 }
@@ -92,7 +90,7 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
 /// A majority of services is enough, because any later majority has one of them, with the newest list.
 fn require_boards(settings: &Settings, survey: &Survey) -> Result<(), Failure> {
     let count = settings.boards.len();
-    let may_go_on = settings.mode == Mode::Service && survey.dead.len() <= count / 2;
+    let may_go_on = settings.mode.properties().reloads_users && survey.dead.len() <= count / 2;
     let missing_max = if may_go_on { survey.dead.len() } else { 0 };
     if survey.boards.len() + missing_max < count {
         return Err(refusal(&survey.problems));

@@ -17,7 +17,7 @@ use super::application::bundle::Bundle;
 use super::application::release::Files;
 use super::application::{Application, Origin};
 use super::board::calls::{Call, Change};
-use super::board::facts::{Facts, Role, Slot, active, manager};
+use super::board::facts::{Facts, Role, active};
 use super::board::ssh::{Input, Ssh, SshError};
 use super::console::Console;
 use super::on::{at, probe, with_data_of_service};
@@ -99,7 +99,7 @@ impl Rollout<'_> {
     }
 
     fn take(&self, step: &Step) -> Result<(), Halt> {
-        if step.action == Action::Stage && self.goal.stack.is_some() {
+        if step.action == Action::Stage && self.settings.mode.properties().stages_side_by_side {
             return self.stage_side_by_side(&step.boards);
         }
         if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
@@ -115,7 +115,6 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Each board of a Swarm builds an image, which takes long and stops no node.
     fn stage_side_by_side(&self, boards: &[usize]) -> Result<(), Halt> {
         let outcomes = side_by_side(boards, |&at| self.act(Action::Stage, at));
         outcomes.into_iter().collect()
@@ -127,11 +126,6 @@ impl Rollout<'_> {
         let _progress = show_progress(self.ssh.console.clone());
         let snapshots = self.goal.snapshots_of(board);
         match action {
-            Action::RemoveMachines => {
-                self.change(board, Change::RemoveMachines(&plan::lost_machines(self.settings, self.boards)))
-            }
-            Action::InitSwarm => self.change(board, Change::InitSwarm { address: board.address() }),
-            Action::Join => self.join(board),
             Action::Upgrade => self.upgrade(at),
             Action::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
                 self.send(board, Change::Users(name), Input::Text(&list.text()))
@@ -148,14 +142,6 @@ impl Rollout<'_> {
                 )
             }
             Action::Restore => self.restore(board),
-            Action::Broker => self.change(board, Change::Broker(Slot::New)),
-            Action::Stack => {
-                // The Swarm chooses the order of the standbys.
-                for other in 0..self.boards.len() {
-                    self.await_majority_without(other)?;
-                }
-                self.deploy_stack(board, Slot::New)
-            }
             Action::Switch => {
                 let peers = self.goal.peers.as_deref();
                 self.restart(at, Change::Switch { serial: self.goal.serial, snapshots, peers })
@@ -163,19 +149,9 @@ impl Rollout<'_> {
             Action::Replace => self.replace(at),
             Action::Await => self.await_ready(board),
             Action::Finish => self.change(board, Change::Finish),
-            Action::RevertStack => self.deploy_stack(board, Slot::Previous),
             Action::Revert => self.restart(at, Change::Revert),
+            Action::Swarm(action) => action.take(self, board),
         }
-    }
-
-    fn join(&self, board: &Facts) -> Result<(), Halt> {
-        let manager = &self.boards[manager(self.boards)];
-        let token = self.ssh.ask(&manager.login, &Call::Token)?;
-        self.send(
-            board,
-            Change::Join { address: board.address(), manager: manager.address() },
-            Input::Text(&token),
-        )
     }
 
     fn upgrade(&self, at: usize) -> Result<(), Halt> {
@@ -200,16 +176,6 @@ impl Rollout<'_> {
             }
             None => Ok(()),
         }
-    }
-
-    /// The board that deploys the stack is updated last, so the active one does that if it can.
-    fn deploy_stack(&self, first: &Facts, slot: Slot) -> Result<(), Halt> {
-        if self.goal.broker.is_some() || self.settings.absent.is_empty() {
-            self.change(first, Change::Broker(slot))?;
-        }
-        let active = self.probe_all()?.iter().position(|board| board.node.role == Role::Active);
-        let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
-        self.change(active.map(|at| &self.boards[at]).filter(is_able).unwrap_or(first), Change::Stack(slot))
     }
 
     /// Makes a change that stops the board's node.
@@ -274,7 +240,7 @@ impl Rollout<'_> {
     }
 
     /// Returns the boards as they are once this one may stop.
-    fn await_majority_without(&self, at: usize) -> Result<Vec<Facts>, Halt> {
+    pub(crate) fn await_majority_without(&self, at: usize) -> Result<Vec<Facts>, Halt> {
         let begin = Instant::now();
         while begin.elapsed() < MAJORITY_TIME_MAX {
             let boards = self.probe_all()?;
@@ -323,11 +289,11 @@ impl Rollout<'_> {
         self.boards.iter().try_for_each(|board| self.ssh.step(&board.login, &accept, Input::None))
     }
 
-    fn change(&self, board: &Facts, change: Change<'_>) -> Result<(), Halt> {
+    pub(crate) fn change(&self, board: &Facts, change: Change<'_>) -> Result<(), Halt> {
         self.send(board, change, Input::None)
     }
 
-    fn send(&self, board: &Facts, change: Change<'_>, input: Input<'_>) -> Result<(), Halt> {
+    pub(crate) fn send(&self, board: &Facts, change: Change<'_>, input: Input<'_>) -> Result<(), Halt> {
         Ok(self.ssh.step(&board.login, &Call::Change(change), input)?)
     }
 

@@ -13,8 +13,9 @@
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::release::Files;
 use crate::cli::deploy::application::users::{UserList, UserLists};
-use crate::cli::deploy::board::facts::{Facts, Machine, Node, Role, active, manager, newest};
-use crate::cli::deploy::settings::{Mode, Settings};
+use crate::cli::deploy::board::facts::{Facts, Node, Role, active, newest};
+use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::swarm::actions::SwarmAction;
 
 /// What the boards are to run.
 #[derive(Default)]
@@ -40,21 +41,16 @@ pub(crate) struct Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    RemoveMachines,
-    InitSwarm,
-    Join,
     Upgrade,
     Users,
     Stage,
     Restore,
-    Broker,
-    Stack,
     Switch,
     Replace,
     Await,
     Finish,
-    RevertStack,
     Revert,
+    Swarm(SwarmAction),
 }
 
 impl Goal {
@@ -67,8 +63,7 @@ impl Goal {
     ) -> Self {
         let newest = newest(boards);
         let serial = newest.map(|board| board.deployed.serial);
-        // The operator may have given each service a place of its own.
-        let keeps_places = settings.mode == Mode::Service && !settings.sets_snapshots();
+        let keeps_places = settings.mode.properties().has_place_per_board && !settings.sets_snapshots();
         let broker = application.mosquitto.as_ref();
         let mut goal = Self {
             version,
@@ -102,81 +97,84 @@ impl Goal {
             .iter()
             .all(|(name, list)| UserList::of_board(name, board).unwrap_or_default() == *list)
     }
+}
+
+pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[Facts]) -> Vec<Step> {
+    let backend = settings.mode.backend();
+    let properties = backend.properties();
+    let plan = Plan::new(settings, goal, boards);
+    let mut steps = backend.first_steps(&plan);
+
+    let version = &boards[0].version;
+    let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
+    // All nodes may run a staged version, which no board reports as its own.
+    if is_settled && (version.is_some() || !properties.may_start_staged) {
+        steps.extend(plan.step(Action::Finish, |_, board| board.is_unfinished));
+    }
+    if properties.reloads_users {
+        let lacks_users = |_, board: &Facts| !board.deployed.folder.is_empty() && !goal.has_users(board);
+        steps.extend(plan.step(Action::Users, lacks_users));
+    }
+
+    let is_old = |board: &Facts| files.upgrade_for(board).is_some();
+    steps.extend(plan.step(Action::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
+    steps.extend(plan.step(Action::Stage, |at, _| plan.is_new(at)));
+    steps.extend(backend.steps_for_newcomers(&plan));
+    steps.extend(plan.step(Action::Switch, |at, board| plan.is_new(at) && plan.needs_switch(board)));
+    steps.extend(plan.step(Action::Replace, |at, _| plan.is_new(at)));
+
+    steps.extend(plan.step(Action::Upgrade, |at, board| !plan.is_new(at) && is_old(board)));
+    let mut switches = backend.steps_for_members(&plan);
+    switches.extend(plan.step(Action::Switch, |at, board| !plan.is_new(at) && plan.needs_switch(board)));
+    let has_work = !switches.is_empty();
+    if has_work {
+        let restores =
+            settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
+        steps.extend(plan.step(Action::Stage, |at, _| !plan.is_new(at)));
+        steps.extend(plan.step(Action::Restore, |at, _| restores && at == 0));
+        steps.extend(switches);
+    }
+    if has_work || !is_settled {
+        steps.extend(plan.step(Action::Await, |_, _| true));
+        steps.extend(plan.step(Action::Finish, |_, _| true));
+    }
+    steps
+}
+
+/// What the steps are chosen from.
+pub(crate) struct Plan<'p> {
+    pub(crate) settings: &'p Settings,
+    pub(crate) goal: &'p Goal,
+    pub(crate) boards: &'p [Facts],
+    newcomers: Vec<usize>,
+}
+
+impl<'p> Plan<'p> {
+    fn new(settings: &'p Settings, goal: &'p Goal, boards: &'p [Facts]) -> Self {
+        Self { settings, goal, boards, newcomers: newcomers(settings, boards) }
+    }
+
+    /// Returns a step for the boards that need the action, if there are any.
+    pub(crate) fn step(&self, action: Action, is_needed: impl Fn(usize, &Facts) -> bool) -> Option<Step> {
+        let mut pending: Vec<usize> =
+            (0..self.boards.len()).filter(|&at| is_needed(at, &self.boards[at])).collect();
+        let boards: Vec<usize> = std::iter::from_fn(|| take_next(&mut pending, self.boards)).collect();
+        (!boards.is_empty()).then_some(Step { action, boards })
+    }
+
+    /// Whether the board at this position takes the place of a lost member.
+    pub(crate) fn is_new(&self, at: usize) -> bool {
+        self.newcomers.contains(&at)
+    }
 
     /// The right version may still need a new installation, as after an upgrade of the board's Python.
     fn needs_switch(&self, board: &Facts) -> bool {
-        !self.is_on(board)
+        !self.goal.is_on(board)
             || board.node.role == Role::Stopped
             || board.node.has_idle_program
             || board.has_lost_packages
             || board.lacks_own_variables
-            || self.stack.is_some() && !self.has_users(board)
-    }
-}
-
-pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[Facts]) -> Vec<Step> {
-    let mut plan = Plan { boards, steps: Vec::new() };
-    let manager = manager(boards);
-    if settings.mode == Mode::Swarm {
-        let has_lost = !lost_machines(settings, boards).is_empty();
-        plan.add(Action::RemoveMachines, |at, _| has_lost && at == manager);
-        plan.add(Action::InitSwarm, |at, board| board.swarm.id.is_none() && at == manager);
-        plan.add(Action::Join, |at, board| board.swarm.id.is_none() && at != manager);
-    }
-    let version = &boards[manager].version;
-    let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
-    // In a Swarm, the stack may be ahead of all boards.
-    if is_settled && (settings.mode == Mode::Service || version.is_some()) {
-        plan.add(Action::Finish, |_, board| board.is_unfinished);
-    }
-
-    if settings.mode == Mode::Service {
-        plan.add(Action::Users, |_, board| !board.deployed.folder.is_empty() && !goal.has_users(board));
-    }
-
-    let newcomers = newcomers(settings, boards);
-    let is_new = |at: usize| newcomers.contains(&at);
-    let lacks_broker =
-        |at: usize, board: &Facts| goal.broker == Some(at) && !board.has_broker(&settings.name);
-    plan.add(Action::Upgrade, |at, board| is_new(at) && files.upgrade_for(board).is_some());
-    plan.add(Action::Stage, |at, _| is_new(at));
-    plan.add(Action::Broker, |at, board| is_new(at) && lacks_broker(at, board));
-    plan.add(Action::Switch, |at, board| is_new(at) && goal.needs_switch(board));
-    plan.add(Action::Replace, |at, _| is_new(at));
-
-    plan.add(Action::Upgrade, |at, board| !is_new(at) && files.upgrade_for(board).is_some());
-    let has_stack = boards.iter().any(|board| board.swarm.stack == goal.stack);
-    let is_behind = |(at, board)| !is_new(at) && (goal.needs_switch(board) || lacks_broker(at, board));
-    let has_work = !has_stack || boards.iter().enumerate().any(is_behind);
-    if has_work {
-        let restores =
-            settings.restore.is_some() && !boards.iter().any(|board| board.has_state(&settings.name));
-        plan.add(Action::Stage, |at, _| !is_new(at));
-        plan.add(Action::Restore, |at, _| restores && at == 0);
-        plan.add(Action::Broker, |at, board| has_stack && !is_new(at) && lacks_broker(at, board));
-        plan.add(Action::Stack, |at, _| !has_stack && at == goal.broker.unwrap_or(manager));
-        plan.add(Action::Switch, |at, board| !is_new(at) && goal.needs_switch(board));
-    }
-    if has_work || !is_settled {
-        plan.add(Action::Await, |_, _| true);
-        plan.add(Action::Finish, |_, _| true);
-    }
-    plan.steps
-}
-
-struct Plan<'p> {
-    boards: &'p [Facts],
-    steps: Vec<Step>,
-}
-
-impl Plan<'_> {
-    fn add(&mut self, action: Action, is_needed: impl Fn(usize, &Facts) -> bool) {
-        let mut pending: Vec<usize> =
-            (0..self.boards.len()).filter(|&at| is_needed(at, &self.boards[at])).collect();
-        let boards: Vec<usize> = std::iter::from_fn(|| take_next(&mut pending, self.boards)).collect();
-        if !boards.is_empty() {
-            self.steps.push(Step { action, boards });
-        }
+            || !self.settings.mode.properties().reloads_users && !self.goal.has_users(board)
     }
 }
 
@@ -214,33 +212,18 @@ pub(crate) fn member_to_replace<'a>(
     namesake.or_else(|| away.iter().find(|name| is_each_known && board_of(name).is_none()))
 }
 
-/// Returns the machines of the Swarm that are down, and that one of the boards has replaced.
-pub(crate) fn lost_machines(settings: &Settings, boards: &[Facts]) -> Vec<String> {
-    let has_new_board = settings.absent.is_empty() && boards.iter().any(|board| board.swarm.id.is_none());
-    let is_lost = |machine: &&Machine| {
-        !machine.is_up
-            && !boards.iter().any(|board| machine.is(board))
-            && (has_new_board || boards.iter().any(|board| board.is_called(&machine.hostname)))
-    };
-    boards[manager(boards)].swarm.machines.iter().filter(is_lost).map(|machine| machine.id.clone()).collect()
-}
-
 /// Returns the steps that lead back to the old application. They also undo what an earlier run has begun.
 pub(crate) fn way_back(failed: Action, settings: &Settings, goal: &Goal, boards: &[Facts]) -> Vec<Step> {
-    let mut steps = Vec::new();
     let has_switched = match failed {
         Action::Stage => boards.iter().any(|board| board.is_unfinished && board.version != boards[0].version),
-        _ => matches!(failed, Action::Broker | Action::Stack | Action::Switch | Action::Await),
+        Action::Switch | Action::Await | Action::Swarm(SwarmAction::Broker | SwarmAction::Stack) => true,
+        _ => false,
     };
-    if has_switched && boards.iter().any(Facts::has_application) {
-        if settings.mode == Mode::Swarm {
-            steps.push(Step {
-                action: Action::RevertStack,
-                boards: vec![goal.broker.unwrap_or(manager(boards))],
-            });
-        }
-        steps.push(Step { action: Action::Revert, boards: (0..boards.len()).collect() });
+    if !has_switched || !boards.iter().any(Facts::has_application) {
+        return Vec::new();
     }
+    let mut steps = settings.mode.backend().steps_for_return(&Plan::new(settings, goal, boards));
+    steps.push(Step { action: Action::Revert, boards: (0..boards.len()).collect() });
     steps
 }
 
@@ -264,16 +247,13 @@ pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[Facts]) -> b
 
 impl Step {
     pub(crate) fn starts_version(&self) -> bool {
-        matches!(self.action, Action::Switch | Action::Stack)
+        matches!(self.action, Action::Switch | Action::Swarm(SwarmAction::Stack))
     }
 }
 
 impl Action {
     pub(crate) fn describe(self, board: &Facts, files: &Files) -> String {
         let text = match self {
-            Self::RemoveMachines => "remove the lost board from the Swarm",
-            Self::InitSwarm => "create the Swarm",
-            Self::Join => "join the Swarm",
             Self::Upgrade => {
                 let build = files.upgrade_for(board).and_then(|file| file.build.as_deref());
                 &format!("install FogFun {}", build.unwrap_or_default())
@@ -281,15 +261,13 @@ impl Action {
             Self::Users => "update the users",
             Self::Stage => "prepare the application",
             Self::Restore => "restore the snapshot",
-            Self::Broker => "start the broker",
-            Self::Stack => "deploy the stack",
             Self::Switch => "start the new version",
             Self::Replace => "take the place of the lost board",
             Self::Await => "wait until it is ready",
             Self::Finish => "clean up",
-            Self::RevertStack => "return to the old stack",
             Self::Revert if !files.programs.is_empty() => "return, unless a new binary has run",
             Self::Revert => "return to the old application",
+            Self::Swarm(action) => action.describe(),
         };
         format!("{}: {text}", board.login)
     }

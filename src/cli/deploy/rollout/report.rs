@@ -17,7 +17,6 @@ use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::console::Console;
 use crate::cli::deploy::on::show_status;
 use crate::cli::deploy::settings::Settings;
-use crate::cli::deploy::swarm::stack;
 use crate::cli::{Exit, Failure};
 
 pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";
@@ -108,22 +107,11 @@ pub(crate) fn warning(place: Option<&str>, board: &Facts) -> Option<String> {
     })
 }
 
-/// Warns if a Swarm's containers need a directory that vanishes with its share.
-pub(crate) fn warning_of_share(place: Option<&str>, board: &Facts) -> Option<String> {
-    let bound = stack::bound_directory(place?)?;
-    let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));
-    let mount = above.max_by_key(|mount| mount.len()).filter(|mount| *mount != bound)?;
-    Some(format!(
-        "warning: {} starts no node while {mount} is not mounted. If that is a share, write --snapshots {mount}.",
-        board.login
-    ))
-}
-
-pub(crate) fn warn(console: &Console, goal: &plan::Goal, boards: &[Facts]) {
+pub(crate) fn warn(console: &Console, settings: &Settings, goal: &plan::Goal, boards: &[Facts]) {
     for board in boards {
         let place = goal.snapshots_of(board);
-        let of_share = || goal.stack.as_ref().and(warning_of_share(place, board));
-        if let Some(warning) = warning(place, board).or_else(of_share) {
+        let of_backend = || settings.mode.backend().warning_of_place(place?, board);
+        if let Some(warning) = warning(place, board).or_else(of_backend) {
             console.warn(&warning);
         }
     }
@@ -165,7 +153,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
             ));
         }
     }
-    warn(console, rollout.goal, rollout.boards);
+    warn(console, rollout.settings, rollout.goal, rollout.boards);
     advise(rollout);
     let exit = show_status(rollout.ssh, &board)?;
     if application.origin == Origin::Previous

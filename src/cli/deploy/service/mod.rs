@@ -1,3 +1,121 @@
-//! The back end for systemd services.
+//! The back end for systemd services, on one board or on several that form a cluster.
+//!
+//! `survey.sh` and `steps.sh` are its part on a board. There, `fogfun install` switches between versions.
 
+mod bundle;
+mod checks;
+pub(crate) mod peers;
 pub(crate) mod sdk;
+
+use std::path::Path;
+
+use self::sdk::{PROTOBUF, Sdk};
+use super::application::Application;
+use super::application::bundle::Bundle;
+use super::application::outline::Outline;
+use super::application::release::Architecture;
+use super::application::values::Values;
+use super::backend::{Backend, Mode, Properties};
+use super::board::calls::Call;
+use super::board::facts::Facts;
+use super::board::ssh::{Ssh, SshError};
+use super::checks::Checks;
+use super::settings::Settings;
+use super::settings::env_file::{self, Variables};
+use crate::cli::Failure;
+use crate::cli::arguments::Deploy;
+
+pub(super) struct Service;
+
+impl Backend for Service {
+    fn properties(&self) -> &'static Properties {
+        &Properties {
+            script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
+            offers_broker: false,
+            page_users: None,
+            reloads_users: true,
+            is_contained: false,
+            has_place_per_board: true,
+            stages_side_by_side: false,
+            may_start_staged: false,
+        }
+    }
+
+    fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str> {
+        if ![1, 3, 5, 7].contains(&settings.boards.len()) {
+            Some("name one board, or 3, 5 or 7: a cluster needs a majority when one fails")
+        } else if settings.has_replicas {
+            Some("--replicas needs --swarm. To use all cores of the active board, set `processes`")
+        } else if arguments.print_stack {
+            Some("there is no stack, because this folder was not deployed with --swarm")
+        } else {
+            None
+        }
+    }
+
+    /// A service's secrets are among its files, and its module tells which they are.
+    fn complete_survey(&self, ssh: &Ssh, board: &mut Facts) -> Result<(), SshError> {
+        let outline = Outline::running(Mode::Service, board);
+        let names: Vec<String> =
+            board.deployed.folder.iter().filter(|it| outline.is_secret(it)).cloned().collect();
+        if !names.is_empty() {
+            board.note(&ssh.ask(&board.login, &Call::Files { names: &names })?);
+        }
+        Ok(())
+    }
+
+    fn refusal(&self, boards: &[Facts]) -> Option<String> {
+        let board = boards.iter().find(|board| board.has_other_mode)?;
+        Some(format!("{} runs FogFun in a Swarm. Add --swarm.", board.login))
+    }
+
+    fn encode_variable(&self, name: &str, value: &str) -> String {
+        format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\""))
+    }
+
+    fn decode_variables(&self, text: &str) -> Result<Variables, String> {
+        env_file::parse(text).map_err(|(line, mistake)| format!("{line}: {mistake}"))
+    }
+
+    fn complete(
+        &self,
+        application: &mut Application,
+        settings: &Settings,
+        before: &Values,
+        boards: &[Facts],
+    ) {
+        application.peers = peers::peers(settings, before.peers.as_deref(), boards);
+        if application.needs.contains(&PROTOBUF) {
+            application.sdk = Sdk::find(boards);
+        }
+    }
+
+    fn build_of(
+        &self,
+        file: &Path,
+        architecture: &Architecture,
+        application: &Application,
+    ) -> Option<String> {
+        // A program in Rust contains FogFun, and installs its own service.
+        if application.package.is_some() {
+            return None;
+        }
+        let name = file.file_name()?.to_str()?.strip_prefix("fogfun_")?;
+        let version = name.strip_suffix(&format!("_{}.deb", architecture.debian))?;
+        Some(version.split_once('+')?.1.to_owned())
+    }
+
+    fn check(&self, checks: &mut Checks<'_>) {
+        checks::check(checks);
+    }
+
+    fn pack(
+        &self,
+        bundle: &mut Bundle,
+        settings: &Settings,
+        application: &Application,
+        boards: &[Facts],
+    ) -> Result<(), Failure> {
+        Ok(bundle::pack(bundle, settings, application, boards)?)
+    }
+}

@@ -10,6 +10,7 @@ use fogfun_core::admin::wording::quoted;
 
 use self::env_file::is_name;
 use self::site::{SETTINGS_FILE, Site};
+use super::backend::Mode;
 use crate::cli::arguments::Deploy;
 
 /// The key in that file, and the name for `--unset`.
@@ -41,13 +42,6 @@ pub(crate) struct Settings {
     pub(crate) accepts: bool,
     /// Whether this run may change the boards' site, or their user at a named broker.
     pub(crate) allows_new_user: bool,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Mode {
-    #[default]
-    Service,
-    Swarm,
 }
 
 impl Settings {
@@ -115,36 +109,31 @@ impl Settings {
                 self.absent.push(login.clone());
             }
         }
-        match self.mistake().or_else(|| conflict(arguments, self.mode)) {
+        match self.mistake(arguments).or_else(|| conflict(arguments)) {
             Some(mistake) => Err(mistake.to_owned()),
             None => Ok(self),
         }
     }
 
-    fn mistake(&self) -> Option<&'static str> {
+    fn mistake(&self, arguments: &Deploy) -> Option<&'static str> {
         let is_place = |place: &String| {
             (place.starts_with('/') || place.starts_with("s3://")) && quoted(place) == *place
         };
-        Some(match (self.mode, self.boards.len()) {
-            (_, 0) => "name the boards as you do for ssh: fogfun deploy pi@attic",
-            (Mode::Service, 2 | 4 | 6 | 8..) => {
-                "name one board, or 3, 5 or 7: a cluster needs a majority when one fails"
-            }
-            (Mode::Swarm, 1 | 2 | 4 | 6..) => "name three or five boards for a Swarm",
-            (Mode::Service, _) if self.has_replicas => {
-                "--replicas needs --swarm. To use all cores of the active board, set `processes`"
-            }
-            (_, count) if self.absent.len() > count / 2 => {
-                "--without: most of the boards must take part, since a cluster needs a majority"
-            }
-            _ if !self.snapshots.as_ref().is_none_or(is_place) => {
-                "--snapshots: expected an absolute path on the boards, or s3://BUCKET/PREFIX, without blanks"
-            }
-            _ if name_from(&self.name) != self.name => {
-                "deploy.conf: `name` may have only a to z, digits and `-`"
-            }
-            _ => return None,
-        })
+        if self.boards.is_empty() {
+            Some("name the boards as you do for ssh: fogfun deploy pi@attic")
+        } else if let Some(mistake) = self.mode.backend().mistake(self, arguments) {
+            Some(mistake)
+        } else if self.absent.len() > self.boards.len() / 2 {
+            Some("--without: most of the boards must take part, since a cluster needs a majority")
+        } else if !self.snapshots.as_ref().is_none_or(is_place) {
+            Some(
+                "--snapshots: expected an absolute path on the boards, or s3://BUCKET/PREFIX, without blanks",
+            )
+        } else if name_from(&self.name) != self.name {
+            Some("deploy.conf: `name` may have only a to z, digits and `-`")
+        } else {
+            None
+        }
     }
 
     pub(crate) fn write(&self) -> Result<(), String> {
@@ -195,15 +184,13 @@ impl Settings {
 }
 
 /// Returns why the options do not go together.
-fn conflict(arguments: &Deploy, mode: Mode) -> Option<&'static str> {
+fn conflict(arguments: &Deploy) -> Option<&'static str> {
     let changes_more = arguments.snapshots.is_some()
         || arguments.release.is_some()
         || arguments.restore.is_some()
         || arguments.replicas
         || !arguments.unset.is_empty();
-    if arguments.print_stack && mode == Mode::Service {
-        Some("there is no stack, because this folder was not deployed with --swarm")
-    } else if arguments.back && changes_more {
+    if arguments.back && changes_more {
         Some(
             "--back changes only the application: leave out --snapshots, --replicas, --release, --restore and --unset",
         )

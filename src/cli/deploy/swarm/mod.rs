@@ -1,4 +1,144 @@
-//! The back end for a Docker Swarm.
+//! The back end for a Docker Swarm, whose stack runs a node on each board.
+//!
+//! `survey.sh` and `steps.sh` are its part on a board. There, each board builds the application's image.
 
+pub(crate) mod actions;
+pub(crate) mod broker;
+mod bundle;
+pub(crate) mod checks;
+pub(crate) mod facts;
 pub(crate) mod mounts;
 pub(crate) mod stack;
+
+use std::io;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use self::actions::SwarmAction;
+use super::application::Application;
+use super::application::bundle::Bundle;
+use super::application::release::Architecture;
+use super::application::values::Values;
+use super::back::Packed;
+use super::backend::{Backend, Properties};
+use super::board::facts::Facts;
+use super::checks::Checks;
+use super::rollout::plan::{Plan, Step};
+use super::settings::Settings;
+use super::settings::env_file::{VARIABLES_FILE, Variables};
+use crate::cli::Failure;
+use crate::cli::arguments::Deploy;
+
+pub(super) struct Swarm;
+
+impl Backend for Swarm {
+    fn properties(&self) -> &'static Properties {
+        &Properties {
+            script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
+            offers_broker: true,
+            page_users: Some(mounts::PAGE_USERS),
+            // A Swarm never changes a secret.
+            reloads_users: false,
+            is_contained: true,
+            has_place_per_board: false,
+            // The build of an image takes long, and stops no node.
+            stages_side_by_side: true,
+            // A new stack replaces the containers before the boards switch.
+            may_start_staged: true,
+        }
+    }
+
+    fn mistake(&self, settings: &Settings, _: &Deploy) -> Option<&'static str> {
+        (![3, 5].contains(&settings.boards.len())).then_some("name three or five boards for a Swarm")
+    }
+
+    fn check_variables(&self, variables: &Variables) -> Result<(), String> {
+        match variables.iter().find(|(_, value)| value.contains('\n')) {
+            Some((name, _)) => Err(format!(
+                "{VARIABLES_FILE}: Docker takes no value of several lines. Put that of {name} into a file, such as one \
+                 whose name ends in .key."
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn encode_variable(&self, name: &str, value: &str) -> String {
+        format!("{name}={value}\n")
+    }
+
+    fn decode_variables(&self, text: &str) -> Result<Variables, String> {
+        let assignments = text.lines().filter_map(|line| line.split_once('='));
+        Ok(assignments.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    fn unpack(
+        &self,
+        packed: &Packed,
+        application: &mut Application,
+        settings: &Settings,
+        before: &Values,
+        boards: &[Facts],
+    ) -> io::Result<()> {
+        bundle::unpack(packed, application, settings, before, boards)
+    }
+
+    fn build_of(&self, file: &Path, architecture: &Architecture, _: &Application) -> Option<String> {
+        build_of_image(file, architecture)
+    }
+
+    fn check(&self, checks: &mut Checks<'_>) {
+        checks::check(checks);
+    }
+
+    fn pack(
+        &self,
+        bundle: &mut Bundle,
+        settings: &Settings,
+        application: &Application,
+        boards: &[Facts],
+    ) -> Result<(), Failure> {
+        bundle::pack(bundle, settings, application, boards)
+    }
+
+    fn first_steps(&self, plan: &Plan<'_>) -> Vec<Step> {
+        actions::formation(plan)
+    }
+
+    fn steps_for_newcomers(&self, plan: &Plan<'_>) -> Vec<Step> {
+        actions::missing_broker(plan, |at| plan.is_new(at))
+    }
+
+    fn steps_for_members(&self, plan: &Plan<'_>) -> Vec<Step> {
+        if plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack) {
+            actions::missing_broker(plan, |at| !plan.is_new(at))
+        } else {
+            actions::whole_stack(plan, SwarmAction::Stack)
+        }
+    }
+
+    fn steps_for_return(&self, plan: &Plan<'_>) -> Vec<Step> {
+        actions::whole_stack(plan, SwarmAction::RevertStack)
+    }
+
+    fn warning_of_place(&self, place: &str, board: &Facts) -> Option<String> {
+        checks::warning_of_share(place, board)
+    }
+}
+
+fn build_of_image(path: &Path, architecture: &Architecture) -> Option<String> {
+    path.file_name()?.to_str()?.strip_prefix("fogfun-python-")?.strip_suffix(".oci.tar")?;
+    let member = |name: &str| -> Option<Value> {
+        serde_json::from_slice(
+            &Command::new("tar").arg("-xOf").arg(path).args(["--", name]).output().ok()?.stdout,
+        )
+        .ok()
+    };
+    let manifest = member("manifest.json")?;
+    let mut images = manifest.as_array()?.iter().filter_map(|image| member(image["Config"].as_str()?));
+    let image = images.find(|image| image["architecture"] == architecture.docker)?;
+    Some(
+        image["config"]["Labels"]["org.opencontainers.image.version"].as_str()?.split_once('+')?.1.to_owned(),
+    )
+}

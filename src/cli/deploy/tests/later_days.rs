@@ -12,11 +12,13 @@ use crate::cli::deploy::application::users::UserList;
 use crate::cli::deploy::application::values::{self, Values};
 use crate::cli::deploy::back;
 use crate::cli::deploy::on::Target;
-use crate::cli::deploy::placement;
 use crate::cli::deploy::restore;
 use crate::cli::deploy::rollout::watch::{Baseline, Verdict};
+use crate::cli::deploy::service::peers;
 use crate::cli::deploy::settings::env_file::Variables;
 use crate::cli::deploy::settings::site::Site;
+use crate::cli::deploy::swarm::actions::SwarmAction;
+use crate::cli::deploy::swarm::facts::lost_machines;
 use crate::cli::deploy::swarm::mounts;
 use crate::cli::help;
 
@@ -120,7 +122,7 @@ fn a_file_of_a_board_never_leads_out_of_the_folder() {
 fn the_broker_keeps_its_address_while_a_board_may_have_it() {
     let boards = with_new_card("other-address vpn");
     let all = settings(Mode::Swarm, &boards);
-    let broker = |settings, before| placement::broker(settings, "home", before, &boards[..]).unwrap();
+    let broker = |settings, before| broker::address(settings, "home", before, &boards[..]).unwrap();
     assert_eq!(
         [Some("a"), Some("vpn"), Some("gone"), None].map(|it| broker(&all, it)),
         ["a", "vpn", "a", "a"]
@@ -136,7 +138,7 @@ fn the_broker_keeps_its_address_while_a_board_may_have_it() {
 #[test]
 fn peers_stay_if_another_computer_has_other_names_for_the_boards() {
     let boards = cluster(["hostname x", "hostname y", "hostname z"]);
-    let peers = |before| placement::peers(&settings(Mode::Service, &boards), before, &boards).unwrap();
+    let peers = |before| peers::peers(&settings(Mode::Service, &boards), before, &boards).unwrap();
     assert_eq!([Some("z,y,x"), Some("x,y,lost"), None].map(peers), ["z,y,x", "a,b,c", "a,b,c"]);
 }
 
@@ -154,8 +156,8 @@ fn a_new_card_takes_its_place_before_another_board_stops() {
         "remove b, join a, install a, prepare a, start a, start a, take a, wait acb, clean acb"
     );
     assert_eq!(
-        (steps[4].action, plan::lost_machines(&settings, &boards)),
-        (Action::Broker, vec!["1".to_owned()])
+        (steps[4].action, lost_machines(&settings, &boards)),
+        (Action::Swarm(SwarmAction::Broker), vec!["1".to_owned()])
     );
 }
 
@@ -171,7 +173,7 @@ fn a_board_that_may_return_is_never_replaced() {
     assert_eq!(lost(&all, &["shed", "a"]).unwrap(), "a");
     assert_eq!(lost(&all, &["c", "shed"]).unwrap(), "shed");
     assert_eq!(lost(&without, &["shed"]), None);
-    assert!(plan::lost_machines(&without, &boards).is_empty());
+    assert!(lost_machines(&without, &boards).is_empty());
 }
 
 #[test]

@@ -9,14 +9,17 @@ use fogfun_document::yaml::{self, Yaml};
 use fogfun_module::Specification;
 
 use super::application::release::{Built, Files};
-use super::application::{Application, warning_of_missing_code, with_login};
+use super::application::{Application, warning_of_missing_code};
+use super::backend::Mode;
 use super::board::calls;
 use super::board::facts::{Facts, Node, Role};
 use super::checks;
 use super::on;
 use super::rollout::plan::{self, Action, Goal, Step};
 use super::rollout::report;
-use super::settings::{Mode, Settings};
+use super::settings::Settings;
+use super::swarm::broker::{self, with_login};
+use super::swarm::checks::warning_of_share;
 use super::swarm::mounts::PAGE_USERS_TARGET;
 use super::swarm::stack::{self, Stack};
 
@@ -200,8 +203,8 @@ fn a_swarm_binds_the_directory_that_stays_without_its_share() {
     let bound = [Some("/mnt/backup"), Some("/backup"), Some("/var/lib/home"), Some("/home"), None];
     assert_eq!(places.map(stack::bound_directory), bound);
     let board = Facts::parse("a", "mount /mnt\nmount /mnt/backup");
-    assert_eq!(report::warning_of_share(Some("/mnt/backup/home"), &board), None);
-    let warning = report::warning_of_share(Some("/mnt/backup/pis/home"), &board).unwrap();
+    assert_eq!(warning_of_share("/mnt/backup/home", &board), None);
+    let warning = warning_of_share("/mnt/backup/pis/home", &board).unwrap();
     assert!(warning.contains("write --snapshots /mnt/backup."), "{warning}");
 }
 

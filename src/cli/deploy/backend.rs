@@ -1,0 +1,154 @@
+//! What differs between systemd services and a Docker Swarm.
+//!
+//! The rest of `deploy` asks a [`Backend`], and never which one it has. The back ends are in `service/` and
+//! `swarm/`, each with the scripts that carry out its steps on a board.
+
+use std::io;
+use std::path::Path;
+
+use super::application::Application;
+use super::application::bundle::Bundle;
+use super::application::release::Architecture;
+use super::application::values::Values;
+use super::back::Packed;
+use super::board::facts::Facts;
+use super::board::ssh::{Ssh, SshError};
+use super::checks::Checks;
+use super::rollout::plan::{Plan, Step};
+use super::service::Service;
+use super::settings::Settings;
+use super::settings::env_file::Variables;
+use super::swarm::Swarm;
+use crate::cli::Failure;
+use crate::cli::arguments::Deploy;
+
+/// The user's choice of a back end.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    #[default]
+    Service,
+    Swarm,
+}
+
+impl Mode {
+    pub(crate) fn backend(self) -> &'static dyn Backend {
+        match self {
+            Self::Service => &Service,
+            Self::Swarm => &Swarm,
+        }
+    }
+
+    pub(crate) fn properties(self) -> &'static Properties {
+        self.backend().properties()
+    }
+}
+
+/// The methods stand in the order in which a run needs them.
+pub(crate) trait Backend {
+    fn properties(&self) -> &'static Properties;
+
+    /// Returns why the arguments do not suit this back end.
+    fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str>;
+
+    /// Asks a board for the facts that depend on its first answer.
+    fn complete_survey(&self, _ssh: &Ssh, _board: &mut Facts) -> Result<(), SshError> {
+        Ok(())
+    }
+
+    /// Returns a problem with the boards that would make all further advice wrong.
+    fn refusal(&self, _boards: &[Facts]) -> Option<String> {
+        None
+    }
+
+    /// Fails for a value that [`Self::encode_variable`] cannot write.
+    fn check_variables(&self, _variables: &Variables) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns a line of the bundle's file `variables`.
+    fn encode_variable(&self, name: &str, value: &str) -> String;
+
+    fn decode_variables(&self, text: &str) -> Result<Variables, String>;
+
+    /// Adds what follows from the boards, which have run with the values `before`.
+    fn complete(
+        &self,
+        _application: &mut Application,
+        _settings: &Settings,
+        _before: &Values,
+        _boards: &[Facts],
+    ) {
+    }
+
+    /// Undoes [`Self::pack`], for a version that comes from a board.
+    fn unpack(
+        &self,
+        _packed: &Packed,
+        _application: &mut Application,
+        _settings: &Settings,
+        _before: &Values,
+        _boards: &[Facts],
+    ) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the build of FogFun in a file of a release, if the boards need that kind of file.
+    fn build_of(&self, file: &Path, architecture: &Architecture, application: &Application)
+    -> Option<String>;
+
+    fn check(&self, checks: &mut Checks<'_>);
+
+    /// Completes a bundle that has the folder and the variables, and sets its version.
+    fn pack(
+        &self,
+        bundle: &mut Bundle,
+        settings: &Settings,
+        application: &Application,
+        boards: &[Facts],
+    ) -> Result<(), Failure>;
+
+    /// Returns the steps that come before all others.
+    fn first_steps(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns the steps before new boards start, which take the places of lost members.
+    fn steps_for_newcomers(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns the steps before the other boards switch to the new version.
+    fn steps_for_members(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns the steps before the boards return to the old version.
+    fn steps_for_return(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns a warning about a board's place for snapshots.
+    fn warning_of_place(&self, _place: &str, _board: &Facts) -> Option<String> {
+        None
+    }
+}
+
+/// The differences that need no code.
+pub(crate) struct Properties {
+    /// The Bash functions that complete those of `board/`.
+    pub(crate) script: &'static str,
+    /// Whether an application without a broker gets a Mosquitto.
+    pub(crate) offers_broker: bool,
+    /// The file of the folder with the page's users, if `deploy` sets those.
+    pub(crate) page_users: Option<&'static str>,
+    /// Whether a running node reads a changed list of users. Otherwise it must restart.
+    pub(crate) reloads_users: bool,
+    /// Whether the node runs in a container, which lacks the board's variables and files.
+    pub(crate) is_contained: bool,
+    /// Whether the operator may give each board its own place for snapshots.
+    pub(crate) has_place_per_board: bool,
+    /// Whether all boards prepare a version at once.
+    pub(crate) stages_side_by_side: bool,
+    /// Whether a node may start with the staged version before its board has switched to that.
+    pub(crate) may_start_staged: bool,
+}

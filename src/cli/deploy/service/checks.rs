@@ -1,0 +1,31 @@
+//! What a board needs to run FogFun as a service. It is pure.
+
+use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE, UNKNOWN_SYSTEM};
+
+/// Chosen: two versions with their packages, and the node's log.
+const FREE_MIB_MIN: u64 = 200;
+
+pub(super) fn check(checks: &mut Checks<'_>) {
+    let application = checks.application;
+    for board in checks.boards.iter().filter(|board| !board.has("systemd")) {
+        checks.add(board, UNKNOWN_SYSTEM, "");
+    }
+    checks.free_space(FREE_MIB_MIN);
+    checks.other_application(|_| {
+        format!("{SET_ASIDE}; sudo fogfun uninstall; sudo mv /etc/fogfun/module.yaml{{,.old}}")
+    });
+    checks.packages(&[&["adduser", "procps"], &application.needs[..]].concat());
+    // A program in Rust contains FogFun.
+    if application.package.is_none() {
+        checks.release(advice_for_packages);
+    }
+    for board in checks.boards_that_prevent_restore() {
+        checks.add(board, "has state, and a restore never replaces that. To set it aside:", SET_ASIDE);
+    }
+}
+
+fn advice_for_packages(clone: &str, architectures: &[&str]) -> ReleaseAdvice {
+    let build = |architecture| format!("{clone}/cross/package --install {architecture}");
+    let commands: Vec<String> = architectures.iter().map(build).collect();
+    ReleaseAdvice { kind: "package", folder: "debian", command: commands.join(" && ") }
+}

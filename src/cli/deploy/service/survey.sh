@@ -1,0 +1,52 @@
+# The facts about a board that runs FogFun as a service.
+
+# survey_backend HOST...
+survey_backend() {
+    for host; do getent hosts "$host" >/dev/null || fact unresolved "$host"; done
+    [ ! -d /run/systemd/system ] || fact has systemd
+    for tool in adduser npm python3; do ! has $tool || fact has $tool; done
+    [ ! -x /bin/kill ] || fact has procps
+    ! python3 -I -c 'import ensurepip' 2>/dev/null || fact has python3-venv
+    ! python3 -I -c 'import google.protobuf' 2>/dev/null || fact has python3-protobuf
+    [ ! -d /etc/mosquitto/conf.d ] || grep -qrs ^max_queued_messages /etc/mosquitto || fact lossy-broker yes
+    [ -z "$container" ] || fact other-mode yes
+    [ ! -d $data/log ] || [ -e $home/restoring ] || fact data yes
+    content $settings | grep -E '^[A-Za-z_0-9]+=' | sed 's/^/variable /'
+    fact deployed-variables "$(encoded "$(variables_file)")"
+    fact declarations "$(encoded $data/declarations)"
+    fact boards "$(service_option boards)"
+    fact peers "$(service_option peers)"
+    key=$(service_option cluster-key)
+    fact secret "cluster-key=$(content "${key:-/etc/fogfun/cluster.key}")"
+    [ -x "$program" ] || return 0
+
+    "$program" status --help | grep -q -e --ready || fact ancient yes
+    if [ "$program" = /usr/bin/fogfun ]; then
+        dpkg --status fogfun | sed -n 's/^Version: .*+/build /p; s/^Status: .* ok installed$/has fogfun/p'
+    else
+        fact build "$("$program" --version | cut -s -d + -f 2)"
+        fact has fogfun
+    fi
+    app=$(dirname "$(service_word 3)")
+    if [ -e "$app/.deployed" ]; then
+        cat "$app/.deployed"
+    else
+        content "$app"/{module.yaml,app.py} | sed -nE "s/.*(id: *[\"']?|App\([\"'])([A-Za-z0-9_.-]+)[/\"'].*/name \2\n/p"
+    fi
+    [ -z "$(installed)" ] || survey_installed "$(installed)"
+}
+
+survey_installed() {
+    # A new Python looks for its packages in another directory of the environment.
+    has_packages='import os, sysconfig; assert os.path.isdir(sysconfig.get_path("purelib"))'
+    [ ! -d "$1/venv" ] || "$1/venv/bin/python3" -I -c "$has_packages" 2>/dev/null || fact lost-packages yes
+    [ "$(own_variables)" ] || fact lacks-own-variables yes
+    fact wiring "$(encoded $data/wiring)"
+    survey_kept "$1"
+}
+
+# files NAME...: prints these files of the service's folder.
+files() {
+    folder=$(installed)/app
+    for name; do file_fact "$name" "$folder/$name"; done
+}

@@ -1,0 +1,49 @@
+//! The stack's Mosquitto: its board, and the node's login there. It is pure.
+
+use fogfun_module::Specification;
+
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::settings::Settings;
+
+/// Stands for the address of the stack's Mosquitto while the module is examined.
+pub(crate) const OF_STACK: &str = "mosquitto.invalid";
+/// The node's login at the Mosquitto of the stack.
+const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
+
+/// Returns the address of the stack's Mosquitto. Devices know the one that it had `before`, so that stays if
+/// a board has it, even one with a new card. Otherwise the broker stays with its data, or gets a new board.
+pub(crate) fn address(
+    settings: &Settings,
+    name: &str,
+    before: Option<&str>,
+    boards: &[Facts],
+) -> Option<String> {
+    let with_data = boards.iter().find(|board| board.has_broker(name));
+    if let Some(address) = before {
+        let may_be_absent = with_data.is_none() && !settings.absent.is_empty();
+        if may_be_absent || boards.iter().any(|board| board.has_address(address)) {
+            return Some(address.to_owned());
+        }
+    }
+    let new = boards.iter().find(|board| before.is_some() && !board.has_application());
+    Some(with_data.or(new).or(boards.first())?.address().to_owned())
+}
+
+pub(crate) fn lacks_login(module: &Specification) -> bool {
+    module.at_brokers.iter().any(|session| session.broker.host == OF_STACK && session.user.is_none())
+}
+
+/// Adds [`LOGIN`] before each key `address` whose line uses `${BROKER}`, in a block or between braces.
+pub(crate) fn with_login(module: &str) -> String {
+    let mut text = String::new();
+    for line in module.lines() {
+        match line.split_once("address:") {
+            Some((before, value)) if value.contains("${BROKER") => {
+                let gap = if before.trim().is_empty() { format!("\n{before}") } else { ", ".to_owned() };
+                text += &format!("{before}{}{gap}address:{value}\n", LOGIN.join(&gap));
+            }
+            _ => text += &format!("{line}\n"),
+        }
+    }
+    text
+}

@@ -1,0 +1,181 @@
+//! What a Swarm needs in its bundle besides the folder, and how that becomes a folder again.
+
+use std::path::PathBuf;
+use std::{fs, io};
+
+use fogfun_host::users::random_password;
+
+use super::mounts::{PAGE_USERS, name_in_folder, target_of};
+use super::stack::{self, Stack};
+use super::{Swarm, broker};
+use crate::cli::Failure;
+use crate::cli::deploy::application::Application;
+use crate::cli::deploy::application::bundle::{Bundle, MARK};
+use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
+use crate::cli::deploy::back::Packed;
+use crate::cli::deploy::backend::Backend;
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::settings::Settings;
+
+const RUST_DOCKERFILE: &str = "FROM fogfun-python\nCOPY --chown=10001:10001 .program /fogfun\nCOPY --chown=10001:10001 . /etc/fogfun/\n";
+
+pub(super) fn pack(
+    bundle: &mut Bundle,
+    settings: &Settings,
+    application: &Application,
+    boards: &[Facts],
+) -> Result<(), Failure> {
+    // This password is also the salt of every digest, so that none gives a weak password away.
+    let password = bundle.add_secret("mqtt-password", &random_password()?, boards)?;
+    if application.has_replicas {
+        bundle.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
+    }
+    let mut stack = Stack { secrets: move_secrets(bundle, application)?, ..Stack::default() };
+    complete_context(bundle, application)?;
+    if application.mosquitto.is_some() {
+        add_mosquitto(bundle, application, &password, boards)?;
+        stack.broker = Some(bundle.digest(&["mosquitto", "logins"], &password)?);
+    }
+    bundle.write(&format!("app/{MARK}"), &bundle.digest(&["app"], "")?)?;
+    // A change of the node's service must change its image's tag too.
+    let without_digests = Stack { secrets: stack.secrets.clone(), ..Stack::default() };
+    let without_digests = without_digests.whole(settings, application).to_string();
+    bundle.version = bundle.digest_of_version(&without_digests, application)?;
+    stack.node = bundle.digest(&["secrets", "variables", "mqtt-password"], &without_digests)?;
+    bundle.stack = Some(stack.digest());
+    bundle.write("stack.yaml", &format!("{:#}\n", stack.whole(settings, application)))?;
+    bundle.write("broker.yaml", &format!("{:#}\n", stack.with_broker_only(settings)))?;
+    let mosquitto = if stack.broker.is_some() { stack::IMAGE_OF_MOSQUITTO } else { "" };
+    let line = format!(
+        "name={} snapshots={} image={} mosquitto={mosquitto} logins={}\n",
+        settings.name,
+        application.snapshots.as_deref().unwrap_or_default(),
+        stack.image(settings),
+        stack.of_broker(settings, "logins")
+    );
+    bundle.write("settings", &line)?;
+    Ok(())
+}
+
+/// Moves the secrets out of the image's context. Returns each with its path in the container.
+fn move_secrets(bundle: &mut Bundle, application: &Application) -> io::Result<Vec<(String, String)>> {
+    let mut secrets = vec![("mqtt-password".to_owned(), "/run/secrets/mqtt-password".to_owned())];
+    fs::create_dir(bundle.path("secrets"))?;
+    for (name, path) in bundle.files_of_folder() {
+        let is_secret = application.outline.is_secret(&name);
+        // Docker refuses an empty secret.
+        if is_secret && path.metadata()?.len() > 0 {
+            let file = format!("secrets/{}", secrets.len());
+            secrets.push((file.clone(), target_of(&name)));
+            if application.user_lists.contains_key(&name) {
+                bundle.unversioned.push(bundle.path(&file));
+            }
+            bundle.values.files.insert(name, fs::read(&path)?);
+            fs::rename(&path, bundle.path(&file))?;
+        }
+    }
+    if application.has_replicas {
+        secrets.push((stack::REPLICA_SECRET.to_owned(), stack::REPLICA_SECRET_TARGET.to_owned()));
+    }
+    let line = |(file, target): &(String, String)| format!("{file} {target}\n");
+    bundle.write("mounts", &secrets.iter().map(line).collect::<String>())?;
+    Ok(secrets)
+}
+
+fn complete_context(bundle: &Bundle, application: &Application) -> io::Result<()> {
+    if let Some(module) = &application.module {
+        bundle.write("app/module.yaml", module)?;
+    }
+    let dockerfile = match application.package {
+        Some(_) => RUST_DOCKERFILE,
+        None if application.needs.contains(&"npm") => {
+            include_str!("../../templates/javascript.Dockerfile")
+        }
+        None => include_str!("../../templates/python.Dockerfile"),
+    };
+    for (name, text) in [("app/Dockerfile", dockerfile), ("app/requirements.txt", "")] {
+        if !bundle.path(name).exists() {
+            bundle.write(name, text)?;
+        }
+    }
+    Ok(())
+}
+
+fn add_mosquitto(
+    bundle: &mut Bundle,
+    application: &Application,
+    password: &str,
+    boards: &[Facts],
+) -> Result<(), Failure> {
+    fs::create_dir(bundle.path("mosquitto"))?;
+    for (_, file, text) in stack::MOSQUITTO_CONFIGS {
+        bundle.write(file, text)?;
+    }
+    bundle.write(stack::ACCESS_FILE, ALL_TOPICS)?;
+    if fs::rename(bundle.path("app").join(ACCESS_LIST), bundle.path(stack::ACCESS_FILE)).is_ok() {
+        bundle.values.files.insert(ACCESS_LIST.to_owned(), fs::read(bundle.path(stack::ACCESS_FILE))?);
+    }
+    let of_devices = match &bundle.password_of_devices {
+        Some(chosen) => bundle.add_secret(DEVICES_PASSWORD, chosen.trim(), &[])?,
+        None => bundle.add_secret(DEVICES_PASSWORD, &random_password()?, boards)?,
+    };
+    bundle.values.files.insert(DEVICES_PASSWORD.to_owned(), format!("{of_devices}\n").into());
+    let mut logins = String::new();
+    for login in
+        application.logins.iter().chain(&[format!("fogfun:{password}"), format!("devices:{of_devices}")])
+    {
+        if logins.lines().all(|known| known.split(':').next() != login.split(':').next()) {
+            logins += &format!("{login}\n");
+        }
+    }
+    Ok(bundle.write("logins", &logins)?)
+}
+
+pub(super) fn unpack(
+    packed: &Packed,
+    application: &mut Application,
+    settings: &Settings,
+    before: &Values,
+    boards: &[Facts],
+) -> io::Result<()> {
+    application.has_replicas = packed.path(stack::REPLICA_SECRET).exists();
+    application.outline.files = return_secrets(packed)?;
+    application.ports = stack::ports_in(&packed.text("stack.yaml"));
+    if !packed.path("logins").exists() {
+        return Ok(());
+    }
+    let variables = Swarm.decode_variables(&packed.text("variables")).unwrap_or_default();
+    let known = before.broker.as_ref().or(variables.get("BROKER"));
+    application.use_mosquitto(broker::address(
+        settings,
+        &application.name,
+        known.map(String::as_str),
+        boards,
+    ));
+    // The devices keep their password.
+    let logins = packed.text("logins");
+    application.logins = logins.lines().filter(|it| !it.starts_with("devices:")).map(str::to_owned).collect();
+    if let Some(password) = before.files.get(DEVICES_PASSWORD) {
+        fs::write(application.folder.join(DEVICES_PASSWORD), password)?;
+    }
+    Ok(())
+}
+
+/// Moves the secrets of a stack into the folder, and returns their paths there.
+fn return_secrets(packed: &Packed) -> io::Result<Vec<PathBuf>> {
+    let mounts = packed.text("mounts");
+    let mut secrets = Vec::new();
+    for (file, target) in mounts.lines().filter_map(|line| line.split_once(' ')) {
+        // The page's users belong to no version, so the boards' present list counts, or none.
+        if let Some((file, name)) = name_in_folder(file).zip(name_in_folder(target))
+            && name != PAGE_USERS
+        {
+            fs::rename(packed.path(file), packed.path("app").join(name))?;
+            secrets.push(PathBuf::from(name));
+        }
+    }
+    if packed.path(stack::ACCESS_FILE).exists() && packed.text(stack::ACCESS_FILE) != ALL_TOPICS {
+        fs::rename(packed.path(stack::ACCESS_FILE), packed.path("app").join(ACCESS_LIST))?;
+    }
+    Ok(secrets)
+}

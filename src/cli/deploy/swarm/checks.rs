@@ -1,0 +1,93 @@
+//! What boards need to run FogFun in a Swarm. It is pure.
+
+use std::path::Path;
+
+use fogfun_core::admin::wording::quoted;
+
+use super::facts::manager;
+use super::stack;
+use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::ssh::pasteable;
+use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
+
+/// Chosen: the image with Python unpacks to about 130 MiB for each of three architectures.
+const FREE_MIB_MIN: u64 = 700;
+
+pub(super) fn check(checks: &mut Checks<'_>) {
+    checks.free_space(FREE_MIB_MIN);
+    checks.other_application(|name| format!("sudo docker stack rm {name}; sudo rm -rf /opt/fogfun/deploy"));
+    for board in checks.boards {
+        installation(checks, board);
+    }
+    checks.packages(&["docker.io"]);
+    // One file has the images of all architectures.
+    let options = checks.architectures(|_| true).join(" --only ");
+    checks.release(|clone, _| ReleaseAdvice {
+        kind: "image",
+        folder: "dist",
+        command: format!("{clone}/cross/release --install --only {options} {}", env!("CARGO_PKG_VERSION")),
+    });
+    if checks.have_all_answered() {
+        machines(checks);
+    }
+    restore(checks);
+}
+
+fn installation(checks: &mut Checks<'_>, board: &Facts) {
+    let name = &checks.application.name;
+    if board.swarm.is_by_hand && board.names.contains(name) {
+        let text = "runs a stack that was deployed by hand. Remove it first; its state and its key stay:";
+        checks.add(board, text, &format!("sudo docker stack rm {name}"));
+    }
+    if board.has_other_mode {
+        let text =
+            "has the state of a service, which a Swarm would not use. Leave out --swarm, or set it aside:";
+        checks.add(board, text, SET_ASIDE);
+    }
+}
+
+fn machines(checks: &mut Checks<'_>) {
+    let boards = checks.boards;
+    let manager = &boards[manager(boards)];
+    let up = || manager.swarm.machines.iter().filter(|machine| machine.is_up);
+    for board in boards.iter().filter(|board| board.swarm.id.is_some()) {
+        if !up().any(|machine| machine.is(board)) {
+            let text =
+                format!("is in a Swarm, but not up in one that {} manages. To see its state:", manager.login);
+            checks.add(board, &text, "sudo docker node ls");
+        }
+    }
+    let unnamed = up().filter(|machine| !boards.iter().any(|board| machine.is(board)));
+    for machine in unnamed.skip(checks.settings.absent.len()) {
+        let host = &machine.hostname;
+        let text =
+            format!("is in a Swarm with {host}, and the stack runs on every machine. Name all of them.");
+        checks.add(manager, &text, "");
+    }
+}
+
+fn restore(checks: &mut Checks<'_>) {
+    let with_state = checks.boards_that_prevent_restore();
+    let Some(first) = with_state.first() else { return };
+    let name = &checks.application.name;
+    let containers = format!("sudo docker ps -aq --filter volume={name}_data");
+    let remove = format!("{containers} | xargs -r sudo docker rm -f; sudo docker volume rm {name}_data");
+    let mut commands = vec![
+        format!("fogfun snapshot create - --on {} > before.snapshot", quoted(&first.login)),
+        pasteable(&first.login, &format!("sudo docker stack rm {name}")),
+    ];
+    commands.extend(with_state.iter().map(|board| pasteable(&board.login, &remove)));
+    let text = "has state, and a restore never replaces that. To save it, and delete it:";
+    checks.add(first, &format!("{text}\n    {}", commands.join("\n    ")), "");
+}
+
+/// Warns if a Swarm's containers need a directory that vanishes with its share.
+pub(crate) fn warning_of_share(place: &str, board: &Facts) -> Option<String> {
+    let bound = stack::bound_directory(place)?;
+    let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));
+    let mount = above.max_by_key(|mount| mount.len()).filter(|mount| *mount != bound)?;
+    Some(format!(
+        "warning: {} starts no node while {mount} is not mounted. If that is a share, write --snapshots {mount}.",
+        board.login
+    ))
+}
