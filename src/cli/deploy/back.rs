@@ -16,10 +16,11 @@ use fogfun_module::Specification;
 use super::application::values::Values;
 use super::application::{Application, Origin};
 use super::board::calls::Call;
-use super::board::facts::{Binary, Facts, Kept, Slot, newest};
+use super::board::facts::{Facts, newest};
 use super::board::ssh::Ssh;
 use super::settings::Settings;
 use super::settings::membership::Membership;
+use super::versions::{Binary, Candidate, Slot};
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
 
@@ -39,7 +40,7 @@ impl Packed {
     pub(super) fn previous(ssh: &Ssh, boards: &[Facts]) -> Result<Self, Failure> {
         let (board, kept) = choose(boards)?;
         let mut previous = Self::fetch(ssh, board, kept.slot, Origin::Previous)?;
-        previous.kept_version = previous.path("app/Cargo.toml").exists().then(|| kept.version.clone());
+        previous.kept_version = previous.path("app/Cargo.toml").exists().then_some(kept.version);
         let running = newest(boards).and_then(|board| board.deployed.module.as_deref());
         match refusal_of_renames(&previous.text("app/module.yaml"), running.unwrap_or_default()) {
             Some(refusal) => Err(refusal.into()),
@@ -115,12 +116,17 @@ impl Packed {
 
 /// Returns the version to go back to, and a board that has it. An unfinished `--back` keeps its goal.
 /// After an update that has not started, that is the version that runs, if it works.
-pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, &Kept), String> {
+pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
     if let Some(new) = boards.iter().find(|board| !board.has_application()) {
         return Err(format!("{} has no application yet. Run `fogfun deploy`, or add --without.", new.login));
     }
-    let is_running = |kept: &Kept| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
-    let all = || boards.iter().flat_map(|board| board.deployed.kept.iter().map(move |kept| (board, kept)));
+    let is_running =
+        |kept: &Candidate| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
+    let all = || {
+        boards
+            .iter()
+            .flat_map(|board| board.deployed.versions.candidates().into_iter().map(move |kept| (board, kept)))
+    };
     let works = boards.iter().all(|board| board.deployed.unproven.is_none());
     let candidates = all().filter(|(_, kept)| match kept.slot {
         Slot::New => true,
@@ -134,7 +140,8 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, &Kept), String> {
         return Err(OTHER_BINARY.to_owned());
     }
     let lacks_program = |board: &&Facts| {
-        let mut versions = board.deployed.kept.iter().map(|kept| &kept.version).chain(&board.version);
+        let candidates = board.deployed.versions.candidates();
+        let mut versions = candidates.iter().map(|kept| &kept.version).chain(&board.version);
         !versions.any(|version| *version == kept.version)
     };
     if has_binary(Binary::Compatible)

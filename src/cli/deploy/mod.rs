@@ -8,7 +8,7 @@
 //! `update` leads through these parts, of which `checks` and `plan` are pure. The command remembers no
 //! progress: each run surveys the boards, and plans what is left. So the same command finishes a run that was
 //! interrupted. `fleet` makes one such run for each site. `backend` has all that differs between services
-//! and a Swarm.
+//! and a Swarm, and `versions` decides which versions a board keeps.
 
 mod application;
 mod back;
@@ -27,6 +27,7 @@ mod swarm;
 #[cfg(test)]
 mod tests;
 mod update;
+mod versions;
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;

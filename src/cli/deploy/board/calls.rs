@@ -6,9 +6,10 @@
 
 use fogfun_core::admin::wording::quoted;
 
-use super::facts::{Runner, Slot};
+use super::facts::Runner;
 use crate::cli::deploy::backend::Mode;
 use crate::cli::deploy::rollout::watch::Baseline;
+use crate::cli::deploy::versions::{Retirement, Slot, Staging};
 
 const SURVEY: &str = include_str!("survey.sh");
 const STEPS: &str = include_str!("steps.sh");
@@ -21,6 +22,8 @@ pub(crate) enum Call<'c> {
     Survey {
         hosts: &'c [String],
     },
+    /// Prints the facts about the versions that the board keeps.
+    Versions,
     /// Prints these files of the service's folder as facts.
     Files {
         names: &'c [String],
@@ -76,8 +79,7 @@ pub(crate) enum Change<'c> {
         is_new_place: bool,
         /// The board keeps this until [`Change::Accept`].
         baseline: &'c Baseline,
-        /// Whether `--back` must not lead to the version that runs.
-        replaces_unproven: bool,
+        staging: &'c Staging,
     },
     /// Restores the snapshot at `path`, or else its input. `label` lets a later run recognise the state.
     Restore {
@@ -85,7 +87,11 @@ pub(crate) enum Change<'c> {
         path: Option<&'c str>,
     },
     Broker(Slot),
-    Stack(Slot),
+    Stack {
+        slot: Slot,
+        /// Whether the Swarm may undo an update that fails.
+        may_return: bool,
+    },
     /// Only a service takes its options from here. Without `peers` it keeps those that it has.
     Switch {
         serial: u64,
@@ -94,21 +100,23 @@ pub(crate) enum Change<'c> {
     },
     /// Returns to the version from before the run.
     Revert,
-    Finish,
+    Finish(&'c Retirement),
     /// Notes that the running version works, so that a later `--back` may lead to it.
     Accept(&'c Baseline),
 }
 
 impl Call<'_> {
-    /// Without a `mode`, the script has only the functions that all boards share.
-    pub(crate) fn script(&self, mode: Option<Mode>) -> String {
+    /// Without a `mode`, the script has only the functions that all boards share. `login` is how the user
+    /// names the board.
+    pub(crate) fn script(&self, mode: Option<Mode>, login: &str) -> String {
         let line = match self {
             Self::Probe => line_of(&["probe"]),
             Self::Survey { hosts } => line_with(&["survey"], hosts),
+            Self::Versions => line_of(&["survey_versions"]),
             Self::Files { names } => line_with(&["files"], names),
             Self::Token => line_of(&["token"]),
             Self::PrintStack => line_of(&["print_stack"]),
-            Self::Pack(slot) => line_of(&["pack", slot.directory()]),
+            Self::Pack(slot) => line_of(&["pack", slot.name()]),
             Self::NewestSnapshot { paths } => line_with(&["newest_snapshot"], paths),
             Self::Inspect { path } => line_of(&["inspect", path]),
             Self::LastWords => line_of(&["last_words"]),
@@ -126,7 +134,7 @@ impl Call<'_> {
             }
         };
         let of_backend = mode.map_or("", |mode| mode.properties().script);
-        format!("{ON}{SURVEY}{STEPS}{of_backend}{line}")
+        format!("login={}\n{ON}{SURVEY}{STEPS}{of_backend}{line}", line_of(&[login]))
     }
 }
 
@@ -138,14 +146,19 @@ impl Change<'_> {
             Self::Join { address, manager } => line_of(&["join", address, manager]),
             Self::Upgrade => line_of(&["upgrade"]),
             Self::Users(name) => line_of(&["set_users", name]),
-            Self::Stage { snapshots, is_new_place, baseline, replaces_unproven } => {
-                let place = if is_new_place { "new" } else { "known" };
-                let running = if replaces_unproven { "unproven" } else { "works" };
-                line_of(&["stage", snapshots.unwrap_or_default(), place, &baseline.encode(), running])
+            Self::Stage { snapshots, is_new_place, baseline, staging } => {
+                let age = if is_new_place { "new" } else { "known" };
+                let program = staging.program.map_or("", Slot::name);
+                let current = if staging.saves_current { "save" } else { "leave" };
+                let words =
+                    ["stage", snapshots.unwrap_or_default(), age, program, current, &baseline.encode()];
+                line_with(&words, &staging.unproven)
             }
             Self::Restore { label, path } => line_of(&["restore", label, path.unwrap_or_default()]),
-            Self::Broker(slot) => line_of(&["broker", slot.directory()]),
-            Self::Stack(slot) => line_of(&["stack", slot.directory()]),
+            Self::Broker(slot) => line_of(&["broker", slot.name()]),
+            Self::Stack { slot, may_return } => {
+                line_of(&["stack", slot.name(), if may_return { "rollback" } else { "pause" }])
+            }
             Self::Switch { serial, snapshots, peers } => line_of(&[
                 "switch",
                 &serial.to_string(),
@@ -153,7 +166,12 @@ impl Change<'_> {
                 peers.unwrap_or_default(),
             ]),
             Self::Revert => line_of(&["revert"]),
-            Self::Finish => line_of(&["finish"]),
+            Self::Finish(retirement) => match retirement {
+                Retirement::Unchanged => line_of(&["finish", "leave"]),
+                Retirement::Replaced { successor } => line_of(&["finish", "replace", successor]),
+                Retirement::Relinked { successor } => line_of(&["finish", "relink", successor]),
+                Retirement::Emptied => line_of(&["finish", "empty"]),
+            },
             Self::Accept(baseline) => line_of(&["accept", &baseline.encode()]),
         }
     }

@@ -11,6 +11,7 @@ use crate::cli::deploy::settings::membership::Membership;
 use crate::cli::deploy::settings::{assignment, name_from};
 use crate::cli::deploy::swarm::facts::SwarmFacts;
 use crate::cli::deploy::swarm::mounts::name_in_folder;
+use crate::cli::deploy::versions::Versions;
 
 /// `None` stands for a fact that the board does not have, or that could not be read.
 #[derive(Default)]
@@ -104,35 +105,8 @@ pub(crate) struct Deployed {
     pub(crate) unproven: Option<Baseline>,
     /// What the latest version that has passed its watch was compared to.
     pub(crate) passed: Baseline,
-    pub(crate) kept: Vec<Kept>,
+    pub(crate) versions: Versions,
     pub(crate) membership: Membership,
-}
-
-/// A version that the board keeps besides the one that runs.
-pub(crate) struct Kept {
-    pub(crate) slot: Slot,
-    pub(crate) version: String,
-    pub(crate) serial: u64,
-    pub(crate) binary: Binary,
-}
-
-/// How the program of a kept version relates to the one that runs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Binary {
-    /// They are equal, or neither version is a program in Rust.
-    Same,
-    /// They differ, but name the same FogFun with the same formats.
-    Compatible,
-    Other,
-}
-
-/// The directories of `steps.sh`, from the oldest version to the newest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Slot {
-    Back,
-    Previous,
-    Current,
-    New,
 }
 
 /// What a rollout needs from a node's status.
@@ -295,35 +269,9 @@ impl Deployed {
             "declarations" => self.declarations = text(),
             "unproven" => self.unproven = text().map(|text| Baseline::decode(&text)),
             "passed" => self.passed = Baseline::decode(&text().unwrap_or_default()),
-            "kept" => self.kept.extend(Kept::parse(value)),
+            "kept" => self.versions.note_kept(value),
+            "unproven-version" => self.versions.note_unproven(value),
             _ => self.membership.note(key, value),
-        }
-    }
-}
-
-impl Kept {
-    fn parse(value: &str) -> Option<Self> {
-        let [slot, version, serial, binary] = value.split(' ').collect::<Vec<_>>()[..] else { return None };
-        Some(Self {
-            slot: [Slot::Back, Slot::Previous, Slot::New].into_iter().find(|it| it.directory() == slot)?,
-            version: version.to_owned(),
-            serial: serial.parse().ok()?,
-            binary: match binary {
-                "same" => Binary::Same,
-                "compatible" => Binary::Compatible,
-                _ => Binary::Other,
-            },
-        })
-    }
-}
-
-impl Slot {
-    pub(crate) fn directory(self) -> &'static str {
-        match self {
-            Self::Back => "back",
-            Self::Previous => "previous",
-            Self::Current => "current",
-            Self::New => "new",
         }
     }
 }

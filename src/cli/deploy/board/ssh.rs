@@ -158,7 +158,7 @@ impl Ssh {
         errors: Errors,
         take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
     ) -> Result<Ended, SshError> {
-        let script = call.script(self.mode);
+        let script = call.script(self.mode, login);
         match self.run(login, &script, input, errors, take) {
             Err(SshError::Refused { why, .. }) if self.passwords.of(login).is_none() => {
                 self.find_password(login, why)?;
@@ -181,7 +181,7 @@ impl Ssh {
             lines.into_iter().flatten().map_while(Result::ok).find(|line| line.ends_with(pipe.as_bytes()));
             feeder = Some(child);
         }
-        let script = BASE64_STANDARD.encode(call.script(self.mode));
+        let script = BASE64_STANDARD.encode(call.script(self.mode, login));
         let mut command = self.command(login, "-qt");
         let status = command.arg(for_any_shell(&[ON_TERMINAL, DECODE, &script, &pipe])).status();
         if let Some(feeder) = feeder {

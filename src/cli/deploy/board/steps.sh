@@ -1,10 +1,7 @@
-# What the steps of both back ends share. Each step can be repeated. $home holds:
-#   new        the version that is being deployed; with `returning`, it is that of `--back`
-#   previous   the version to return to, until all boards run the new one
-#   back       the last version that has worked, for `--back`, while the board runs its `successor`
+# What the steps of both back ends share. Each step can be repeated. versions.rs decides which versions a board
+# keeps, and the steps only carry that out. $home holds the slots of versions.rs, and:
 #   unproven   a file for each version that has not passed its watch, with what watch.rs compares it to
 #   passed     what the latest version that has passed its watch was compared to
-#   current    in a Swarm, the version that this board runs
 #   serial     a number that grows with each version, so that the newest settings can be told from older ones
 #   restored   which snapshot the unfinished run has restored; it is called `restoring` until then
 
@@ -24,7 +21,7 @@ write() {
     mv "$1.new" "$1"
 }
 
-# Takes the bundle `new` from standard input. That of `--back` gets the program that the board keeps for its version.
+# receive SLOT: takes the bundle `new` from standard input. It gets the program of that slot, unless that is empty.
 receive() {
     mkdir -p $home
     chmod 700 $home
@@ -33,21 +30,13 @@ receive() {
     tar -xz --no-same-owner -C $home/part
     binary=$home/part/bin/$(dpkg --print-architecture)
     [ ! -e "$binary" ] || mv "$binary" $home/part/fogfun
-    for kept in "$home"/{new,previous,back}; do
-        [ -e $home/part/returning ] || break
-        is_rust "$kept" || continue
-        [ "$(version_in "$kept")" != "$(version_in $home/part)" ] || cp "$kept/fogfun" $home/part/
-    done
+    [ -z "$1" ] || cp "$(directory_of "$1")/fogfun" $home/part/
     keep new
 }
 
-# expect_watch RUNNING BASELINE works|unproven: the bundle `new` counts as broken until `accept`, also if the run
-# is cut short. The last word judges the version in the directory RUNNING.
-expect_watch() {
-    version=$(version_in "$1")
-    [ "$3" = works ] || [ -z "$version" ] || write "$home/unproven/$version" <<<"$2"
-    version=$(version_in $home/new)
-    [ -e $home/new/returning ] || [ "$version" = "$(version_in "$1")" ] || write "$home/unproven/$version" <<<"$2"
+# mark_unproven BASELINE VERSION...: these versions count as broken until `accept`.
+mark_unproven() {
+    for version in "${@:2}"; do write "$home/unproven/$version" <<<"$1"; done
 }
 
 # accept BASELINE
@@ -60,10 +49,6 @@ accept() {
 # pack BUNDLE
 pack() { tar -cz --exclude=node_modules --exclude=./bin --exclude=./fogfun --exclude=.program -C "$home/$1" .; }
 
-# has_new_program FOLDER: whether it has a program in Rust with another FogFun than `previous`, or with an unknown
-# one. A board that has run such a program does not return.
-has_new_program() { is_rust "$1" && ! has_same_fogfun "$1" $home/previous; }
-
 # keep NAME: gives the directory `part` its name, once it is on the disk.
 keep() {
     sync -f $home
@@ -71,19 +56,17 @@ keep() {
     mv $home/part "$home/$1"
 }
 
-# retire RUNNING: keeps `previous` for `--back`, if the version in this directory has replaced it and it has worked.
+# retire leave|replace|relink|empty [SUCCESSOR]: does that to the slot `back`, and removes what the update has left.
 retire() {
-    if [ -d $home/previous ] && [ "$(version_in $home/previous)" != "$(version_in "$1")" ]; then
-        if [ -e $home/new/returning ]; then
+    case $1 in
+        replace)
             rm -rf $home/back
-        elif is_unproven $home/previous; then
-            ! is_successor $home/previous || version_in "$1" | write $home/back/successor
-        else
-            rm -rf $home/back
-            version_in "$1" | write $home/previous/successor
+            write $home/previous/successor <<<"$2"
             mv $home/previous $home/back
-        fi
-    fi
+            ;;
+        relink) write $home/back/successor <<<"$2" ;;
+        empty) rm -rf $home/back ;;
+    esac
     rm -rf $home/previous $home/new $home/part $home/restored $home/restoring
 }
 

@@ -25,17 +25,7 @@ version_in() {
     [ -d "$1/app" ] || return 0
     { content "$1/deployed" "$1/app/.deployed"; echo 'version by-hand'; } | sed -n 's/^version //p' | sed -n 1p
 }
-# is_unproven DIRECTORY
-is_unproven() { [ -f "$home/unproven/$(version_in "$1")" ]; }
 is_rust() { [ -e "$1/app/Cargo.toml" ] && [ -e "$1/fogfun" ]; }
-# formats_of DIRECTORY: prints nothing unless that version's own program names its FogFun and its formats.
-formats_of() { ! is_rust "$1" || timeout 20 "$1/fogfun" describe-formats 2>/dev/null </dev/null | grep '^fogfun ' || true; }
-# has_same_fogfun DIRECTORY DIRECTORY: whether the program of each version reads what the other has stored.
-has_same_fogfun() {
-    ! cmp -s "$1/fogfun" "$2/fogfun" || return 0
-    formats=$(formats_of "$1")
-    [ "$formats" ] && [ "$formats" = "$(formats_of "$2")" ]
-}
 
 # One step runs at a time, also if the command that began it has lost its connection.
 lock() {
@@ -88,32 +78,41 @@ survey() {
     fact serial "$(content $home/serial)"
     fact passed "$(encoded $home/passed)"
     fact restored "$(content $home/restored)"
+    list_versions
     survey_backend "$@"
     return 0
 }
 
-# is_successor DIRECTORY: whether `--back` leads from that version to the one in `back`.
-is_successor() { [ -d "$1" ] && [ "$(content $home/back/successor)" = "$(version_in "$1")" ]; }
-
-# survey_kept RUNNING: lists the versions to which `--back` may lead from the one in this directory.
-survey_kept() {
+# survey_version DIRECTORY: prints the facts about the version that runs.
+survey_version() {
     fact module "$(encoded "$1/app/module.yaml")"
     (cd "$1/app" && find . \( -name node_modules -o -name __pycache__ -o -name $'*\n*' \) -prune -o -type f -print) |
         sed 's,^\./,in-folder ,'
     fact unproven "$(encoded "$home/unproven/$(version_in "$1")")"
-    for slot in new previous back; do
-        kept=$home/$slot binary=same
-        [ -d "$kept/app" ] || continue
-        [ $slot != new ] || [ -e "$kept/returning" ] || continue
-        [ $slot != previous ] || ! is_unproven "$kept" || continue
-        # Another tool has changed the board since.
-        [ $slot != back ] || is_successor "$1" || is_successor $home/previous || continue
-        if [ $slot != new ] && { is_rust "$1" || is_rust "$kept"; }; then
-            cmp -s "$1/fogfun" "$kept/fogfun" || binary=compatible
-            has_same_fogfun "$1" "$kept" || binary=other
-        fi
-        serial=$(content "$kept/serial")
-        fact kept "$slot $(version_in "$kept") ${serial:-0} $binary"
+}
+
+survey_versions() {
+    lock
+    list_versions
+}
+
+# Prints what each slot of versions.rs holds.
+list_versions() {
+    for slot in back previous current new; do
+        kept=$(directory_of $slot)
+        [ -d "$kept" ] || continue
+        fact "kept $slot exists" yes
+        fact "kept $slot version" "$(version_in "$kept")"
+        fact "kept $slot serial" "$(content "$kept/serial")"
+        fact "kept $slot successor" "$(content "$kept/successor")"
+        [ ! -e "$kept/returning" ] || fact "kept $slot returning" yes
+        [ ! -f "$kept/fogfun" ] || fact "kept $slot checksum" "$(cksum <"$kept/fogfun")"
+        is_rust "$kept" || continue
+        fact "kept $slot rust" yes
+        fact "kept $slot formats" "$(timeout 20 "$kept/fogfun" describe-formats 2>/dev/null </dev/null | grep '^fogfun ')"
+    done
+    for mark in "$home"/unproven/*; do
+        [ ! -f "$mark" ] || fact unproven-version "${mark##*/}"
     done
 }
 

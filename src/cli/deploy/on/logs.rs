@@ -12,7 +12,7 @@ use crate::cli::{Exit, Failure};
 pub(in crate::cli) fn logs(arguments: &Logs) -> Result<Exit, Failure> {
     let call = Call::Logs { lines: arguments.lines, follows: arguments.follow || io::stdout().is_terminal() };
     let Some(board) = &arguments.on else {
-        let status = Command::new("bash").args(["-c", &call.script(None)]).status();
+        let status = Command::new("bash").args(["-c", &call.script(None, "")]).status();
         return Ok(exit_of(status.map_err(|error| format!("cannot run bash: {error}"))?.code()));
     };
     let (session, board) = Session::open(board)?;

@@ -24,6 +24,7 @@ use super::on::{at, probe, with_data_of_service};
 use super::restore::{self, Snapshot};
 use super::settings::Settings;
 use super::side_by_side::side_by_side;
+use super::versions::{Incoming, Slot, Versions};
 
 /// Chosen: more than a small board needs to replay its log and to start a program with large imports.
 const READY_TIME_MAX: Duration = Duration::from_secs(300);
@@ -130,17 +131,7 @@ impl Rollout<'_> {
             Action::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
                 self.send(board, Change::Users(name), Input::Text(&list.text()))
             }),
-            Action::Stage => {
-                let is_new_place = snapshots != board.deployed.snapshots.as_deref();
-                // A run without a watch has no baseline to leave.
-                let replaces_unproven = board.deployed.unproven.is_some()
-                    && !matches!(self.application.origin, Origin::Running { .. });
-                self.send(
-                    board,
-                    Change::Stage { snapshots, is_new_place, baseline: self.baseline, replaces_unproven },
-                    Input::File(&self.bundle.archive()),
-                )
-            }
+            Action::Stage => self.stage(board, snapshots),
             Action::Restore => self.restore(board),
             Action::Switch => {
                 let peers = self.goal.peers.as_deref();
@@ -148,10 +139,37 @@ impl Rollout<'_> {
             }
             Action::Replace => self.replace(at),
             Action::Await => self.await_ready(board),
-            Action::Finish => self.change(board, Change::Finish),
-            Action::Revert => self.restart(at, Change::Revert),
+            Action::Finish => self.change(board, Change::Finish(&self.versions(board)?.retirement())),
+            Action::Revert if self.may_return(board)? => self.restart(at, Change::Revert),
+            Action::Revert => Ok(()),
             Action::Swarm(action) => action.take(self, board),
         }
+    }
+
+    fn stage(&self, board: &Facts, snapshots: Option<&str>) -> Result<(), Halt> {
+        let origin = &self.application.origin;
+        let staging = self.versions(board)?.staging(&Incoming {
+            digest: &self.bundle.version,
+            is_returning: *origin == Origin::Previous,
+            lacks_program: *origin != Origin::Folder && self.bundle.has_file("Cargo.toml"),
+            // A run without a watch has no baseline to leave.
+            replaces_unproven: board.deployed.unproven.is_some() && !matches!(origin, Origin::Running { .. }),
+        });
+        let is_new_place = snapshots != board.deployed.snapshots.as_deref();
+        let stage = Change::Stage { snapshots, is_new_place, baseline: self.baseline, staging: &staging };
+        self.send(board, stage, Input::File(&self.bundle.archive()))
+    }
+
+    pub(crate) fn may_return(&self, board: &Facts) -> Result<bool, SshError> {
+        let may_start_staged = self.settings.mode.properties().may_start_staged;
+        let started: &[Slot] = if may_start_staged { &[Slot::Current, Slot::New] } else { &[Slot::Current] };
+        Ok(self.versions(board)?.may_return(started))
+    }
+
+    /// Asks anew, because earlier steps have changed the versions.
+    pub(crate) fn versions(&self, board: &Facts) -> Result<Versions, SshError> {
+        let answer = self.ssh.ask(&board.login, &Call::Versions)?;
+        Ok(Facts::parse(&board.login, &answer).deployed.versions)
     }
 
     fn upgrade(&self, at: usize) -> Result<(), Halt> {

@@ -12,11 +12,12 @@ use crate::cli::deploy::application::Origin;
 use crate::cli::deploy::application::difference::{Difference, Effect, Subject};
 use crate::cli::deploy::application::values::{DEVICES_PASSWORD, Values};
 use crate::cli::deploy::back;
-use crate::cli::deploy::board::facts::{Facts, Slot, newest};
+use crate::cli::deploy::board::facts::{Facts, newest};
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::console::Console;
 use crate::cli::deploy::on::show_status;
 use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::versions::Binary;
 use crate::cli::{Exit, Failure};
 
 pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";
@@ -205,19 +206,11 @@ fn remedies(rollout: &Rollout<'_>) -> String {
     let deploy = rollout.settings.site.command();
     let mut text =
         format!("Mend that, and run `{deploy}` again. If the version is not to blame, add --accept.");
-    let has_working_version = newest(rollout.boards).is_some_and(|board| {
-        let is_replaced = board.version.as_ref() != Some(&rollout.goal.version);
-        is_replaced && board.deployed.unproven.is_none()
-            || board
-                .deployed
-                .kept
-                .iter()
-                .any(|kept| kept.slot != Slot::New && kept.version != rollout.goal.version)
-    });
-    if has_working_version
-        && rollout.application.origin == Origin::Folder
-        && rollout.application.package.is_none()
-    {
+    let has_working_version = |board: &Facts| {
+        let candidates = rollout.versions(board).unwrap_or_default().candidates();
+        candidates.iter().any(|candidate| candidate.binary != Binary::Other)
+    };
+    if rollout.application.origin == Origin::Folder && rollout.boards.iter().any(has_working_version) {
         text += &format!("\nTo return to the last version that has worked:\n    {deploy} --back");
     }
     text

@@ -100,14 +100,14 @@ upgrade() {
     fi
 }
 
-# stage PLACE new|known BASELINE works|unproven
+# stage PLACE new|known PROGRAM save|leave BASELINE UNPROVEN...: calls.rs explains the words.
 stage() {
-    receive
+    receive "$3"
     adopt_variables
-    expect_watch "$(installed)" "$3" "$4"
+    mark_unproven "${@:5}"
     [ -e $settings ] || "$(program_of new)" install >/dev/null
     prepare_place fogfun "$1" "$2"
-    [ ! -d $home/previous ] || return 0
+    [ "$4" = save ] || return 0
     mkdir $home/part
     content "$(variables_file)" >$home/part/variables
     content $home/serial >$home/part/serial
@@ -190,7 +190,6 @@ switch() {
 # A board keeps its peers, because its data may belong to the cluster by now.
 revert() {
     old=$home/previous
-    [ -d $old ] && ! has_new_program "$(installed)" || return 0
     [ -d $old/app ] || [ -e /etc/fogfun/module.yaml ] || return 0
     before=$(content $settings)
     # An earlier `deploy` has not noted the place.
@@ -209,5 +208,5 @@ revert() {
     systemctl restart fogfun
 }
 
-finish() { retire "$(installed)"; }
+finish() { retire "$@"; }
 last_words() { journalctl --quiet --output=cat --identifier=fogfun --lines=30; }

@@ -1,5 +1,8 @@
 # The facts about a board that runs FogFun as a service.
 
+# directory_of SLOT: `fogfun install` has chosen the directory of the version that runs.
+directory_of() { if [ "$1" = current ]; then installed; else echo "$home/$1"; fi; }
+
 # survey_backend HOST...
 survey_backend() {
     for host; do getent hosts "$host" >/dev/null || fact unresolved "$host"; done
@@ -42,7 +45,7 @@ survey_installed() {
     [ ! -d "$1/venv" ] || "$1/venv/bin/python3" -I -c "$has_packages" 2>/dev/null || fact lost-packages yes
     [ "$(own_variables)" ] || fact lacks-own-variables yes
     fact wiring "$(encoded $data/wiring)"
-    survey_kept "$1"
+    survey_version "$1"
 }
 
 # files NAME...: prints these files of the service's folder.

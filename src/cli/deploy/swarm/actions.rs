@@ -2,10 +2,11 @@
 
 use super::facts::{lost_machines, manager};
 use crate::cli::deploy::board::calls::{Call, Change};
-use crate::cli::deploy::board::facts::{Facts, Role, Slot};
+use crate::cli::deploy::board::facts::{Facts, Role};
 use crate::cli::deploy::board::ssh::Input;
 use crate::cli::deploy::rollout::plan::{Action, Plan, Step};
 use crate::cli::deploy::rollout::{Halt, Rollout};
+use crate::cli::deploy::versions::Slot;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SwarmAction {
@@ -83,11 +84,16 @@ fn join(rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
 
 /// The board that deploys the stack is updated last, so the active one does that if it can.
 fn deploy_stack(rollout: &Rollout<'_>, first: &Facts, slot: Slot) -> Result<(), Halt> {
-    if rollout.goal.broker.is_some() || rollout.settings.absent.is_empty() {
+    let is_broker_present = rollout.goal.broker.is_some() || rollout.settings.absent.is_empty();
+    if is_broker_present && (slot == Slot::New || rollout.may_return(first)?) {
         rollout.change(first, Change::Broker(slot))?;
     }
     let active = rollout.probe_all()?.iter().position(|board| board.node.role == Role::Active);
     let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
     let board = active.map(|at| &rollout.boards[at]).filter(is_able).unwrap_or(first);
-    rollout.change(board, Change::Stack(slot))
+    let may_return = rollout.may_return(board)?;
+    if slot == Slot::New || may_return {
+        rollout.change(board, Change::Stack { slot, may_return })?;
+    }
+    Ok(())
 }

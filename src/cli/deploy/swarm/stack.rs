@@ -28,7 +28,7 @@ pub(crate) const REPLICA_SECRET_TARGET: &str = "/run/secrets/replica-secret";
 const PAGE_PORT: u16 = 8094;
 /// The directories that a container needs from its image. The first is the root.
 const OF_IMAGE: [&str; 8] = ["", "/etc", "/opt", "/tmp", "/usr", "/usr/local", "/var", "/var/lib"];
-/// `steps.sh` sets this variable if there is no way back.
+/// `steps.sh` sets this variable to `pause` if there is no way back.
 const ON_FAILURE: &str = "${FOGFUN_ON_FAILURE:-rollback}";
 
 #[derive(Default)]

@@ -98,19 +98,15 @@ copy() {
     keep "$2"
 }
 
-# stage PLACE new|known BASELINE works|unproven
+# stage PLACE new|known PROGRAM save|leave BASELINE UNPROVEN...: calls.rs explains the words.
 stage() {
     resume
-    receive
-    expect_watch $home/current "$3" "$4"
+    receive "$3"
+    mark_unproven "${@:5}"
     prepare_place 10001 "$1" "$2"
-    if [ ! -d $home/previous ] && [ -d $home/current ]; then
+    if [ "$4" = save ] && [ -d $home/current ]; then
         copy current previous
         content $home/serial >$home/previous/serial
-    fi
-    # A version that comes from a board keeps the program in Rust that runs.
-    if [ -e $home/new/app/Cargo.toml ] && ! is_rust $home/new && is_rust $home/current; then
-        cp $home/current/fogfun $home/new/
     fi
     build new
     mounts=()
@@ -151,11 +147,8 @@ await_update() {
     return 1
 }
 
-may_return() { [ -d $home/previous ] && ! has_new_program $home/new && ! has_new_program $home/current; }
-
-# enter BUNDLE: ends the step if there is no way back to that bundle.
+# enter BUNDLE
 enter() {
-    [ "$1" = new ] || may_return || exit 0
     cd "$home/$1" || return
     . ./settings
 }
@@ -180,14 +173,14 @@ broker() {
     await_update mosquitto
 }
 
-# stack BUNDLE: deploys the whole stack, and replaces this board's container last.
+# stack BUNDLE rollback|pause: deploys the whole stack, and replaces this board's container last.
 stack() {
     enter "$1"
     if ! has_secret cluster-key; then
         key=$(docker run --rm --log-driver none fogfun-python cluster key)
         quietly docker secret create cluster-key - <<<"$key"
     fi
-    may_return || export FOGFUN_ON_FAILURE=pause
+    export FOGFUN_ON_FAILURE=$2
     [ -z "$(container)" ] || pause
     quietly docker stack deploy --prune --resolve-image never --compose-file stack.yaml "$name"
     await_update fogfun
@@ -232,14 +225,13 @@ switch() {
 }
 
 revert() {
-    may_return || return 0
     copy previous current
     content $home/previous/serial | write $home/serial
     start current
 }
 
 finish() {
-    retire $home/current
+    retire "$@"
     . $home/current/settings
     docker tag "$image" "${image%:*}:current"
     # With this image, the build of `--back` finds all its layers.

@@ -1,5 +1,8 @@
 # The facts about a board of a Swarm.
 
+# directory_of SLOT
+directory_of() { echo "$home/$1"; }
+
 survey_backend() {
     [ ! -d $data/log ] || fact other-mode yes
     # Since Debian 13, the package docker.io has only the engine.
@@ -44,5 +47,5 @@ survey_current() {
     [ ! -e "$1/replica-secret" ] || fact replicas yes
     while read -r file target; do file_fact "$target" "$1/$file"; done <"$1/mounts"
     file_fact access.acl "$1/mosquitto/access.acl"
-    survey_kept "$1"
+    survey_version "$1"
 }

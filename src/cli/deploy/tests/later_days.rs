@@ -220,19 +220,21 @@ fn a_restore_comes_before_any_start_and_refuses_state() {
 
 #[test]
 fn back_leads_to_the_version_before_the_latest() {
-    let goal = |facts: [&str; 3]| back::choose(&cluster(facts)).map(|(_, kept)| kept.version.clone());
-    let back = "kept back one 1 same";
-    assert_eq!(goal(["kept back zero 0 same", back, ""]).unwrap(), "one", "a has missed a version");
-    let staged = format!("{back};kept previous old 2 same");
-    assert_eq!(goal([&staged; 3]).unwrap(), "old", "a failed run has returned by itself");
+    let goal = |facts: [&str; 3]| back::choose(&cluster(facts)).map(|(_, candidate)| candidate.version);
+    let kept = |parts: &str| versions::facts(&format!("current old, {parts}"));
+    let back = &kept("back one serial=1 successor=old");
+    assert_eq!(goal([&kept("back zero successor=old"), back, ""]).unwrap(), "one", "a has missed a version");
+    let staged = format!("{back};{}", kept("previous old serial=2"));
+    assert_eq!(goal([staged.as_str(); 3]).unwrap(), "old", "a failed run has returned by itself");
     let broken = format!("{staged};unproven e30=");
-    assert_eq!(goal([&broken; 3]).unwrap(), "one", "it has returned to a version that does not work");
+    assert_eq!(goal([broken.as_str(); 3]).unwrap(), "one", "it has returned to a version that does not work");
     assert_eq!(goal([&staged, &format!("{staged};version new"), &staged]).unwrap(), "old");
-    assert_eq!(goal(["kept new old 0 same;kept previous bad 3 same"; 3]).unwrap(), "old");
+    assert_eq!(goal([kept("new old returning=yes, previous bad serial=3").as_str(); 3]).unwrap(), "old");
     assert!(goal([""; 3]).unwrap_err().contains("no previous version"));
-    assert!(goal([back, "kept back one 1 other", back]).unwrap_err().contains("another binary"));
-    let compatible = "kept back one 1 compatible";
-    assert_eq!(goal([compatible; 3]).unwrap(), "one");
+    let other = &format!("{back};{}", kept("back one rust=yes"));
+    assert!(goal([back, other, back]).unwrap_err().contains("another binary"));
+    let compatible = &format!("{other};{}", kept("back one formats=6, current old formats=6"));
+    assert_eq!(goal([compatible.as_str(); 3]).unwrap(), "one");
     assert!(goal([compatible, "", compatible]).unwrap_err().contains("has not kept the program"));
 }
 

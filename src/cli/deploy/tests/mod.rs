@@ -1,6 +1,7 @@
 //! Tests the pure parts of `deploy`. `tests/trials/deploy` runs the command on real systems.
 
 mod later_days;
+mod versions;
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -325,41 +326,6 @@ fn on_is_an_option_unless_it_is_a_value() {
     assert_eq!(on::split(&["why", "--on", "attic", "a/b"]), Some(("attic", vec!["why", "a/b"])));
     assert_eq!(on::split(&["timers", "--id", "--on", "a/b"]), None);
     assert_eq!(on::split(&["why", "--", "--on", "x"]), None);
-}
-
-#[test]
-fn a_board_returns_only_to_the_binary_that_it_runs() {
-    let board = r#"
-        home=.
-        installed() { echo current; }
-        content() { echo "$1"; }
-        configure() { :; }
-        systemctl() { :; }
-        write() { :; }
-        copy() { :; }
-        install_bundle() { printf returns; }
-        start() { printf returns; }
-        mkdir -p {previous,current}/app
-        touch previous/snapshots {previous,current}/app/Cargo.toml
-        printf '#!/bin/sh\n%s' "$1" >previous/fogfun
-        printf '#!/bin/sh\n%s' "$0" >current/fogfun
-        chmod +x {previous,current}/fogfun
-        revert
-    "#;
-    for steps in [include_str!("../service/steps.sh"), include_str!("../swarm/steps.sh")] {
-        let script =
-            [include_str!("../board/survey.sh"), include_str!("../board/steps.sh"), steps, board].concat();
-        let revert = |[old, new]: [&str; 2]| {
-            let home = tempfile::tempdir().unwrap();
-            let output = Command::new("bash").args(["-c", &script, new, old]).current_dir(&home).output();
-            String::from_utf8(output.unwrap().stdout).unwrap()
-        };
-        let known = "echo fogfun 0.1.1 features 6";
-        assert_eq!(revert(["exit 2", "exit 2"]), "returns");
-        assert_eq!(revert(["exit 2", "exit 2 # Other code."]), "");
-        assert_eq!(revert([known, &format!("{known} # Other code.")]), "returns");
-        assert_eq!(revert([known, "echo fogfun 0.1.1 features 7"]), "");
-    }
 }
 
 #[test]

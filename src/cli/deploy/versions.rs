@@ -1,0 +1,236 @@
+//! Decides which versions a board keeps, and to which it may return. It is pure.
+//!
+//! `survey.sh` reports what each [`Slot`] holds, and the steps in `steps.sh` carry out what is decided here.
+//! Each decision is made from a new report, just before its step.
+//!
+//! A version is *unproven* from its staging until it has passed its watch, and `--back` never leads to such
+//! a version. A board never returns to a program in Rust with another FogFun, because that may not read the
+//! present data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The directories in which a board has versions, from the oldest to the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Slot {
+    /// The last version that has worked, for `--back`.
+    Back,
+    /// The version to return to, until all boards run the new one.
+    Previous,
+    /// The version that runs.
+    Current,
+    /// The version that is being deployed.
+    New,
+}
+
+/// The versions of one board.
+#[derive(Default)]
+pub(crate) struct Versions {
+    slots: BTreeMap<Slot, Version>,
+    /// The digests of the unproven versions.
+    unproven: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct Version {
+    /// A board that had no application keeps only its options, which have no digest.
+    digest: Option<String>,
+    serial: u64,
+    /// Whether `--back` has staged it.
+    is_returning: bool,
+    /// The digest of the version from which `--back` leads to this one.
+    successor: Option<String>,
+    is_rust: bool,
+    /// The checksum of its program.
+    checksum: Option<String>,
+    /// The FogFun and the formats that its program names.
+    formats: Option<String>,
+}
+
+/// A version to which `--back` may lead.
+pub(crate) struct Candidate {
+    pub(crate) slot: Slot,
+    pub(crate) version: String,
+    pub(crate) serial: u64,
+    pub(crate) binary: Binary,
+}
+
+/// How the program of one version relates to that of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Binary {
+    /// They are equal, or neither version is a program in Rust.
+    Same,
+    /// They differ, but name the same FogFun with the same formats.
+    Compatible,
+    Other,
+}
+
+/// A version that a board is about to get.
+pub(crate) struct Incoming<'i> {
+    pub(crate) digest: &'i str,
+    /// Whether it is the version of `--back`.
+    pub(crate) is_returning: bool,
+    /// Whether it is in Rust and comes from a board, which sends no program.
+    pub(crate) lacks_program: bool,
+    /// Whether the version that runs has not worked.
+    pub(crate) replaces_unproven: bool,
+}
+
+/// What a board does with its versions when it gets a new one.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Staging {
+    /// The slot whose program the new version gets.
+    pub(crate) program: Option<Slot>,
+    /// Whether the running version is copied to [`Slot::Previous`].
+    pub(crate) saves_current: bool,
+    /// The digests that count as unproven from now on, also if the run is cut short.
+    pub(crate) unproven: Vec<String>,
+}
+
+/// What [`Slot::Back`] holds after an update. The slots of the update itself are always emptied.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Retirement {
+    Unchanged,
+    /// The previous version has worked, and moves there.
+    Replaced {
+        successor: String,
+    },
+    /// The previous version has not worked, so `--back` leads past it.
+    Relinked {
+        successor: String,
+    },
+    /// `--back` has led to that version, and there is no older one.
+    Emptied,
+}
+
+impl Versions {
+    /// Takes the value of a fact `kept`: a slot, a key, and the value for that key.
+    pub(crate) fn note_kept(&mut self, fact: &str) {
+        let Some((slot, rest)) = fact.split_once(' ') else { return };
+        let Some((slot, (key, value))) = Slot::named(slot).zip(rest.split_once(' ')) else { return };
+        let version = self.slots.entry(slot).or_default();
+        match key {
+            "version" => version.digest = Some(value.to_owned()),
+            "serial" => version.serial = value.parse().unwrap_or_default(),
+            "returning" => version.is_returning = true,
+            "successor" => version.successor = Some(value.to_owned()),
+            "rust" => version.is_rust = true,
+            "checksum" => version.checksum = Some(value.to_owned()),
+            "formats" => version.formats = Some(value.to_owned()),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn note_unproven(&mut self, digest: &str) {
+        self.unproven.insert(digest.to_owned());
+    }
+
+    pub(crate) fn candidates(&self) -> Vec<Candidate> {
+        let mut candidates = Vec::new();
+        let Some(current) = self.slots.get(&Slot::Current) else { return candidates };
+        for (&slot, version) in &self.slots {
+            let is_candidate = match slot {
+                // Without that link, another tool has changed the board since.
+                Slot::Back => self.leads_back(Slot::Current) || self.leads_back(Slot::Previous),
+                Slot::Previous => !self.is_unproven(version),
+                Slot::Current => false,
+                Slot::New => version.is_returning,
+            };
+            if is_candidate && let Some(digest) = version.digest.clone() {
+                // The run that has staged an unfinished `--back` has compared the programs.
+                let binary = if slot == Slot::New { Binary::Same } else { version.compare(current) };
+                candidates.push(Candidate { slot, version: digest, serial: version.serial, binary });
+            }
+        }
+        candidates
+    }
+
+    pub(crate) fn staging(&self, incoming: &Incoming<'_>) -> Staging {
+        let current = self.digest(Slot::Current);
+        let mut unproven = Vec::new();
+        if incoming.replaces_unproven {
+            unproven.extend(current.map(str::to_owned));
+        }
+        if !incoming.is_returning && current != Some(incoming.digest) {
+            unproven.push(incoming.digest.to_owned());
+        }
+        Staging {
+            program: if incoming.lacks_program { self.slot_with_program(incoming.digest) } else { None },
+            // An unfinished run has saved the version from before its first step.
+            saves_current: !self.slots.contains_key(&Slot::Previous),
+            unproven,
+        }
+    }
+
+    /// Whether a failed update may return to the previous version, after those in `started` may have run.
+    pub(crate) fn may_return(&self, started: &[Slot]) -> bool {
+        let Some(previous) = self.slots.get(&Slot::Previous) else { return false };
+        let mut versions = started.iter().filter_map(|slot| self.slots.get(slot));
+        versions.all(|version| !version.is_rust || version.compare(previous) != Binary::Other)
+    }
+
+    pub(crate) fn retirement(&self) -> Retirement {
+        let Some(previous) = self.slots.get(&Slot::Previous) else { return Retirement::Unchanged };
+        let current = self.digest(Slot::Current);
+        let successor = current.unwrap_or_default().to_owned();
+        if previous.digest.as_deref() == current {
+            Retirement::Unchanged
+        } else if self.slots.get(&Slot::New).is_some_and(|new| new.is_returning) {
+            Retirement::Emptied
+        } else if !self.is_unproven(previous) {
+            Retirement::Replaced { successor }
+        } else if self.leads_back(Slot::Previous) {
+            Retirement::Relinked { successor }
+        } else {
+            Retirement::Unchanged
+        }
+    }
+
+    /// A version that the board does not keep itself gets the program that runs.
+    fn slot_with_program(&self, digest: &str) -> Option<Slot> {
+        let is_rust = |slot: &Slot| self.slots.get(slot).is_some_and(|version| version.is_rust);
+        let mut slots = self.slots.keys().copied().filter(is_rust);
+        slots.find(|slot| self.digest(*slot) == Some(digest)).or(Some(Slot::Current).filter(is_rust))
+    }
+
+    /// Whether `--back` leads from the version in this slot to the one in [`Slot::Back`].
+    fn leads_back(&self, from: Slot) -> bool {
+        let successor = self.slots.get(&Slot::Back).and_then(|back| back.successor.as_deref());
+        successor.is_some() && successor == self.digest(from)
+    }
+
+    fn is_unproven(&self, version: &Version) -> bool {
+        version.digest.as_ref().is_some_and(|digest| self.unproven.contains(digest))
+    }
+
+    fn digest(&self, slot: Slot) -> Option<&str> {
+        self.slots.get(&slot)?.digest.as_deref()
+    }
+}
+
+impl Version {
+    fn compare(&self, other: &Self) -> Binary {
+        if !self.is_rust && !other.is_rust || self.checksum.is_some() && self.checksum == other.checksum {
+            Binary::Same
+        } else if self.formats.is_some() && self.formats == other.formats {
+            Binary::Compatible
+        } else {
+            Binary::Other
+        }
+    }
+}
+
+impl Slot {
+    /// Returns its name in the scripts.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Back => "back",
+            Self::Previous => "previous",
+            Self::Current => "current",
+            Self::New => "new",
+        }
+    }
+
+    fn named(name: &str) -> Option<Self> {
+        [Self::Back, Self::Previous, Self::Current, Self::New].into_iter().find(|slot| slot.name() == name)
+    }
+}
