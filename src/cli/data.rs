@@ -19,6 +19,8 @@ use super::{Exit, Failure};
 pub(super) const OF_SERVICE: &str = "/var/lib/fogfun";
 /// `--on` sets this variable on a board, to the login by which it has reached that board.
 const ADDRESSED_AS: &str = "FOGFUN_ON";
+/// `deploy` sets this variable for the commands that it runs as steps.
+const IN_DEPLOY: &str = "FOGFUN_IN_DEPLOY";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Use {
@@ -77,6 +79,11 @@ pub(super) fn with_data(command: &str, data: &Path) -> String {
         }
         _ => wording::with_data(command, data),
     }
+}
+
+/// Whether this command is a step of `deploy`, which tells the user what to do next.
+pub(super) fn is_step_of_deploy() -> bool {
+    std::env::var_os(IN_DEPLOY).is_some()
 }
 
 /// Returns whether `command` works on the data of an existing node.

@@ -22,6 +22,7 @@ use fogfun_process::clock::wall_ms;
 
 use self::folder::{DROP_IN_PATH, VERSIONS_PATH};
 use super::arguments::{Install, Uninstall};
+use super::data::is_step_of_deploy;
 use super::terminal::put;
 use super::{Exit, Failure, print, status};
 use crate::loading::module_file::{ModuleFile, has_application};
@@ -113,7 +114,10 @@ pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, F
 /// Waits for the new node to connect, and to look for other boards and for unused states. Shows what `status`
 /// finds unless all is well.
 fn report(data: &Path) -> Result<Exit, Failure> {
-    print(IN_SERVICE);
+    let advises = !is_step_of_deploy();
+    if advises {
+        print(IN_SERVICE);
+    }
     let begin = Instant::now();
     let (status, is_connected) = loop {
         let status = status::of_running(data);
@@ -125,10 +129,10 @@ fn report(data: &Path) -> Result<Exit, Failure> {
         std::thread::sleep(POLL_INTERVAL);
     };
     let judgement = judge(&status, wall_ms());
-    if !is_connected || !judgement.needs.is_empty() {
+    if advises && (!is_connected || !judgement.needs.is_empty()) {
         put(&format!("\n{}", status::answer_for_terminal(&judgement, data, usize::MAX).join("\n")));
     }
-    if status.node.is_surveying_states {
+    if advises && status.node.is_surveying_states {
         print(
             "\nThe node is still looking for stored states that no function uses: `status` will name them.",
         );

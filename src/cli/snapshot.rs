@@ -5,7 +5,6 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use fogfun_core::admin::wording::with_data;
 use fogfun_core::connector::moving::{Phase, is_phase_key};
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::Key;
@@ -17,6 +16,7 @@ use fogfun_process::clock::{LocalTime, wall_ms};
 
 use super::arguments::{STANDARD_STREAM, SnapshotCommand};
 use super::ask::table;
+use super::data::{is_step_of_deploy, with_data};
 use super::words::{bytes, clock_with_seconds, count, grouped};
 use super::{Exit, Failure, print};
 
@@ -39,7 +39,9 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
         SnapshotCommand::Restore(arguments) => {
             let Restored { lacks, has_moved, setback } =
                 read(&arguments.file, |input, file| Ok(snapshots::restore(input, file, &arguments.data)?))?;
-            print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
+            if !is_step_of_deploy() {
+                print(&format!("{} has the state of the snapshot: start the node", arguments.data.display()));
+            }
             print_setback(&setback, &arguments.data);
             if has_moved {
                 let go_on = with_data("fogfun flink move --yes", &arguments.data);

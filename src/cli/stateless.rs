@@ -44,7 +44,7 @@ pub(super) fn run(
     smol::block_on(executor.run(smol::future::or(log, serve)))
 }
 
-/// `swarm.sh` waits for these words.
+/// The `deploy` of 8ab88cc and earlier waits for these words.
 pub(super) fn announce(listener: &Async<TcpListener>) {
     if let Ok(address) = listener.get_ref().local_addr() {
         log::info!("serving the functions at http://{address}");

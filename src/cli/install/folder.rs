@@ -28,6 +28,7 @@ use flate2::read::GzDecoder;
 use fogfun_host::programs::interpreter::virtual_environment;
 
 use super::{Binary, PACKAGE_BINARY, Root, UNIT, USER, copy, copy_program, ids, replace, write};
+use crate::cli::data::is_step_of_deploy;
 use crate::cli::print;
 
 pub(super) const VERSIONS_PATH: &str = "opt/fogfun";
@@ -47,16 +48,12 @@ const SWITCH: &str = include_str!("switch.sh");
 /// The path and the text of each file of the Python module, each ended by a zero byte.
 const PYTHON_MODULE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/python_module.gz"));
 
-const DOES_NOT_START: &str = "
-The new version does not start, and was removed. The service is as it was before.
-`sudo journalctl -t fogfun` shows the whole log.
-The service sees a copy of the folder, the packages of requirements.txt or package.json, and the variables of
-/etc/default/fogfun. It sees nothing in /home, and cannot write beside its code.";
-
 /// Prepares a version from `folder`, and makes it the service's.
 pub(super) fn install(root: &Root, folder: &Path, variables: Option<&Path>) -> Result<(), String> {
     let versions = root.path.join(VERSIONS_PATH);
-    print(&format!("copy       {} to {}, with its packages", folder.display(), versions.display()));
+    if !is_step_of_deploy() {
+        print(&format!("copy       {} to {}, with its packages", folder.display(), versions.display()));
+    }
     if root.is_dry {
         return root.run("systemctl restart fogfun");
     }
@@ -71,6 +68,20 @@ pub(super) fn install(root: &Root, folder: &Path, variables: Option<&Path>) -> R
         let _removed_next_time = fs::remove_dir_all(versions.join(number.to_string()));
     }
     outcome
+}
+
+fn advice_after_failed_start() -> String {
+    let (log, variables) = if is_step_of_deploy() {
+        ("On the board, `sudo journalctl -t fogfun`", "deploy.env and /etc/default/fogfun")
+    } else {
+        ("`sudo journalctl -t fogfun`", "/etc/default/fogfun")
+    };
+    format!(
+        "The new version does not start, and was removed. The service is as it was before.\n\
+         {log} prints the whole log.\n\
+         The service sees a copy of the folder, the packages of requirements.txt or package.json, and the variables of\n\
+         {variables}. It sees nothing in /home, and cannot write beside its code."
+    )
 }
 
 /// Waits until no other installation works in `versions`. The file is empty.
@@ -190,7 +201,9 @@ impl Version<'_> {
         print("run        systemctl restart fogfun");
         match self.restart() {
             Ok(None) => Ok(()),
-            Ok(Some(why)) => Err(format!("\n{}{DOES_NOT_START}", String::from_utf8_lossy(&why))),
+            Ok(Some(why)) => {
+                Err(format!("\n{}\n{}", String::from_utf8_lossy(&why), advice_after_failed_start()))
+            }
             Err(error) => Err(self.failed(&error)),
         }
     }

@@ -49,6 +49,14 @@ accept() {
 # pack BUNDLE
 pack() { tar -cz --exclude=node_modules --exclude=./bin --exclude=./fogfun --exclude=.program -C "$home/$1" .; }
 
+# require_start COMMAND...: fails unless this command starts the new program in Rust.
+require_start() {
+    ! "$@" --version >/dev/null || return 0
+    echo 'The program does not start on this board. If it needs a newer GLIBC, build it for an older one with' \
+        "FogFun's cross/build, as docs/reference/install.md shows."
+    return 1
+}
+
 # keep NAME: gives the directory `part` its name, once it is on the disk.
 keep() {
     sync -f $home
@@ -132,7 +140,10 @@ restore() {
         '') with_snapshot restore - --data $data ;;
         s3://*) with_snapshot restore "$2" --data $data ;;
         *) read_snapshot "$2" | with_snapshot restore - --data $data ;;
-    esac | sed '/start the node$/d'
+    esac | adapt_released_restore
     mv $home/restoring $home/restored
     sync $home
 }
+
+# A FogFun of 8ab88cc or earlier ignores FOGFUN_IN_DEPLOY, and tells the user to start the node.
+adapt_released_restore() { sed '/start the node$/d'; }

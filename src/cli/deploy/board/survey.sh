@@ -27,6 +27,13 @@ version_in() {
 }
 is_rust() { [ -e "$1/app/Cargo.toml" ] && [ -e "$1/fogfun" ]; }
 
+# listening_ports DIRECTORY: prints the TCP ports in the network of this process of /proc, or of /proc itself.
+listening_ports() {
+    content "$1"/net/tcp{,6} | while read -r _ local _ state _; do
+        [ "$state" != 0A ] || echo $((16#${local#*:}))
+    done
+}
+
 # One step runs at a time, also if the command that began it has lost its connection.
 lock() {
     exec 9>/run/fogfun-deploy.lock
@@ -71,9 +78,7 @@ survey() {
     LC_ALL=C df -Pk /opt /var/lib 2>/dev/null | sed -nE 's/.* ([0-9]+) +[0-9]+% .*/free-kib \1/p'
     content /proc/mounts | while read -r _ target _; do [ "$target" = / ] || fact mount "$target"; done
     fact variable "$(readlink /etc/localtime | sed -n 's,.*/zoneinfo/,TZ=,p')"
-    content /proc/net/tcp{,6} | while read -r _ local _ state _; do
-        [ "$state" != 0A ] || fact port $((16#${local#*:}))
-    done
+    listening_ports /proc | sed 's/^/port /'
     [ ! -d $home/previous ] || fact unfinished yes
     fact serial "$(content $home/serial)"
     fact passed "$(encoded $home/passed)"

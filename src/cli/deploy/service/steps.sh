@@ -22,8 +22,13 @@ install_version() {
 
 # run_install PROGRAM ARGUMENT...: with exit code 4 the node runs, and the caller judges its status.
 run_install() {
-    FOGFUN_SDK=$home/new/sdk "$1" install "${@:2}" 2>&1 | sed -u -e '/^The application is installed/,$d; /^copy /d; /^$/d' \
-        -e 's/shows the whole log/on the board &/; s,^/etc/default/fogfun\.,deploy.env and &,' || [ $? = 4 ]
+    FOGFUN_IN_DEPLOY=yes FOGFUN_SDK=$home/new/sdk "$1" install "${@:2}" 2>&1 | adapt_released_install || [ $? = 4 ]
+}
+
+# A FogFun of 8ab88cc or earlier ignores FOGFUN_IN_DEPLOY, and advises a user who is logged in on the board.
+adapt_released_install() {
+    sed -u -e '/^The application is installed/,$d; /^copy /d; /^$/d' \
+        -e 's/shows the whole log/on the board &/; s,^/etc/default/fogfun\.,deploy.env and &,'
 }
 
 # install_while_stopped PROGRAM FOLDER VARIABLES: for a FogFun of b7648e9 or earlier, which installs no variables.
@@ -103,6 +108,7 @@ upgrade() {
 # stage PLACE new|known PROGRAM save|leave BASELINE UNPROVEN...: calls.rs explains the words.
 stage() {
     receive "$3"
+    ! is_rust $home/new || require_start $home/new/fogfun
     adopt_variables
     mark_unproven "${@:5}"
     [ -e $settings ] || "$(program_of new)" install >/dev/null
@@ -136,7 +142,7 @@ set_users() {
 # with_snapshot WORD...: runs the command `snapshot`.
 with_snapshot() {
     export_bucket_keys $settings $home/new/variables
-    "$(program_of new)" snapshot "$@"
+    FOGFUN_IN_DEPLOY=yes FOGFUN_ON=$login "$(program_of new)" snapshot "$@"
 }
 
 # write_options OPTIONS

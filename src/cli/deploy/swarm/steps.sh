@@ -72,7 +72,7 @@ start() {
     [ -z "$running" ] || [ "$running" = "$(cat "$home/$1/image")" ] || restart_replica
 }
 
-# Fails if two successors have ended, or if none serves after five minutes.
+# Fails if two successors have ended, or if none serves after five minutes. A replica listens once it serves.
 restart_replica() {
     earlier=$(docker ps --all --quiet --filter label=fogfun.replica) successors='' words=''
     quietly docker stop "$(replica)"
@@ -84,7 +84,8 @@ restart_replica() {
         [ "$(wc -w <<<"$successors")" -le 2 ] || break
         # The Swarm may remove a container that has ended.
         words=$(docker logs "$latest" 2>&1) || continue
-        [[ $words != *'serving the functions'* ]] || return 0
+        process=$(docker inspect --format '{{.State.Pid}}' "$latest" 2>/dev/null) || continue
+        ! listening_ports "/proc/$process" | grep -x 8000 >/dev/null || return 0
     done
     tail -n 30 <<<"$words"
     echo 'The replica of this board does not serve.'
@@ -109,6 +110,7 @@ stage() {
         content $home/serial >$home/previous/serial
     fi
     build new
+    ! is_rust . || require_start docker run --rm --no-healthcheck --env-file variables "$(cat image)"
     mounts=()
     while read -r file target; do
         chown 10001 "$file"
@@ -127,6 +129,7 @@ stage() {
 with_snapshot() {
     . $home/new/settings
     docker run --rm --interactive --no-healthcheck --log-driver none --env-file $home/new/variables \
+        --env FOGFUN_IN_DEPLOY=yes --env "FOGFUN_ON=$login" \
         --volume "${name}_data:$data" "$(cat $home/new/image)" snapshot "$@"
 }
 

@@ -209,21 +209,32 @@ fn a_swarm_binds_the_directory_that_stays_without_its_share() {
     assert!(warning.contains("write --snapshots /mnt/backup."), "{warning}");
 }
 
-/// Boards of released versions print these phrases, and the scripts go on reading them.
+/// The texts are those of `8ab88cc`.
 #[test]
-fn the_commands_print_the_phrases_that_the_scripts_read() {
-    let phrases = [
-        ("serving the functions", include_str!("../swarm/steps.sh"), include_str!("../../stateless.rs")),
-        ("start the node", include_str!("../board/steps.sh"), include_str!("../../snapshot.rs")),
-        (
-            "The application is installed",
-            include_str!("../service/steps.sh"),
-            include_str!("../../install.rs"),
+fn the_advice_of_a_released_board_is_adapted_to_deploy() {
+    let adapt = |function: &str, text: &str| {
+        let script = calls::Call::Probe.script(Some(Mode::Service), "a");
+        let (functions, _) = script.rsplit_once('\n').unwrap();
+        let script = format!("{functions}\n{function} <<<\"$0\"");
+        String::from_utf8(Command::new("bash").args(["-c", &script, text]).output().unwrap().stdout).unwrap()
+    };
+    let installed = "copy       app to /opt/fogfun, with its packages\nrun        systemctl restart fogfun\n\n\
+                     The application is installed, and starts with the board.\n    sudo fogfun status";
+    assert_eq!(adapt("adapt_released_install", installed), "run        systemctl restart fogfun\n");
+    assert_eq!(
+        adapt(
+            "adapt_released_install",
+            "`sudo journalctl -t fogfun` shows the whole log.\n/etc/default/fogfun. It"
         ),
-    ];
-    for (phrase, script, command) in phrases {
-        assert!(script.contains(phrase) && command.contains(phrase), "{phrase}");
-    }
+        "`sudo journalctl -t fogfun` on the board shows the whole log.\ndeploy.env and /etc/default/fogfun. It\n"
+    );
+    let restored = "/var/lib/fogfun has the state of the snapshot: start the node\nthe snapshot is not whole";
+    assert_eq!(adapt("adapt_released_restore", restored), "the snapshot is not whole\n");
+}
+
+#[test]
+fn a_replica_prints_the_phrase_that_a_released_deploy_waits_for() {
+    assert!(include_str!("../../stateless.rs").contains("\"serving the functions"));
 }
 
 fn stack_with(broker: Option<&str>, targets: &[&str]) -> Stack {
