@@ -23,7 +23,23 @@ pub(super) const DESCRIPTION_MARK: &str = "# objects\n";
 
 #[derive(Deserialize)]
 struct Manifest {
+    package: Option<Package>,
+    #[serde(default)]
+    bin: Vec<Binary>,
+    #[serde(default)]
     dependencies: BTreeMap<String, IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Package {
+    name: String,
+    default_run: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Binary {
+    name: String,
 }
 
 /// Replaces this process by `cargo run`. Returns if the command needs no Rust, or cargo is missing.
@@ -75,9 +91,23 @@ fn names_objects(path: &Path) -> bool {
     }
 }
 
+/// Returns the binary that `cargo run` starts in `directory`, if that has a Cargo package.
+pub(super) fn binary_name(directory: &Path) -> Option<String> {
+    let manifest = read_manifest(&directory.join("Cargo.toml"))?;
+    let package = manifest.package?;
+    Some(match (package.default_run, &manifest.bin[..]) {
+        (Some(name), _) => name,
+        (None, [only]) => only.name.clone(),
+        (None, _) => package.name,
+    })
+}
+
 fn depends_on_fogfun(manifest: &Path) -> bool {
-    let text = std::fs::read_to_string(manifest).unwrap_or_default();
-    toml::from_str(&text).is_ok_and(|manifest: Manifest| manifest.dependencies.contains_key("fogfun"))
+    read_manifest(manifest).is_some_and(|manifest| manifest.dependencies.contains_key("fogfun"))
+}
+
+fn read_manifest(path: &Path) -> Option<Manifest> {
+    toml::from_str(&std::fs::read_to_string(path).ok()?).ok()
 }
 
 /// The stock binary has always run such a module itself.
@@ -88,4 +118,22 @@ fn links_without_rust(module: Option<&Path>) -> bool {
         return false;
     };
     loading::link(Module::new(), &name, &text, &board, None).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_binary_is_the_one_that_cargo_runs() {
+        let name = |manifest: &str| {
+            let directory = tempfile::tempdir().unwrap();
+            std::fs::write(directory.path().join("Cargo.toml"), manifest).unwrap();
+            binary_name(directory.path())
+        };
+        assert_eq!(name("[package]\n  name = 'home'").unwrap(), "home");
+        assert_eq!(name("[package]\nname = 'home'\n[[bin]]\nname = 'node'").unwrap(), "node");
+        assert_eq!(name("[package]\nname = 'home'\ndefault-run = 'a'\n[[bin]]\nname = 'b'").unwrap(), "a");
+        assert_eq!(name("[workspace]"), None);
+    }
 }

@@ -489,10 +489,17 @@ fn a_program_in_rust_is_built_unless_the_user_has_a_current_one() {
         install -D "$FOGFUN" "target/$triple/release/home"
         deploy 0
         said already
+        said "use target/$triple/release/home"
         test ! -e /run/builds
         touch -d '1 hour ago' "target/$triple/release/home"
         deploy 0
-        test -e /run/builds"#,
+        test -e /run/builds
+
+        started=$(cat /run/node.pid)
+        install /bin/false "target/$triple/release/home"
+        deploy 1
+        said 'The program does not start on this board'
+        kill -0 "$started""#,
     );
 }
 

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
-use super::package;
 use super::release::{ARCHITECTURES, Architecture, Built};
 use super::tree::entries;
+use crate::cli::cargo;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::console::Console;
 
@@ -20,11 +20,14 @@ const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
 /// Returns no binary for an application without Rust.
 pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<Built>, String> {
     let mut programs = Vec::new();
-    let Some(name) = package() else { return Ok(programs) };
+    let Some(name) = cargo::binary_name(Path::new("")) else { return Ok(programs) };
     for architecture in &ARCHITECTURES {
         if boards.iter().any(|board| board.has_architecture(architecture.debian)) {
             let path = match built_by_user(&name, architecture) {
-                Some(path) => path,
+                Some(path) => {
+                    console.say(&format!("use {} for {}", path.display(), architecture.debian));
+                    path
+                }
                 None => build(console, &name, architecture)?,
             };
             programs.push(Built { path, architecture: architecture.debian, build: None });
@@ -38,11 +41,25 @@ fn built_by_user(name: &str, architecture: &Architecture) -> Option<PathBuf> {
     let mut binaries = Vec::new();
     for triple in architecture.triples {
         for folder in [target.join(triple), target.join("cross").join(triple)] {
-            binaries.extend(entries(&folder).iter().map(|profile| profile.join(name)));
+            let profiles = entries(&folder).into_iter().filter(|profile| !profile.ends_with("debug"));
+            binaries.extend(profiles.map(|profile| profile.join(name)));
         }
     }
     let newest = binaries.into_iter().max_by_key(|binary| changed(binary))?;
-    (newest.is_file() && changed(&newest) >= changed(Path::new("src"))).then_some(newest)
+    let list = fs::read_to_string(newest.with_added_extension("d")).unwrap_or_default();
+    let is_current = sources(&list).iter().all(|source| changed(source) <= changed(&newest));
+    (newest.is_file() && is_current).then_some(newest)
+}
+
+/// Returns the files of the package, and those in cargo's `list` for a binary, which has those of the path
+/// dependencies too. A container has written that list with its own paths, so they may not exist.
+fn sources(list: &str) -> Vec<PathBuf> {
+    let mut sources = ["src", "Cargo.toml", "Cargo.lock"].map(PathBuf::from).to_vec();
+    let (_binary, paths) = list.split_once(": ").unwrap_or_default();
+    // A backslash marks a blank within a path.
+    let paths = paths.replace("\\ ", "\0");
+    sources.extend(paths.split_whitespace().map(|path| PathBuf::from(path.replace('\0', " "))));
+    sources
 }
 
 /// Returns when a file, or any file in a directory, was last changed.
@@ -69,8 +86,8 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     let mut command = Command::new(program);
     command.args(["build", "--release", "--bin", name, "--target", triple]);
     command.arg("--target-dir").arg(&directory);
-    if builder == Builder::Cargo {
-        let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
+    let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
+    if builder == Builder::Cargo && std::env::var_os(&linker).is_none() {
         command.env(linker, architecture.compiler);
     }
     console.say(&format!("build {name} for {} with {program}", architecture.debian));
@@ -90,7 +107,7 @@ fn mark_as_cache(directory: &Path) -> Result<(), String> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Builder {
-    /// Compiles in a container, whose C library is old enough for the boards.
+    /// Compiles in a container, with the C library of that.
     Cross,
     /// Links with the C compiler for the board, and its C library.
     Cargo,
@@ -160,6 +177,15 @@ mod tests {
 
     fn builder(programs: &[&'static str], has_standard_library: bool) -> Result<Builder, String> {
         Tools { programs: programs.to_vec(), has_standard_library }.builder(&ARCHITECTURES[0])
+    }
+
+    #[test]
+    fn the_sources_of_a_binary_include_its_path_dependencies() {
+        let sources = sources("/a/target/home: /a/src/main.rs /my\\ clone/src/lib.rs\n");
+        assert_eq!(
+            sources[1..],
+            ["Cargo.toml", "Cargo.lock", "/a/src/main.rs", "/my clone/src/lib.rs"].map(Path::new)
+        );
     }
 
     #[test]

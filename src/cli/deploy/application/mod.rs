@@ -43,7 +43,7 @@ pub(crate) struct Application {
     pub(crate) folder: PathBuf,
     pub(crate) origin: Origin,
     pub(crate) membership: Membership,
-    /// The name of its Cargo package, if it is in Rust.
+    /// The name of the binary of its Cargo package, if it is in Rust.
     pub(crate) package: Option<String>,
     /// The Debian packages that it needs as a service.
     pub(crate) needs: Vec<&'static str>,
@@ -105,7 +105,7 @@ impl Application {
     ) -> Result<Self, Failure> {
         let mut application = Self {
             folder: PathBuf::from("."),
-            package: package(),
+            package: cargo::binary_name(Path::new("")),
             needs: needs(),
             variables: kept.variables.clone().into_iter().chain(own).collect(),
             has_replicas: settings.has_replicas || kept.has_replicas,
@@ -351,13 +351,6 @@ pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> 
 fn name_of(module: &Specification) -> String {
     let name = module.connectors().first().map(|connector| name_from(connector.name().namespace()));
     name.filter(|name| !name.is_empty()).unwrap_or_else(|| "application".to_owned())
-}
-
-/// Returns the name of the folder's Cargo package.
-pub(crate) fn package() -> Option<String> {
-    let manifest = fs::read_to_string("Cargo.toml").ok()?;
-    let name = manifest.split_once("[package]")?.1.lines().find(|line| line.starts_with("name"))?;
-    name.split(['"', '\'']).nth(1).map(str::to_owned)
 }
 
 fn needs() -> Vec<&'static str> {

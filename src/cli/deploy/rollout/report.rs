@@ -229,11 +229,15 @@ fn advise(rollout: &Rollout<'_>) {
         && board.has_lossy_broker
         && application.local_broker.is_some()
     {
-        let remedy = "sudo cp /usr/share/doc/fogfun/examples/mosquitto/fogfun.conf /etc/mosquitto/conf.d/ && \
-                      sudo systemctl restart mosquitto";
+        let copy = "sudo cp /usr/share/doc/fogfun/examples/mosquitto/fogfun.conf /etc/mosquitto/conf.d/ && \
+                    sudo systemctl restart mosquitto";
+        // A program in Rust comes without the package that has this file.
+        let remedy = match application.package {
+            Some(_) => "See docs/reference/mosquitto.md.".to_owned(),
+            None => pasteable(&board.login, copy),
+        };
         console.say(&format!(
-            "Mosquitto drops messages during a long downtime, unless it has FogFun's settings:\n    {}",
-            pasteable(&board.login, remedy)
+            "Mosquitto drops messages during a long downtime, unless it has FogFun's settings:\n    {remedy}"
         ));
     }
 }
