@@ -15,15 +15,14 @@ from pathlib import Path
 
 from deploy_interrupted import interrupted_updates
 from deploy_replicas import bandits_as_replicas
+from deploy_rust import FIVE, fridge_on_five_boards, objects_as_services, objects_in_swarm
 from deploy_sites import SHOPS, ten_sites
-from deploy_user import PATIENCE_SECONDS, User, claim
+from deploy_user import BOARDS, OF_STACK, PATIENCE_SECONDS, User, claim
 from engines import run, until
 from logins import LAPTOP, NAMES, PASSWORD, Booted, Site, WithDocker, boards
 from pages import commands
 
-OF_STACK = '-h 10.99.0.1 -u devices -P "$(cat devices-password)"'
 SECRET = "s3cret of $HOME #1"
-BOARDS = " ".join(f"pi@{name}" for name in NAMES)
 # A node stores the broker's confirmation of a result within 10 s (docs/guide/backup.md). 2 s are a margin.
 CONFIRMATION_SECONDS = 12
 
@@ -292,6 +291,18 @@ def rust_aarch64(site: Site, release: Release) -> None:
         assert "Compiling" not in user.expect("fogfun deploy --back", "run the previous version")
 
 
+def rust_services(site: Site, release: Release) -> None:
+    objects_as_services(User(site, "laptop", release.environment))
+
+
+def rust_swarm(site: Site, release: Release) -> None:
+    objects_in_swarm(User(site, "laptop", release.environment), release.files)
+
+
+def fridge(site: Site, release: Release) -> None:
+    fridge_on_five_boards(User(site, "laptop", release.environment), release.files)
+
+
 def awkward_login(user: User) -> None:
     """The laptop's SSH has a RemoteCommand, the board counts failed logins, and the user mistypes once."""
     settings = user.site.ssh_settings.read_text()
@@ -476,6 +487,9 @@ TRIALS = {
     "sites": (sites, Booted),
     "upgraded-services": (upgraded_services, Booted),
     "upgraded-swarm": (upgraded_swarm, WithDocker),
+    "rust-services": (rust_services, Booted),
+    "rust-swarm": (rust_swarm, WithDocker),
+    "fridge": (fridge, WithDocker),
     "aarch64": (aarch64, Booted),
     "rust-aarch64": (rust_aarch64, Booted),
 }
@@ -490,7 +504,7 @@ def main() -> None:
     if trial in (aarch64, rust_aarch64):
         pose_as_arm64(root)
     others = {"replicas": (*NAMES, "garage", "shed"), "interrupted": NAMES[:1], "sites": SHOPS}
-    others["rust-aarch64"] = NAMES[:1]
+    others |= {"rust-aarch64": NAMES[:1], "fridge": FIVE}
     names = others.get(sys.argv[1], NAMES)
     with boards(kind, root, names) as site:
         trial(site, *releases)

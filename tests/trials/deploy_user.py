@@ -7,14 +7,18 @@ exactly that many.
 import contextlib
 import os
 import re
+import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 from engines import until
-from logins import LAPTOP, Laptop, Site
+from logins import LAPTOP, NAMES, Laptop, Site
 from pages import commands
 
+CLONE = Path(__file__).resolve().parents[2]
+BOARDS = " ".join(f"pi@{name}" for name in NAMES)
+OF_STACK = '-h 10.99.0.1 -u devices -P "$(cat devices-password)"'
 PATIENCE_SECONDS = 180
 BEGIN = time.monotonic()
 
@@ -41,18 +45,29 @@ class User:
         self.code = "app.py"
 
     def create_in_rust(self) -> None:
+        self.provide_rust()
+        self.type("fogfun new --rust --app home")
+        self.use_this_clone()
+        self.code = "src/main.rs"
+        self.edit("{celsius} ", "{celsius:.1} ")
+
+    def provide_rust(self) -> None:
         """Gives the laptop a clone and a compiler, which does not optimise, to save time."""
-        (self.laptop.home / "fogfun").symlink_to(Path(__file__).resolve().parents[2])
+        (self.laptop.home / "fogfun").symlink_to(CLONE)
+        target = CLONE / os.environ.get("CARGO_TARGET_DIR", "target")
         self.laptop.variables |= {
+            "CARGO_TARGET_DIR": str(target / "laptop"),
             "CARGO_HOME": os.environ.get("CARGO_HOME", str(Path.home() / ".cargo")),
             "RUSTUP_HOME": os.environ.get("RUSTUP_HOME", str(Path.home() / ".rustup")),
             "CARGO_NET_OFFLINE": "true",
             "CARGO_PROFILE_RELEASE_OPT_LEVEL": "0",
             "CARGO_PROFILE_RELEASE_LTO": "off",
         }
-        self.type("fogfun new --rust --app home; cp fogfun/Cargo.lock home")
-        self.code = "src/main.rs"
-        self.edit("{celsius} ", "{celsius:.1} ")
+
+    def use_this_clone(self) -> None:
+        """With the same path and versions, each trial reuses the builds of the earlier ones."""
+        self.edit('"../fogfun"', f'"{CLONE}"', "Cargo.toml")
+        shutil.copy(CLONE / "Cargo.lock", self.folder)
 
     def follow(self, page: str, heading: str, number: int = 1) -> str:
         """Types a block of a section."""
