@@ -175,7 +175,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
     let rest = &addresses::with_address_split(rest)[..];
     #[cfg(feature = "tools")]
     if let Some((board, words)) = deploy::on::split(rest) {
-        return ended(deploy::run_on(board, &words));
+        return ended(deploy::commands::run_on(board, &words));
     }
     #[cfg(not(feature = "tools"))]
     if rest.contains(&"--on") && help::parse(name, rest).is_err() {
@@ -228,7 +228,8 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         Command::Why(why) => why::why(why),
         #[cfg(feature = "tools")]
         Command::Replay(arguments) if arguments.on.is_some() || arguments.file.is_some() => {
-            deploy::adopt_variables(arguments.on.as_deref()).and_then(|()| replay::replay(module, &arguments))
+            deploy::commands::adopt_variables(arguments.on.as_deref())
+                .and_then(|()| replay::replay(module, &arguments))
         }
         #[cfg(feature = "tools")]
         Command::Replay(arguments) => replay::replay(module, &arguments),
@@ -237,7 +238,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         Command::Doctor(doctor) => doctor::doctor(&module, &doctor),
         Command::Passwd(arguments) => passwd::passwd(&arguments),
         #[cfg(feature = "tools")]
-        Command::Deploy(arguments) => deploy::deploy(&arguments),
+        Command::Deploy(arguments) => deploy::commands::deploy(&arguments),
         Command::Install(install) => install::install(&install, &module.built_in()),
         Command::Uninstall(uninstall) => install::uninstall(&uninstall),
         #[cfg(not(feature = "tools"))]

@@ -7,64 +7,187 @@
 //! ```
 //! `update` leads through these parts, of which `checks` and `plan` are pure. The command remembers no
 //! progress: each run surveys the boards, and plans what is left. So the same command finishes a run that was
-//! interrupted. `fleet` makes one such run for each site. `backend` has all that differs between services
-//! and a Swarm, and `versions` decides which versions a board keeps.
+//! interrupted. `fleet` makes one such run for each site. `versions` decides what a board keeps.
+//!
+//! This file has the interface [`Backend`], with all that differs between systemd services and a Docker
+//! Swarm. The back ends are in `service/` and `swarm/`, each with the scripts for its steps on a board.
 
 mod application;
 mod back;
-mod backend;
 mod board;
 mod checks;
+pub(super) mod commands;
 mod console;
 mod fleet;
 pub(super) mod on;
+mod passwd;
 mod restore;
 mod rollout;
 mod service;
 mod settings;
 mod side_by_side;
+mod source;
+mod survey;
 mod swarm;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod update;
 mod versions;
+mod watch;
 
-use std::os::unix::process::CommandExt;
-use std::process::Command;
+use std::io;
+use std::path::Path;
 
-use self::settings::env_file;
-use self::settings::site::Site;
-use super::arguments::{self, Deploy};
-use super::{Exit, Failure, help};
+use self::application::Application;
+use self::application::bundle::Bundle;
+use self::application::release::Architecture;
+use self::application::values::Values;
+use self::back::Packed;
+use self::board::facts::Facts;
+use self::board::ssh::{Ssh, SshError};
+use self::checks::Checks;
+use self::rollout::plan::{Plan, Step, SwarmAction};
+use self::rollout::{Halt, Rollout};
+use self::service::Service;
+use self::settings::Settings;
+use self::settings::env_file::Variables;
+use self::swarm::Swarm;
+use crate::cli::Failure;
+use crate::cli::arguments::Deploy;
 
-pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
-    fleet::deploy(arguments)
+/// The user's choice of a back end.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    #[default]
+    Service,
+    Swarm,
 }
 
-/// Runs the command that had the option `--on BOARD`.
-pub(super) fn run_on(board: &str, words: &[&str]) -> Result<Exit, Failure> {
-    let command = help::parse("fogfun", words).map_err(|exit| Failure::usage(exit.output))?.command;
-    if let arguments::Command::Passwd(arguments) = &command
-        && let Some(file) = &arguments.file
-    {
-        return on::passwd::passwd(board, file, arguments);
+impl Mode {
+    pub(crate) fn backend(self) -> &'static dyn Backend {
+        match self {
+            Self::Service => &Service,
+            Self::Swarm => &Swarm,
+        }
     }
-    on::run(board, command, words)
+
+    pub(crate) fn properties(self) -> &'static Properties {
+        self.backend().properties()
+    }
 }
 
-/// Starts this command anew with those variables of the boards that it lacks, so that the programs which it
-/// starts have them too. Returns if it lacks none.
-pub(super) fn adopt_variables(board: Option<&str>) -> Result<(), Failure> {
-    let site = match board {
-        Some(board) => on::address::resolve(board)?.settings.site,
-        None => Site::default(),
-    };
-    let mut missing = site.variables()?;
-    missing.retain(|name, _| env_file::is_portable(name) && std::env::var_os(name).is_none());
-    if missing.is_empty() {
-        return Ok(());
+/// The methods stand in the order in which a run needs them.
+pub(crate) trait Backend {
+    fn properties(&self) -> &'static Properties;
+
+    /// Returns why the arguments do not suit this back end.
+    fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str>;
+
+    /// Asks a board for the facts that depend on its first answer.
+    fn complete_survey(&self, _ssh: &Ssh, _board: &mut Facts) -> Result<(), SshError> {
+        Ok(())
     }
-    let mut arguments = std::env::args_os();
-    let mut command = Command::new(std::env::current_exe()?);
-    Err(command.arg0(arguments.next().unwrap_or_default()).args(arguments).envs(missing).exec().into())
+
+    /// Returns a problem with the boards that would make all further advice wrong.
+    fn refusal(&self, _boards: &[Facts]) -> Option<String> {
+        None
+    }
+
+    /// Fails for a value that [`Self::encode_variable`] cannot write.
+    fn check_variables(&self, _variables: &Variables) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns a line of the bundle's file `variables`.
+    fn encode_variable(&self, name: &str, value: &str) -> String;
+
+    fn decode_variables(&self, text: &str) -> Result<Variables, String>;
+
+    /// Adds what follows from the boards, which have run with the values `before`.
+    fn complete(
+        &self,
+        _application: &mut Application,
+        _settings: &Settings,
+        _before: &Values,
+        _boards: &[Facts],
+    ) {
+    }
+
+    /// Undoes [`Self::pack`], for a version that comes from a board.
+    fn unpack(
+        &self,
+        _packed: &Packed,
+        _application: &mut Application,
+        _settings: &Settings,
+        _before: &Values,
+        _boards: &[Facts],
+    ) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the build of FogFun in a file of a release, if the boards need that kind of file.
+    fn build_of(&self, file: &Path, architecture: &Architecture, application: &Application)
+    -> Option<String>;
+
+    fn check(&self, checks: &mut Checks<'_>);
+
+    /// Completes a bundle that has the folder and the variables, and sets its version.
+    fn pack(
+        &self,
+        bundle: &mut Bundle,
+        settings: &Settings,
+        application: &Application,
+        boards: &[Facts],
+    ) -> Result<(), Failure>;
+
+    /// Returns the steps that come before all others.
+    fn first_steps(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns the steps before new boards start, which take the places of lost members.
+    fn steps_for_newcomers(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns the steps before the other boards switch to the new version.
+    fn steps_for_members(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Returns the steps before the boards return to the old version.
+    fn steps_for_return(&self, _plan: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// Takes one of the back end's own steps on a board.
+    fn take(&self, _action: SwarmAction, _rollout: &Rollout<'_>, _board: &Facts) -> Result<(), Halt> {
+        Ok(())
+    }
+
+    /// Returns a warning about a board's place for snapshots.
+    fn warning_of_place(&self, _place: &str, _board: &Facts) -> Option<String> {
+        None
+    }
+}
+
+/// The differences that need no code.
+pub(crate) struct Properties {
+    /// The Bash functions that complete those of `board/`.
+    pub(crate) script: &'static str,
+    /// Whether an application without a broker gets a Mosquitto.
+    pub(crate) offers_broker: bool,
+    /// The file of the folder with the page's users, if `deploy` sets those.
+    pub(crate) page_users: Option<&'static str>,
+    /// Whether a running node reads a changed list of users. Otherwise it must restart.
+    pub(crate) reloads_users: bool,
+    /// Whether the node runs in a container, which lacks the board's variables and files.
+    pub(crate) is_contained: bool,
+    /// Whether the operator may give each board its own place for snapshots.
+    pub(crate) has_place_per_board: bool,
+    /// Whether all boards prepare a version at once.
+    pub(crate) stages_side_by_side: bool,
+    /// Whether a node may start with the staged version before its board has switched to that.
+    pub(crate) may_start_staged: bool,
 }

@@ -9,10 +9,10 @@ use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
 use super::release::{ARCHITECTURES, Architecture, Built};
-use super::tree::entries;
 use crate::cli::cargo;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::console::Console;
+use crate::cli::deploy::tree::entries;
 
 /// See <https://bford.info/cachedir/>.
 const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";

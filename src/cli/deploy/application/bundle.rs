@@ -28,7 +28,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::outline::{Outline, name_of};
 use super::release::Files;
-use super::tree::{entries, files_in};
 use super::values::{self, DEVICES_PASSWORD, Values};
 use super::{Application, Origin};
 use crate::cli::Failure;
@@ -36,6 +35,7 @@ use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::settings::env_file::VARIABLES_FILE;
 use crate::cli::deploy::settings::site::{SETTINGS_FILE, SITES, Site};
+use crate::cli::deploy::tree::{entries, files_in};
 use crate::cli::install::copy;
 use crate::cli::temporary::TemporaryDirectory;
 

@@ -1,12 +1,12 @@
 //! Loads the application of the current folder as the boards will, and finds out what it needs from them.
 
+pub(crate) mod broker;
 pub(crate) mod build;
 pub(crate) mod bundle;
 pub(crate) mod difference;
 pub(crate) mod outline;
 pub(crate) mod release;
-pub(crate) mod source;
-pub(crate) mod tree;
+pub(crate) mod sdk;
 pub(crate) mod users;
 pub(crate) mod values;
 
@@ -20,17 +20,17 @@ use fogfun_disk::files::read_small;
 use fogfun_module::users::Users;
 use fogfun_module::{OwnDocuments, Specification};
 
+use self::broker::{OF_STACK, lacks_login, with_login};
 use self::difference::{Difference, Effect};
 use self::outline::{CREDENTIALS, Outline};
+use self::sdk::{PROTOBUF, Sdk};
 use self::users::{UserList, UserLists};
 use self::values::{REMOVED_BROKER, Values};
-use super::backend::Mode;
+use super::Mode;
 use super::board::facts::{Facts, newest};
-use super::service::sdk::{PROTOBUF, Sdk};
 use super::settings::env_file::{VARIABLES_FILE, Variables, is_portable};
 use super::settings::membership::Membership;
 use super::settings::{Settings, name_from};
-use super::swarm::broker::{self, OF_STACK, lacks_login, with_login};
 use crate::cli::load::is_this_machine;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Failure, cargo};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use fogfun_module::{App, OwnDocuments, Specification};
 
 use super::values;
-use crate::cli::deploy::backend::Mode;
+use crate::cli::deploy::Mode;
 use crate::cli::deploy::board::facts::Facts;
 use crate::loading::module_file::OBJECTS_MARK;
 

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::Application;
-use super::tree::entries;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::tree::entries;
 
 pub(crate) struct Architecture {
     pub(crate) debian: &'static str,

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::difference::{Difference, Effect};
-use crate::cli::deploy::backend::Mode;
+use crate::cli::deploy::Mode;
 use crate::cli::deploy::board::facts::{Facts, newest};
 use crate::cli::deploy::settings::env_file::{VARIABLES_FILE, Variables};
 use crate::cli::deploy::settings::{REPLICAS, SNAPSHOTS, Settings};

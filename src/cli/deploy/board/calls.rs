@@ -7,9 +7,9 @@
 use fogfun_core::admin::wording::quoted;
 
 use super::facts::Runner;
-use crate::cli::deploy::backend::Mode;
-use crate::cli::deploy::rollout::watch::Baseline;
+use crate::cli::deploy::Mode;
 use crate::cli::deploy::versions::{Retirement, Slot, Staging};
+use crate::cli::deploy::watch::Baseline;
 
 const SURVEY: &str = include_str!("survey.sh");
 const STEPS: &str = include_str!("steps.sh");

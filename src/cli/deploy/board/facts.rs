@@ -6,12 +6,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_advice::probes::{NotReady, Observation, readiness};
 use fogfun_core::admin::{ConnectorStatus, ProgramState, Status};
 
-use crate::cli::deploy::rollout::watch::Baseline;
+use super::mounts::name_in_folder;
 use crate::cli::deploy::settings::membership::Membership;
 use crate::cli::deploy::settings::{assignment, name_from};
-use crate::cli::deploy::swarm::facts::SwarmFacts;
-use crate::cli::deploy::swarm::mounts::name_in_folder;
 use crate::cli::deploy::versions::Versions;
+use crate::cli::deploy::watch::Baseline;
 
 /// `None` stands for a fact that the board does not have, or that could not be read.
 #[derive(Default)]
@@ -107,6 +106,24 @@ pub(crate) struct Deployed {
     pub(crate) passed: Baseline,
     pub(crate) versions: Versions,
     pub(crate) membership: Membership,
+}
+
+#[derive(Default)]
+pub(crate) struct SwarmFacts {
+    /// The board's id in its Swarm.
+    pub(crate) id: Option<String>,
+    /// Only a manager knows the machines.
+    pub(crate) machines: Vec<Machine>,
+    /// The digest of the deployed stack.
+    pub(crate) stack: Option<String>,
+    volumes: Vec<String>,
+    pub(crate) is_by_hand: bool,
+}
+
+pub(crate) struct Machine {
+    pub(crate) id: String,
+    pub(crate) hostname: String,
+    pub(crate) is_up: bool,
 }
 
 /// What a rollout needs from a node's status.
@@ -273,6 +290,33 @@ impl Deployed {
             "unproven-version" => self.versions.note_unproven(value),
             _ => self.membership.note(key, value),
         }
+    }
+}
+
+impl SwarmFacts {
+    fn note(&mut self, key: &str, value: &str) {
+        match (key, &value.split(' ').collect::<Vec<_>>()[..]) {
+            ("node", _) => self.id = Some(value.to_owned()),
+            ("machine", &[state, id, hostname]) => self.machines.push(Machine {
+                id: id.to_owned(),
+                hostname: hostname.to_owned(),
+                is_up: state == "Ready",
+            }),
+            ("stack", _) => self.stack = Some(value.to_owned()),
+            ("volume", _) => self.volumes.push(value.to_owned()),
+            ("by-hand", _) => self.is_by_hand = true,
+            _ => {}
+        }
+    }
+
+    pub(crate) fn is_manager(&self) -> bool {
+        !self.machines.is_empty()
+    }
+}
+
+impl Machine {
+    pub(crate) fn is(&self, board: &Facts) -> bool {
+        board.swarm.id.as_ref() == Some(&self.id)
     }
 }
 

@@ -3,6 +3,6 @@
 pub(crate) mod calls;
 pub(crate) mod facts;
 pub(crate) mod frame;
+pub(crate) mod mounts;
 pub(crate) mod password;
 pub(crate) mod ssh;
-pub(crate) mod survey;

@@ -21,7 +21,7 @@ use fogfun_core::admin::wording::quoted;
 use super::calls::Call;
 use super::frame::{Frame, Progress};
 use super::password::{self, Dialogue, Passwords};
-use crate::cli::deploy::backend::Mode;
+use crate::cli::deploy::Mode;
 use crate::cli::deploy::console::Console;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, print_error};

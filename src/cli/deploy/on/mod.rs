@@ -2,7 +2,6 @@
 
 pub(crate) mod address;
 pub(crate) mod logs;
-pub(crate) mod passwd;
 
 use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::sync::Arc;

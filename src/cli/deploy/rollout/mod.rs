@@ -3,7 +3,6 @@
 pub(crate) mod observation;
 pub(crate) mod plan;
 pub(crate) mod report;
-pub(crate) mod watch;
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -12,7 +11,6 @@ use std::time::{Duration, Instant};
 use fogfun_core::admin::wording::duration;
 
 use self::plan::{Action, Goal, Step};
-use self::watch::Baseline;
 use super::application::bundle::Bundle;
 use super::application::release::Files;
 use super::application::{Application, Origin};
@@ -25,6 +23,7 @@ use super::restore::{self, Snapshot};
 use super::settings::Settings;
 use super::side_by_side::side_by_side;
 use super::versions::{Incoming, Slot, Versions};
+use super::watch::Baseline;
 
 /// Chosen: more than a small board needs to replay its log and to start a program with large imports.
 const READY_TIME_MAX: Duration = Duration::from_secs(300);
@@ -142,7 +141,7 @@ impl Rollout<'_> {
             Action::Finish => self.change(board, Change::Finish(&self.versions(board)?.retirement())),
             Action::Revert if self.may_return(board)? => self.restart(at, Change::Revert),
             Action::Revert => Ok(()),
-            Action::Swarm(action) => action.take(self, board),
+            Action::Swarm(action) => self.settings.mode.backend().take(action, self, board),
         }
     }
 

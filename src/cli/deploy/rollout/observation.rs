@@ -4,12 +4,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::plan::Step;
-use super::watch::{self, Baseline, Verdict, WATCH_TIME};
 use super::{POLL_INTERVAL, Rollout};
 use crate::cli::deploy::application::Origin;
 use crate::cli::deploy::board::facts::{Facts, Role, active, newest};
 use crate::cli::deploy::board::ssh::{Ssh, SshError};
 use crate::cli::deploy::on::probe;
+use crate::cli::deploy::watch::{self, Baseline, Verdict, WATCH_TIME};
 
 /// Chosen: more than the 5 s after which `status` says why a session has no connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);

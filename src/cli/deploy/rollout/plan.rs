@@ -15,7 +15,6 @@ use crate::cli::deploy::application::release::Files;
 use crate::cli::deploy::application::users::{UserList, UserLists};
 use crate::cli::deploy::board::facts::{Facts, Node, Role, active, newest};
 use crate::cli::deploy::settings::Settings;
-use crate::cli::deploy::swarm::actions::SwarmAction;
 
 /// What the boards are to run.
 #[derive(Default)]
@@ -51,6 +50,17 @@ pub(crate) enum Action {
     Finish,
     Revert,
     Swarm(SwarmAction),
+}
+
+/// The steps that only a Swarm has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SwarmAction {
+    RemoveMachines,
+    Init,
+    Join,
+    Broker,
+    Stack,
+    RevertStack,
 }
 
 impl Goal {
@@ -270,5 +280,18 @@ impl Action {
             Self::Swarm(action) => action.describe(),
         };
         format!("{}: {text}", board.login)
+    }
+}
+
+impl SwarmAction {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::RemoveMachines => "remove the lost board from the Swarm",
+            Self::Init => "create the Swarm",
+            Self::Join => "join the Swarm",
+            Self::Broker => "start the broker",
+            Self::Stack => "deploy the stack",
+            Self::RevertStack => "return to the old stack",
+        }
     }
 }

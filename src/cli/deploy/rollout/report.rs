@@ -7,7 +7,6 @@ use fogfun_core::admin::wording::quoted;
 use super::Rollout;
 use super::observation;
 use super::plan::{self, Step};
-use super::watch::{self, NewFailure, SILENCE_TIME_MAX, Verdict};
 use crate::cli::deploy::application::Origin;
 use crate::cli::deploy::application::difference::{Difference, Effect, Subject};
 use crate::cli::deploy::application::values::{DEVICES_PASSWORD, Values};
@@ -18,6 +17,7 @@ use crate::cli::deploy::console::Console;
 use crate::cli::deploy::on::show_status;
 use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::versions::Binary;
+use crate::cli::deploy::watch::{self, NewFailure, SILENCE_TIME_MAX, Verdict};
 use crate::cli::{Exit, Failure};
 
 pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";

@@ -5,23 +5,22 @@
 mod bundle;
 mod checks;
 pub(crate) mod peers;
-pub(crate) mod sdk;
 
 use std::path::Path;
 
-use self::sdk::{PROTOBUF, Sdk};
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::outline::Outline;
 use super::application::release::Architecture;
+use super::application::sdk::{PROTOBUF, Sdk};
 use super::application::values::Values;
-use super::backend::{Backend, Mode, Properties};
 use super::board::calls::Call;
 use super::board::facts::Facts;
 use super::board::ssh::{Ssh, SshError};
 use super::checks::Checks;
 use super::settings::Settings;
 use super::settings::env_file::{self, Variables};
+use super::{Backend, Mode, Properties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 

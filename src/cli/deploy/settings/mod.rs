@@ -10,7 +10,7 @@ use fogfun_core::admin::wording::quoted;
 
 use self::env_file::is_name;
 use self::site::{SETTINGS_FILE, Site};
-use super::backend::Mode;
+use super::Mode;
 use crate::cli::arguments::Deploy;
 
 /// The key in that file, and the name for `--unset`.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use fogfun_core::admin::wording::quoted;
 
 use super::env_file::{self, VARIABLES_FILE, Variables};
-use crate::cli::deploy::application::tree::{entries, files_in};
+use crate::cli::deploy::tree::{entries, files_in};
 
 pub(crate) const SITES: &str = "sites";
 pub(crate) const SETTINGS_FILE: &str = "deploy.conf";

@@ -1,22 +1,12 @@
 //! The steps that only a Swarm has: when a plan needs them, and how they are taken.
 
-use super::facts::{lost_machines, manager};
+use super::machines::{lost_machines, manager};
 use crate::cli::deploy::board::calls::{Call, Change};
 use crate::cli::deploy::board::facts::{Facts, Role};
 use crate::cli::deploy::board::ssh::Input;
-use crate::cli::deploy::rollout::plan::{Action, Plan, Step};
+use crate::cli::deploy::rollout::plan::{Action, Plan, Step, SwarmAction};
 use crate::cli::deploy::rollout::{Halt, Rollout};
 use crate::cli::deploy::versions::Slot;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SwarmAction {
-    RemoveMachines,
-    Init,
-    Join,
-    Broker,
-    Stack,
-    RevertStack,
-}
 
 /// Returns the steps that make the boards one Swarm.
 pub(super) fn formation(plan: &Plan<'_>) -> Vec<Step> {
@@ -44,34 +34,22 @@ pub(super) fn whole_stack(plan: &Plan<'_>, action: SwarmAction) -> Vec<Step> {
     vec![Step { action: Action::Swarm(action), boards: vec![first] }]
 }
 
-impl SwarmAction {
-    pub(crate) fn describe(self) -> &'static str {
-        match self {
-            Self::RemoveMachines => "remove the lost board from the Swarm",
-            Self::Init => "create the Swarm",
-            Self::Join => "join the Swarm",
-            Self::Broker => "start the broker",
-            Self::Stack => "deploy the stack",
-            Self::RevertStack => "return to the old stack",
+pub(super) fn take(action: SwarmAction, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
+    match action {
+        SwarmAction::RemoveMachines => {
+            rollout.change(board, Change::RemoveMachines(&lost_machines(rollout.settings, rollout.boards)))
         }
-    }
-
-    pub(crate) fn take(self, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
-        match self {
-            Self::RemoveMachines => rollout
-                .change(board, Change::RemoveMachines(&lost_machines(rollout.settings, rollout.boards))),
-            Self::Init => rollout.change(board, Change::InitSwarm { address: board.address() }),
-            Self::Join => join(rollout, board),
-            Self::Broker => rollout.change(board, Change::Broker(Slot::New)),
-            Self::Stack => {
-                // The Swarm chooses the order of the standbys.
-                for other in 0..rollout.boards.len() {
-                    rollout.await_majority_without(other)?;
-                }
-                deploy_stack(rollout, board, Slot::New)
+        SwarmAction::Init => rollout.change(board, Change::InitSwarm { address: board.address() }),
+        SwarmAction::Join => join(rollout, board),
+        SwarmAction::Broker => rollout.change(board, Change::Broker(Slot::New)),
+        SwarmAction::Stack => {
+            // The Swarm chooses the order of the standbys.
+            for other in 0..rollout.boards.len() {
+                rollout.await_majority_without(other)?;
             }
-            Self::RevertStack => deploy_stack(rollout, board, Slot::Previous),
+            deploy_stack(rollout, board, Slot::New)
         }
+        SwarmAction::RevertStack => deploy_stack(rollout, board, Slot::Previous),
     }
 }
 

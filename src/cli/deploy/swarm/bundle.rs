@@ -5,16 +5,17 @@ use std::{fs, io};
 
 use fogfun_host::users::random_password;
 
-use super::mounts::{PAGE_USERS, name_in_folder, target_of};
+use super::Swarm;
 use super::stack::{self, Stack};
-use super::{Swarm, broker};
 use crate::cli::Failure;
+use crate::cli::deploy::Backend;
 use crate::cli::deploy::application::Application;
+use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
 use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
 use crate::cli::deploy::back::Packed;
-use crate::cli::deploy::backend::Backend;
 use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
 use crate::cli::deploy::settings::Settings;
 
 const RUST_DOCKERFILE: &str = "FROM fogfun-python\nCOPY --chown=10001:10001 .program /fogfun\nCOPY --chown=10001:10001 . /etc/fogfun/\n";

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fogfun_core::admin::wording::quoted;
 
-use super::facts::manager;
+use super::machines::manager;
 use super::stack;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::board::ssh::pasteable;

@@ -2,12 +2,10 @@
 //!
 //! `survey.sh` and `steps.sh` are its part on a board. There, each board builds the application's image.
 
-pub(crate) mod actions;
-pub(crate) mod broker;
+mod actions;
 mod bundle;
 pub(crate) mod checks;
-pub(crate) mod facts;
-pub(crate) mod mounts;
+pub(crate) mod machines;
 pub(crate) mod stack;
 
 use std::io;
@@ -16,18 +14,20 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use self::actions::SwarmAction;
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::release::Architecture;
 use super::application::values::Values;
 use super::back::Packed;
-use super::backend::{Backend, Properties};
 use super::board::facts::Facts;
+use super::board::mounts::PAGE_USERS;
 use super::checks::Checks;
+use super::rollout::plan::SwarmAction;
 use super::rollout::plan::{Plan, Step};
+use super::rollout::{Halt, Rollout};
 use super::settings::Settings;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
+use super::{Backend, Properties};
 use crate::cli::Failure;
 use crate::cli::arguments::Deploy;
 
@@ -38,7 +38,7 @@ impl Backend for Swarm {
         &Properties {
             script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
             offers_broker: true,
-            page_users: Some(mounts::PAGE_USERS),
+            page_users: Some(PAGE_USERS),
             // A Swarm never changes a secret.
             reloads_users: false,
             is_contained: true,
@@ -120,6 +120,10 @@ impl Backend for Swarm {
 
     fn steps_for_return(&self, plan: &Plan<'_>) -> Vec<Step> {
         actions::whole_stack(plan, SwarmAction::RevertStack)
+    }
+
+    fn take(&self, action: SwarmAction, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
+        actions::take(action, rollout, board)
     }
 
     fn warning_of_place(&self, place: &str, board: &Facts) -> Option<String> {

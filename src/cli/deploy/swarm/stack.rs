@@ -9,8 +9,8 @@ use fogfun_document::error::{Report, Source};
 use fogfun_document::yaml::{self, Yaml};
 use serde_json::{Value, json};
 
-use super::mounts::PAGE_USERS_TARGET;
 use crate::cli::deploy::application::Application;
+use crate::cli::deploy::board::mounts::PAGE_USERS_TARGET;
 use crate::cli::deploy::settings::Settings;
 
 pub(crate) const IMAGE_OF_MOSQUITTO: &str = "eclipse-mosquitto:2.0.18";

@@ -11,15 +11,15 @@ use crate::cli::deploy::application::outline::Outline;
 use crate::cli::deploy::application::users::UserList;
 use crate::cli::deploy::application::values::{self, Values};
 use crate::cli::deploy::back;
+use crate::cli::deploy::board::mounts;
 use crate::cli::deploy::on::Target;
 use crate::cli::deploy::restore;
-use crate::cli::deploy::rollout::watch::{Baseline, Verdict};
+use crate::cli::deploy::rollout::plan::SwarmAction;
 use crate::cli::deploy::service::peers;
 use crate::cli::deploy::settings::env_file::Variables;
 use crate::cli::deploy::settings::site::Site;
-use crate::cli::deploy::swarm::actions::SwarmAction;
-use crate::cli::deploy::swarm::facts::lost_machines;
-use crate::cli::deploy::swarm::mounts;
+use crate::cli::deploy::swarm::machines::lost_machines;
+use crate::cli::deploy::watch::{Baseline, Verdict};
 use crate::cli::help;
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {

@@ -9,19 +9,19 @@ use std::process::Command;
 use fogfun_document::yaml::{self, Yaml};
 use fogfun_module::Specification;
 
+use super::Mode;
+use super::application::broker::{self, with_login};
 use super::application::release::{Built, Files};
 use super::application::{Application, warning_of_missing_code};
-use super::backend::Mode;
 use super::board::calls;
 use super::board::facts::{Facts, Node, Role};
+use super::board::mounts::PAGE_USERS_TARGET;
 use super::checks;
 use super::on;
 use super::rollout::plan::{self, Action, Goal, Step};
 use super::rollout::report;
 use super::settings::Settings;
-use super::swarm::broker::{self, with_login};
 use super::swarm::checks::warning_of_share;
-use super::swarm::mounts::PAGE_USERS_TARGET;
 use super::swarm::stack::{self, Stack};
 
 const FRESH: &str = "architecture arm64;free-kib 9000000;has systemd;has adduser;has procps;has python3";

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::cli::deploy::backend::Mode;
+use crate::cli::deploy::Mode;
 use crate::cli::deploy::board::calls::Call;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::versions::{Binary, Incoming, Retirement, Slot, Staging, Versions};

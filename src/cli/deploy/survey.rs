@@ -1,12 +1,12 @@
 //! Asks the boards for their facts, and for the secret files of the version that they run.
 
-use super::calls::Call;
-use super::facts::{Facts, active, newest};
-use super::ssh::{self, Ssh, SshError};
+use super::Mode;
+use super::application::outline::Outline;
+use super::board::calls::Call;
+use super::board::facts::{Facts, active, newest};
+use super::board::ssh::{self, Ssh, SshError};
+use super::settings::Settings;
 use crate::cli::Failure;
-use crate::cli::deploy::application::outline::Outline;
-use crate::cli::deploy::backend::Mode;
-use crate::cli::deploy::settings::Settings;
 
 #[derive(Default)]
 pub(crate) struct Survey {

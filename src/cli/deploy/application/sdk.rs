@@ -9,8 +9,8 @@ use std::{fs, io};
 
 use fogfun_host::programs::interpreter::virtual_environment;
 
-use crate::cli::deploy::application::tree::files_in;
 use crate::cli::deploy::board::facts::Facts;
+use crate::cli::deploy::tree::files_in;
 
 /// The Debian package of protobuf. Debian has no package of the SDK.
 pub(crate) const PROTOBUF: &str = "python3-protobuf";

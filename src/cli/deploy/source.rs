@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::Application;
-use super::bundle::Bundle;
-use super::difference::{Difference, Effect, Subject};
-use super::users::UserList;
-use super::values::{ACCESS_LIST, DEVICES_PASSWORD, Values};
+use super::application::Application;
+use super::application::bundle::Bundle;
+use super::application::difference::{Difference, Effect, Subject};
+use super::application::users::UserList;
+use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, Values};
+use super::back::Packed;
+use super::board::facts::newest;
+use super::checks;
+use super::settings::Settings;
+use super::settings::membership::Membership;
+use super::survey::Survey;
 use crate::cli::Failure;
-use crate::cli::deploy::back::Packed;
-use crate::cli::deploy::board::facts::newest;
-use crate::cli::deploy::board::survey::Survey;
-use crate::cli::deploy::checks;
-use crate::cli::deploy::settings::Settings;
-use crate::cli::deploy::settings::membership::Membership;
 
 /// `deploy` and npm add these files to a board's folder.
 const GENERATED: [&str; 3] = [".deployed", ".program", "package-lock.json"];

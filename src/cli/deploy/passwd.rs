@@ -10,21 +10,21 @@ use std::{fs, io};
 
 use fogfun_disk::files::replace_file;
 
-use super::address::{self, Address};
+use super::Mode;
+use super::application::outline::name_of;
+use super::application::users::UserList;
+use super::back::Packed;
+use super::board::calls::{Call, Change};
+use super::board::facts::Facts;
+use super::board::ssh::{Input, Ssh};
+use super::console::Console;
+use super::on::address::{self, Address};
+use super::settings::Settings;
+use super::settings::site::{SETTINGS_FILE, Site};
+use super::source::Source;
+use super::survey::Survey;
+use super::update::{Update, refusal};
 use crate::cli::arguments::Passwd;
-use crate::cli::deploy::application::outline::name_of;
-use crate::cli::deploy::application::source::Source;
-use crate::cli::deploy::application::users::UserList;
-use crate::cli::deploy::back::Packed;
-use crate::cli::deploy::backend::Mode;
-use crate::cli::deploy::board::calls::{Call, Change};
-use crate::cli::deploy::board::facts::Facts;
-use crate::cli::deploy::board::ssh::{Input, Ssh};
-use crate::cli::deploy::board::survey::Survey;
-use crate::cli::deploy::console::Console;
-use crate::cli::deploy::settings::Settings;
-use crate::cli::deploy::settings::site::{SETTINGS_FILE, Site};
-use crate::cli::deploy::update::{Update, refusal};
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, passwd, print_error};
 

@@ -1,0 +1,44 @@
+//! The entry points for the command line: `deploy`, the option `--on`, and the variables for `replay`.
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use super::fleet;
+use super::on;
+use super::passwd;
+use super::settings::env_file;
+use super::settings::site::Site;
+use crate::cli::arguments::{self, Deploy};
+use crate::cli::{Exit, Failure, help};
+
+pub(in crate::cli) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
+    fleet::deploy(arguments)
+}
+
+/// Runs the command that had the option `--on BOARD`.
+pub(in crate::cli) fn run_on(board: &str, words: &[&str]) -> Result<Exit, Failure> {
+    let command = help::parse("fogfun", words).map_err(|exit| Failure::usage(exit.output))?.command;
+    if let arguments::Command::Passwd(arguments) = &command
+        && let Some(file) = &arguments.file
+    {
+        return passwd::passwd(board, file, arguments);
+    }
+    on::run(board, command, words)
+}
+
+/// Starts this command anew with those variables of the boards that it lacks, so that the programs which it
+/// starts have them too. Returns if it lacks none.
+pub(in crate::cli) fn adopt_variables(board: Option<&str>) -> Result<(), Failure> {
+    let site = match board {
+        Some(board) => on::address::resolve(board)?.settings.site,
+        None => Site::default(),
+    };
+    let mut missing = site.variables()?;
+    missing.retain(|name, _| env_file::is_portable(name) && std::env::var_os(name).is_none());
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let mut arguments = std::env::args_os();
+    let mut command = Command::new(std::env::current_exe()?);
+    Err(command.arg0(arguments.next().unwrap_or_default()).args(arguments).envs(missing).exec().into())
+}
