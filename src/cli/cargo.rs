@@ -20,6 +20,7 @@ use crate::{Module, loading};
 pub(super) const OBJECTS_COMMAND: &str = "describe-objects";
 /// Begins that description, because the program's `main` may print before it.
 pub(super) const DESCRIPTION_MARK: &str = "# objects\n";
+const FUNCTION_ATTRIBUTE: &str = "#[function(";
 
 #[derive(Deserialize)]
 struct Manifest {
@@ -43,12 +44,14 @@ struct Binary {
 }
 
 /// Replaces this process by `cargo run`. Returns if the command needs no Rust, or cargo is missing.
-pub(super) fn pass_on(command: &Command, words: &[&str]) {
+///
+/// Fails instead if the project has objects, because a node without them would end their sessions.
+pub(super) fn pass_on(command: &Command, words: &[&str]) -> Result<(), String> {
     let module = match command {
         Command::Check(check) if !check.translate => &check.module,
         Command::Run(run) => &run.module,
         Command::Replay(replay) => &replay.module,
-        _ => return,
+        _ => return Ok(()),
     };
     let directory = module.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
     let manifest = directory.join("Cargo.toml");
@@ -57,8 +60,15 @@ pub(super) fn pass_on(command: &Command, words: &[&str]) {
     {
         let mut cargo = std::process::Command::new("cargo");
         cargo.args(["run", "--manifest-path"]).arg(manifest).args(["--quiet", "--"]).args(words);
-        let _is_missing = cargo.exec();
+        let error = cargo.exec();
+        if has_code(&directory.join("src"), &[FUNCTION_ATTRIBUTE]) {
+            return Err(format!(
+                "this project has objects in Rust, and cargo does not start: {error}. Add cargo to the PATH, or \
+                 run the project's own binary"
+            ));
+        }
     }
+    Ok(())
 }
 
 /// Builds the project in `directory` for this computer, and asks it for its objects. A binary for a board
@@ -84,10 +94,16 @@ pub(super) fn built_in(directory: &Path) -> Result<BuiltIn, String> {
 
 /// Guesses from the sources, so that a program without objects needs no build for this computer.
 fn names_objects(path: &Path) -> bool {
+    has_code(path, &["objects::", FUNCTION_ATTRIBUTE])
+}
+
+/// Whether a file at or below `path` contains one of these texts.
+fn has_code(path: &Path, texts: &[&str]) -> bool {
     match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().any(|entry| names_objects(&entry.path())),
-        Err(_) => std::fs::read_to_string(path)
-            .is_ok_and(|code| code.contains("objects::") || code.contains("#[function(")),
+        Ok(entries) => entries.flatten().any(|entry| has_code(&entry.path(), texts)),
+        Err(_) => {
+            std::fs::read_to_string(path).is_ok_and(|code| texts.iter().any(|text| code.contains(text)))
+        }
     }
 }
 

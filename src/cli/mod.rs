@@ -192,8 +192,10 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
             return Exit::Usage;
         }
     };
-    if binary == Binary::Stock {
-        cargo::pass_on(&top.command, rest);
+    if binary == Binary::Stock
+        && let Err(why) = cargo::pass_on(&top.command, rest)
+    {
+        return ended(Err(why.into()));
     }
     if !rest.contains(&"--data") {
         match data::choose(&mut top.command, data::OF_SERVICE.as_ref()) {

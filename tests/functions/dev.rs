@@ -480,6 +480,14 @@ fn a_rust_application_is_rebuilt_and_a_failed_build_keeps_the_node() {
 }
 
 #[test]
+fn a_project_with_objects_does_not_run_without_cargo() {
+    let user = User::new();
+    user.run("fogfun new --rust --app app").unwrap();
+    let error = user.run("cd app; PATH=../bin fogfun run").unwrap_err();
+    assert!(error.contains("cargo does not start"), "{error}");
+}
+
+#[test]
 fn new_overwrites_nothing_and_wrong_use_is_explained() {
     let user = User::new();
     user.run("fogfun new app").unwrap();
