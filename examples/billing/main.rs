@@ -62,8 +62,9 @@ impl Subscription {
     }
 
     fn charge(&mut self, cx: &mut Cx<Self>) -> Reply<String> {
-        let Some(amount) = self.price.clone().filter(|_| !self.is_charging) else {
-            return Reply::now("nothing to charge");
+        let amount = match &self.price {
+            Some(price) if !self.is_charging => price.clone(),
+            _ => return Reply::now("nothing to charge"),
         };
         self.is_charging = true;
         let charge = Charge { customer: cx.id().to_owned(), amount };

@@ -43,7 +43,7 @@ impl Setback {
         )?;
         repeated += sessions.values().map(|session| session.waiting() as u64).sum::<u64>();
         let noted = |(key, value): (Vec<u8>, Vec<u8>)| Some((key, session::repeating(&value, repeated)?));
-        let of_site = values.into_iter().filter(|_| repeated > 0).find_map(noted);
+        let of_site = if repeated > 0 { values.into_iter().find_map(noted) } else { None };
         Ok(Self { lost: LostQueue::find_all(reader)?, repeated, of_site })
     }
 

@@ -293,12 +293,11 @@ fn module_keys(keys: &Value) -> Value {
             name.extend(letters.next().map(|first| first.to_ascii_uppercase()));
             name.extend(letters);
         }
-        let duration =
-            serde_json::from_value::<std::time::Duration>(value.clone()).ok().filter(|_| value.is_object());
-        spelled.insert(
-            name,
-            duration.map_or_else(|| value.clone(), |it| format!("{} ms", it.as_millis()).into()),
-        );
+        let value = match serde_json::from_value::<std::time::Duration>(value.clone()) {
+            Ok(duration) if value.is_object() => format!("{} ms", duration.as_millis()).into(),
+            _ => value.clone(),
+        };
+        spelled.insert(name, value);
     }
     spelled.into()
 }
