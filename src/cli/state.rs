@@ -1,5 +1,7 @@
 //! The command `state list|get|set|delete|rename|export|import`.
 
+use std::path::Path;
+
 use fogfun_core::admin::objects::{Class, Field};
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
@@ -21,7 +23,10 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
         StateCommand::Get(get) => {
             let function_type = get.function_type.clone();
             let question = match get.name {
-                Some(name) => AdminRequest::StateGet { function_type, id: get.id, name },
+                Some(name) => {
+                    let name = stored_name(&get.data, &function_type, name);
+                    AdminRequest::StateGet { function_type, id: get.id, name }
+                }
                 None => AdminRequest::StateList {
                     states: StateFilter::of(function_type, get.id),
                     after: None,
@@ -42,6 +47,12 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
         StateCommand::Export(export) => table::export(&export),
         StateCommand::Import(import) => table::import(&import),
     }
+}
+
+/// A renamed field keeps the name of its state, and commands take both names.
+fn stored_name(data: &Path, function_type: &str, name: String) -> String {
+    let class = addresses::class_of(data, function_type).unwrap_or_default();
+    class.field(&name).map_or(name, |field| field.state.clone())
 }
 
 /// The node reads only so much for one request, so this may need many.
@@ -80,7 +91,8 @@ fn delete(delete: StateDelete) -> Result<Exit, Failure> {
     match &names[..] {
         [id] => objects::remove(&data, [&function_type, id], yes),
         [id, name] => {
-            let (id, name) = (id.clone(), name.clone());
+            let id = id.clone();
+            let name = stored_name(&data, &function_type, name.clone());
             let request = AdminRequest::StateDelete { function_type: function_type.clone(), id, name };
             ask::done(&data, &request, "deleted")
                 .inspect_err(|_| addresses::warn_of_unknown_type(&data, &function_type))

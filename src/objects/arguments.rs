@@ -58,6 +58,11 @@ impl<'a> Arguments<'a> {
         if let Source::Record(.., field) = self.source { field } else { None }
     }
 
+    /// Whether the arguments are those of a message, a timer, a question or a continuation.
+    pub(crate) fn is_call(&self) -> bool {
+        matches!(self.source, Source::Call(..))
+    }
+
     pub fn take<T: Argument>(&mut self) -> Result<T, Stop> {
         let parameter = &self.method.parameters[self.filled];
         self.filled += 1;

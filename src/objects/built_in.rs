@@ -8,11 +8,14 @@ use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnsw
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{Address, Context, TypedValue};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
 
 use crate::Result;
 use crate::encoding::json_value;
 use crate::fields::{State, StoredField};
 use crate::served::Served;
+use crate::shape::Shape;
 
 struct BuiltInCall<'a, 'c> {
     context: &'a mut Context<'c>,
@@ -118,6 +121,8 @@ impl<'a> BuiltInCall<'a, '_> {
     /// Reads a text as `fogfun state export` writes it, and returns the field's new JSON.
     fn assign(&mut self, index: usize, text: Option<&str>) -> Result<Vec<u8>> {
         let field = &self.served.fields[index];
+        let instant = text.and_then(|text| instant_of(text, field, self.context));
+        let text = instant.as_deref().or(text);
         let slot = self.object.slot(index);
         if let Some(key) = text.and_then(|text| slot.unknown_key(text)) {
             return Err(format!("`{}` has no field `{key}`", field.declared.name).into());
@@ -146,6 +151,15 @@ impl<'a> BuiltInCall<'a, '_> {
         self.context.store(&field.state, field.stored_form(self.object.slot(index), json)?)?;
         field.publish(self.context, json)
     }
+}
+
+/// A spreadsheet's time has no offset, so for a `Timestamp` it is one in the application's zone.
+fn instant_of(text: &str, field: &StoredField, context: &Context<'_>) -> Option<String> {
+    if *field.shape.present() != Shape::scalar("datetime") || text.parse::<Timestamp>().is_ok() {
+        return None;
+    }
+    let local: DateTime = text.parse().ok()?;
+    Some(context.now().time_zone().to_timestamp(local).ok()?.to_string())
 }
 
 /// Two hash maps with the same entries write them in different orders.

@@ -66,7 +66,7 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> Handled {
     let assigned = arguments.assigned_field();
     let access = match method.is_mutating || assigned.is_some() {
         true => Access::Change,
-        false if effects.reply.is_some() || method.is_request() => Access::Answer,
+        false if arguments.is_call() || method.is_request() => Access::Inspect,
         false => Access::Read,
     };
     let mut object = F::default();
@@ -306,8 +306,10 @@ impl Dispatcher {
 
     fn on_other(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
         let is_of_operator = context.caller().is_none() && context.headers().is_none();
-        let index =
-            self.position(Method::takes_any_message).or_else(|| self.only_input().filter(|_| is_of_operator));
+        let mut index = self.position(Method::takes_any_message);
+        if index.is_none() && is_of_operator {
+            index = self.only_input();
+        }
         let index = index.ok_or_else(|| {
             FunctionError::terminal(format!(
                 "no method of {} takes this message. Publish it to a method's topic, or mark a method with \
@@ -322,7 +324,7 @@ impl Dispatcher {
     fn only_input(&self) -> Option<usize> {
         let takes_records = |method: &Method| method.topics().next().is_some() || method.is_request();
         let count = self.served.class.methods.iter().filter(|method| takes_records(method)).count();
-        self.position(takes_records).filter(|_| count == 1)
+        if count == 1 { self.position(takes_records) } else { None }
     }
 
     fn call(

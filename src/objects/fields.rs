@@ -6,8 +6,8 @@
 //! Invariants:
 //! - A field that no method has changed is not written again. So it keeps what an edit no longer reads.
 //! - The first call of a method with `&mut self` stores all fields, so that the object exists.
-//! - A call stores and publishes a published field that has no state yet, so that its entity shows. One that
-//!   only answers does not, so a misspelt id creates no object.
+//! - A call stores and publishes a published field that has no state yet, so that its entity shows. With
+//!   `&self`, only an input does that, so a misspelt id or a message to a removed object creates no object.
 
 use std::ops::Range;
 
@@ -58,10 +58,10 @@ pub(crate) enum Access {
     /// The method takes `&mut self`.
     #[default]
     Change,
-    /// It takes `&self`.
+    /// It takes `&self`, and gets a record, a tick or a window.
     Read,
-    /// It takes `&self`, and serves a request or a question.
-    Answer,
+    /// It takes `&self`, and serves a request or another method's call.
+    Inspect,
 }
 
 /// How the fields were before a method.
@@ -107,7 +107,7 @@ impl Snapshot {
         fields: &[StoredField],
         object: &mut dyn State,
     ) -> Result {
-        if self.access == Access::Answer {
+        if self.access == Access::Inspect {
             return Ok(());
         }
         let is_mutating = self.access == Access::Change;
@@ -157,16 +157,24 @@ impl StoredField {
 
     /// Returns `None` for an absent state. Fails if no later call could read the value.
     pub(crate) fn stored_form(&self, slot: &dyn Slot, json: &[u8]) -> Result<Option<TypedValue>> {
-        if has_null(json) {
-            if self.is_none_absent && json == b"null" {
-                return Ok(None);
-            }
-            let name = self.declared.name;
-            let text =
-                format!("`{name}` could not be read back, probably because a number is NaN or infinite");
-            slot.check(json).map_err(|error| FunctionError::caused_by(text, error).into_terminal())?;
+        if self.is_none_absent && json == b"null" {
+            return Ok(None);
+        }
+        // NaN becomes `null`, and serde's attributes may leave out a key that a struct needs.
+        if has_null(json) || json.contains(&b'{') {
+            slot.check(json).map_err(|error| self.not_read_back(error))?;
         }
         Ok(Some(if self.is_json { json_value(JSON_TYPENAME, json) } else { pack(json) }))
+    }
+
+    #[cold]
+    fn not_read_back(&self, error: serde_json::Error) -> FunctionError {
+        let name = self.declared.name;
+        let text = format!(
+            "`{name}` could not be read back, probably because a number is NaN or infinite, or because a skipped \
+             field lacks `#[serde(default)]`"
+        );
+        FunctionError::caused_by(text, error).into_terminal()
     }
 
     /// A number that JSON lacks leaves as an empty payload, as `None` does.

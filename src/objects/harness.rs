@@ -156,8 +156,9 @@ impl Harness {
         self.answer_with(name, 200, body)
     }
 
-    /// Like [`answer`](Self::answer), with a status. Any but 2xx rejects a question to a service, and fails
-    /// a task with `body` as the reason. For a timeout, [`advance`](Self::advance) the clock instead.
+    /// Like [`answer`](Self::answer), with a status. Any but 2xx is a failure, and a rejection where it is
+    /// one on a node. A task fails with `body` as the reason. For a timeout, [`advance`](Self::advance) the
+    /// clock instead.
     ///
     /// # Errors
     /// If no such question is open, or a method fails.
@@ -397,7 +398,7 @@ impl OpenQuestion {
         let Self { asker, asked, kind } = self;
         let (caller, argument) = match kind {
             QuestionKind::Service(answer, _) => {
-                (Address::new(SESSION_TYPE, asked.as_str())?, answer.of_test(response).to_value())
+                (Address::new(SESSION_TYPE, asked.as_str())?, with_response(answer, response).to_value())
             }
             QuestionKind::Task(request) => {
                 let outcome = match response.unwrap_or_default() {
@@ -411,4 +412,11 @@ impl OpenQuestion {
         };
         Ok(Message { target: asker, caller: Some(caller), argument, headers: None })
     }
+}
+
+/// After these statuses, a node cannot rule out that the request has had an effect.
+fn with_response(answer: RawAnswer, response: Option<(u16, &str)>) -> RawAnswer {
+    let is_unknown = matches!(response, Some((300..=303 | 305..=399 | 408 | 409 | 425 | 500.., _)));
+    let answer = answer.of_test(response);
+    RawAnswer { rejected: answer.rejected && !is_unknown, ..answer }
 }

@@ -2,6 +2,7 @@
 //!
 //! The counter is for benches/python/objects.py. Most others have a counterpart in tests/functions/classes.
 
+use fogfun::jiff::Timestamp;
 use fogfun::jiff::civil::Date;
 use fogfun::objects::prelude::*;
 use fogfun::{Context, Module, PersistedValue, TypeName};
@@ -14,6 +15,7 @@ fn main() -> std::process::ExitCode {
         Ok("parcel") => App::new("post").with::<Parcel>(),
         Ok("mixed") => App::new("fast").with::<Stock>(),
         Ok("desk") => App::new("hotel").port(port()).with::<Desk>(),
+        Ok("visits") => App::new("city").zone("Europe/Berlin").with::<Visit>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         _ => App::new("city").with::<Meter>(),
@@ -150,6 +152,20 @@ impl Stock {
     #[then]
     fn priced(&self, (cents, grams): (Answer<u32>, Answer<u32>)) -> Result<String> {
         Ok(format!("{} cents, {} grams", cents?, grams?))
+    }
+}
+
+#[derive(Default, State)]
+struct Visit {
+    #[stored("time")]
+    seen: Option<Timestamp>,
+}
+
+#[function("city/visit")]
+impl Visit {
+    #[on("in/{id}")]
+    fn arrive(&mut self, cx: &mut Cx<Self>) {
+        self.seen = Some(cx.now().timestamp());
     }
 }
 

@@ -34,7 +34,7 @@ impl Mode {
         print_error(&format!(
             "Your devices and a running service may use the broker at {place}.\n  \
              d  --dry-run  listen there, but only print the results\n  \
-             l  --live     also publish there the results and what you type"
+             l  --live     also publish there the results and what you type; retained results stay after `dev` ends"
         ));
         loop {
             print_error("Dry run or live? [D/l]");

@@ -3,11 +3,14 @@
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Context, Failed, FunctionError};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::Result;
 use crate::call::{Call, Message};
+use crate::encoding::{BYTES_TYPENAME, decode, decode_text};
 use crate::outputs::{Asked, Placeholders, Request, Service, Task};
+use crate::shape::Tracer;
 
 /// What a `#[then]` method gets: the result of a question, or why it has none.
 pub type Answer<T> = std::result::Result<T, Failed>;
@@ -129,6 +132,11 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
         if answer.failure.is_none() && answer.egress.is_none() {
             return Ok(Ok(serde_json::from_str(answer.value.as_deref().map_or("null", RawValue::get))?));
         }
+        if answer.failure.is_none()
+            && let Some(value) = without_json(&answer)
+        {
+            return Ok(Ok(value));
+        }
         let egress = answer.egress.take().unwrap_or_default();
         Ok(fogfun_core::Answer::of_raw(answer, |reason| context.note_unread(&egress, reason)).result)
     }
@@ -152,6 +160,21 @@ impl<A: Answers, B: Answers, C: Answers> Answers for (A, B, C) {
 impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
         (0..answers.len()).map(|_| Answer::<T>::read(answers, context)).collect()
+    }
+}
+
+/// Reads a service's body as a payload is read, for the types that need no JSON. `()` takes any body.
+fn without_json<T: DeserializeOwned>(answer: &RawAnswer) -> Option<T> {
+    if size_of::<T>() == 0 {
+        return T::deserialize(Value::Null).ok();
+    }
+    let shape = Tracer::default().shape_of::<T>();
+    match shape.present().kind() {
+        _ if shape.is_bytes() => decode(BYTES_TYPENAME, &answer.body_bytes()).ok(),
+        "bool" | "int" | "float" => {
+            decode_text(answer.body.as_deref()?.trim().trim_matches('"'), &shape).ok()
+        }
+        _ => None,
     }
 }
 

@@ -104,6 +104,18 @@ fn an_operator_corrects_exports_imports_and_removes_an_object() {
 }
 
 #[test]
+fn an_operator_imports_a_local_time_and_gets_a_renamed_field_by_either_name() {
+    let Some(home) = Home::new("#") else { return };
+    let mut node = node_of(&home);
+    start(&mut node, &[("OBJECTS", "visits")]);
+    let import = import_of(&node, "id;seen\na;31.12.2026 10:00\n").replace("city/meter", "city/visit");
+    expect(&node, &import, 0, "new: 1 object");
+    for name in ["seen", "time"] {
+        expect(&node, &format!("state get city/visit a {name}"), 0, "2026-12-31T09:00:00Z");
+    }
+}
+
+#[test]
 fn each_language_continues_the_timers_windows_and_questions_of_the_other() {
     let Some(home) = Home::new("out/#") else { return };
     let depot = WebService::default();

@@ -146,12 +146,14 @@ fn p3_a_rejection_undoes_its_method_and_becomes_the_answer() -> Result {
 #[test]
 fn a_service_answers_refuses_or_stays_silent() -> Result {
     let mut harness = Harness::new(app())?;
-    for _ in 0..4 {
+    for _ in 0..5 {
         assert_eq!(harness.publish("pay/1", "990")?.asked, [("shop/bank", "990")]);
     }
     assert_eq!(harness.answer("shop/bank", "7")?.published, [("log/1", "7")]);
     let refused = harness.answer_with("shop/bank", 402, "no funds")?;
     assert_eq!(refused.published, [("log/1", "rejected (the server answers 402)")]);
+    let failed = harness.answer_with("shop/bank", 500, "")?;
+    assert_eq!(failed.published, [("log/1", "unknown (the server answers 500)")]);
     let garbled = harness.answer("shop/bank", "<html>")?;
     assert_says(&garbled.published[0].payload, "unknown (the body of the answer does not fit its type");
     assert_eq!(harness.advance(2 * HOUR)?.published, [("log/1", "unknown (the timeout has passed)")]);
@@ -291,4 +293,35 @@ fn each_payment_is_made_once_through_the_faults_of_the_simulator() {
         })
         .seeds(0..20)
         .unwrap();
+}
+
+#[derive(Default, State)]
+struct Camera;
+
+#[function("shop/camera")]
+impl Camera {
+    const LOG: Output<String> = Output::new("log/{id}");
+    const WAKE: Service<(), ()> = Service::get("shop/wake", "http://camera/wake");
+    const IMAGE: Service<(), Vec<u8>> = Service::get("shop/image", "http://camera/image");
+    const LIGHT: Service<(), bool> = Service::get("shop/light", "http://camera/light");
+
+    #[on("shoot/{id}")]
+    fn shoot(&self, cx: &mut Cx<Self>) {
+        cx.ask((Self::WAKE, Self::IMAGE, Self::LIGHT), HOUR, cx.me().shot());
+    }
+
+    #[then]
+    fn shot(&self, cx: &mut Cx<Self>, answers: (Answer<()>, Answer<Vec<u8>>, Answer<bool>)) {
+        cx.publish(Self::LOG, format!("{answers:?}"));
+    }
+}
+
+#[test]
+fn a_body_need_not_be_json_for_the_unit_type_for_bytes_and_for_a_bool() -> Result {
+    let mut harness = Harness::new(App::new("shop").with::<Camera>())?;
+    harness.send(Camera::of("a").shoot())?;
+    harness.answer("shop/wake", "OK")?;
+    harness.answer("shop/image", "\0A")?;
+    assert_eq!(harness.answer("shop/light", "ON")?.published, [("log/a", "(Ok(()), Ok([0, 65]), Ok(true))")]);
+    Ok(())
 }

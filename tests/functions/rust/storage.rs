@@ -156,3 +156,44 @@ fn a_counter_with_a_result_and_a_timer_allocates_nothing() {
     drop(harness);
     assert_eq!(allocations, 0);
 }
+
+#[derive(Default, Serialize, Deserialize)]
+struct Log {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lines: Vec<String>,
+}
+
+#[derive(Default, State)]
+struct Valve {
+    #[publish("valve/{id}/litres")]
+    litres: u32,
+    log: Option<Log>,
+}
+
+#[function("home/valve")]
+impl Valve {
+    #[on("seen/{id}")]
+    fn seen(&self) {}
+
+    #[on("clear/{id}")]
+    fn clear(&mut self) {
+        self.log = Some(Log::default());
+    }
+
+    fn poke(&self) {}
+}
+
+#[test]
+fn with_a_shared_self_only_an_input_creates_an_object() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<Valve>())?;
+    assert!(harness.send(Valve::of("a").poke())?.published.is_empty());
+    assert_eq!(harness.publish("seen/a", "")?.published, [("valve/a/litres", "0")]);
+    Ok(())
+}
+
+#[test]
+fn a_struct_that_skips_a_key_which_it_needs_is_not_stored() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<Valve>())?;
+    assert_says(&super::failure(harness.publish("clear/a", "")), "`log` could not be read back");
+    Ok(())
+}
