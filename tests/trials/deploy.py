@@ -160,6 +160,8 @@ def swarm(site: Site, release: Release) -> None:
 def share_is_away(user: User) -> None:
     """The boards start before their share, which a directory in memory stands in for."""
     engines = user.site.lan.engines
+    # Mosquitto saves its sessions when it stops, and so repeats none of the earlier reports.
+    user.type("ssh root@attic 'docker stop $(docker ps --quiet --filter name=_mosquitto)'")
     for board in engines:
         board.pull_power()
         shutil.rmtree(board.directory / "root/mnt/backup/home")

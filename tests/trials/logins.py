@@ -141,6 +141,8 @@ class Site:
             board.start()
         for board in boards:
             self._await_start(board)
+            if isinstance(board, WithDocker):
+                provide_mosquitto(board)
 
     def power_on(self, board: Engine) -> None:
         board.start()
@@ -184,7 +186,6 @@ class Site:
         until(f"{board.name} takes logins", lambda: self._installer.succeeds(login), seconds=BOOT_SECONDS_MAX)
         if isinstance(board, WithDocker):
             until(f"the engine of {board.name} answers", board.answers, seconds=BOOT_SECONDS_MAX)
-            provide_mosquitto(board)
 
 
 @contextlib.contextmanager
