@@ -2,11 +2,14 @@
 //! for an egress of that name, or the queue of a site or client at the listener. Without `--yes` it counts
 //! them.
 
+use std::path::Path;
+
+use fogfun_advice::sites;
 use fogfun_core::admin::{AdminRequest, LISTENER_NAME};
 use fogfun_core::state::key::SESSION_TYPE;
 
 use super::arguments::{MessagesCommand, MessagesDrop};
-use super::{Exit, Failure, ask, print};
+use super::{Exit, Failure, ask, print, status};
 
 pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     let MessagesCommand::Drop(MessagesDrop { function_type: name, mut id, yes, data }) = command;
@@ -24,14 +27,14 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     }
     let mut function_type = if is_of_client { LISTENER_NAME.to_owned() } else { name.clone() };
     let mut waiting = count(&function_type, &id)?;
-    if waiting == 0 && is_of_client {
+    if waiting == 0 && is_of_client && !is_removed_site(&data, &name) {
         let text = format!(
             "no running listener has records for a site or a client id `{name}`. A function or an egress is named \
              namespace/name"
         );
         return Err(Failure(Exit::NotFound, text));
     }
-    if waiting == 0 {
+    if waiting == 0 && !is_of_client {
         let is_for_one_id = id.is_some();
         // Results wait under the address of their egress, as its dead letters do.
         function_type = SESSION_TYPE.to_string();
@@ -41,9 +44,9 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
             let text = format!("{name} is an egress, whose results are dropped together: leave out --id");
             return Err(Failure(Exit::NotFound, text));
         }
-    }
-    if waiting == 0 {
-        return Err(Failure(Exit::NotFound, format!("no such messages wait for {name}")));
+        if waiting == 0 {
+            return Err(Failure(Exit::NotFound, format!("no such messages wait for {name}")));
+        }
     }
     if !yes {
         let what = if function_type == SESSION_TYPE.as_str() { "results" } else { "messages" };
@@ -52,9 +55,18 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     }
     let question = AdminRequest::MessageDrop { function_type, id };
     let mut dropped = 0;
+    // The session of a removed site ends even if it has no record.
+    let waiting = waiting.max(1);
     // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
     ask::repeat(&data, &question, waiting, &mut dropped)
         .map_err(|Failure(exit, text)| Failure(exit, format!("{text} (dropped before: {dropped})")))?;
     print(&format!("dropped: {dropped}"));
     Ok(Exit::Done)
+}
+
+/// The sessions of such a site remain, even without records, and `status` reports its attempts to log in.
+fn is_removed_site(data: &Path, name: &str) -> bool {
+    let Ok(status) = status::of_running(data) else { return false };
+    let sites = sites::of(&status).unwrap_or_default();
+    sites.iter().any(|site| site.name == name && site.expires_in_ms.is_some())
 }

@@ -106,3 +106,13 @@ fn the_queue_of_a_site_can_be_dropped_once_its_user_is_removed() {
     expect(&hub, "messages drop north --yes", 0, "dropped: 2");
     expect(&hub, "messages drop north", 3, "no running listener has records");
 }
+
+#[test]
+fn a_removed_site_without_records_can_be_dropped_too() {
+    let (hub, _, _) = hub();
+    let users = hub.module_path().with_file_name("users");
+    expect(&hub, &format!("passwd --file {} --delete north", users.display()), 0, "Removed");
+    wait_until("the hub has read the list", PATIENCE, || run(&hub, "messages drop north").0 == Some(0));
+    expect(&hub, "messages drop north --yes", 0, "dropped: 0");
+    expect(&hub, "messages drop north", 3, "no running listener has records");
+}

@@ -72,9 +72,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Ends the queues of a site or a client. Returns the number of their records.
     pub(crate) fn drop_queued(&mut self, now: Instant, name: &str) -> Result<u64, String> {
         let count = self.connectors.count_queued(name);
-        if count == 0 {
-            return Ok(0);
-        }
         let Some(index) = self.connectors.find_listener() else { return Ok(0) };
         let mut ended = Ok(());
         self.drive(now, ConnectorIndex(index), |listener, api| ended = listener.end_queues(now, name, api));
