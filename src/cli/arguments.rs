@@ -199,9 +199,11 @@ pub(super) struct Replica {
     pub(super) secret: Option<PathBuf>,
 }
 
-/// With the variable, `deploy.env` sets the interval for a service and for a Swarm.
+/// With this variable, `deploy.env` sets the interval for a service and for a Swarm.
+pub(super) const SNAPSHOT_INTERVAL_VARIABLE: &str = "FOGFUN_SNAPSHOTS_EVERY";
+
 fn snapshot_interval() -> String {
-    std::env::var("FOGFUN_SNAPSHOTS_EVERY").unwrap_or_else(|_| "1h".to_owned())
+    std::env::var(SNAPSHOT_INTERVAL_VARIABLE).unwrap_or_else(|_| "1h".to_owned())
 }
 
 /// Parses a number of seconds, or a duration with its unit.

@@ -47,7 +47,7 @@ const RUST_APP: &[(&str, &str)] = &[
 const CHECK_PATH: &str = "    # check the path to FogFun's sources in Cargo.toml\n";
 const IGNORED: &str = include_str!("templates/gitignore");
 const NOT_IN_IMAGE: &str =
-    ".git\n.venv\ndata\ndeploy.env\nnode_modules\n**/__pycache__\n**/flink-module.yaml\n";
+    ".git\n.venv\ndata\ndeploy.env\nnode_modules\n**/*.snapshot\n**/__pycache__\n**/flink-module.yaml\n";
 /// Leaves room in the names and client ids that are derived from the application's name.
 const NAME_BYTES_MAX: usize = 64;
 

@@ -12,6 +12,7 @@ use super::board::ssh::pasteable;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::settings::site::{SETTINGS_FILE, Site};
 use super::settings::{SNAPSHOTS, Settings};
+use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
 
 pub(super) const SET_ASIDE: &str =
     "sudo systemctl disable --now fogfun && sudo mv /var/lib/fogfun /var/lib/fogfun.$(date +%s)";
@@ -51,6 +52,12 @@ pub(super) fn of_variables(
                 code.display()
             ));
         }
+    }
+    // The node would take milliseconds, and soon have deleted all older snapshots.
+    if let Some(number) = own.get(SNAPSHOT_INTERVAL_VARIABLE).filter(|value| value.parse::<f64>().is_ok()) {
+        return Err(format!(
+            "{VARIABLES_FILE}: {SNAPSHOT_INTERVAL_VARIABLE} needs a unit, as in {number}min or {number}h."
+        ));
     }
     for name in &settings.unset {
         if name == DEVICES_PASSWORD {
@@ -337,6 +344,10 @@ impl<'c> Checks<'c> {
             return Vec::new();
         }
         self.boards.iter().filter(|board| board.has_state(name) || board.swarm.stack.is_some()).collect()
+    }
+
+    pub(crate) fn add_text(&mut self, text: String) {
+        self.problems.push(text);
     }
 
     /// Adds a sentence about a board, and the command that mends it there unless that is empty.

@@ -8,11 +8,14 @@ own_variables() { sed -n 's/^EnvironmentFile=//p' $drop_ins/installed.conf 2>/de
 # Prints the name of the file with the variables of the installed version.
 variables_file() { own_variables | grep . || echo $shared_variables; }
 
+# Reads lines NAME=value as systemd does, for which a backslash escapes only between double quotes.
+without_quotes() { sed -E -e '/^\w+="/{s/="(.*)"$/=\1/; s/\\(["\\])/\1/g; b;}' -e "s/^(\\w+)='(.*)'\$/\\1=\\2/"; }
+
 # export_bucket_keys FILE...: sets the variables for s3:// as the service has them.
 export_bucket_keys() {
     while IFS= read -r assignment; do
         export "${assignment?}"
-    done < <(cat "$@" 2>/dev/null | sed -nE "s/^(AWS_[A-Z_]+)=[\"']?([^\"']*)[\"']?\$/\\1=\\2/p")
+    done < <(cat "$@" 2>/dev/null | grep -E '^AWS_[A-Z_]+=' | without_quotes)
 }
 
 # in_service PROGRAM LOGIN WORD...

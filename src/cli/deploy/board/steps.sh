@@ -68,6 +68,7 @@ keep() {
 retire() {
     case $1 in
         replace)
+            [ -d $home/previous ] || return 0
             rm -rf $home/back
             write $home/previous/successor <<<"$2"
             mv $home/previous $home/back

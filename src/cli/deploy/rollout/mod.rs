@@ -69,6 +69,10 @@ impl Rollout<'_> {
             match self.take(step) {
                 Ok(()) => {}
                 Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
+                // All boards run one version by now, which a failed clean-up does not change.
+                Err(Halt::Failed(why)) if step.action == Action::Finish => {
+                    return Err(Halt::Paused(format!("{why}\n{AGAIN}")));
+                }
                 Err(Halt::Failed(why)) => {
                     self.ssh.console.warn(&why);
                     let way_back = plan::way_back(step.action, self.settings, self.goal, self.boards);

@@ -19,8 +19,24 @@ pub(super) fn check(checks: &mut Checks<'_>) {
     if application.package.is_none() {
         checks.release(advice_for_packages);
     }
+    options(checks);
     for board in checks.boards_that_prevent_restore() {
         checks.add(board, "has state, and a restore never replaces that. To set it aside:", SET_ASIDE);
+    }
+}
+
+/// A version's variables win over those of the board, where `deploy` keeps the node's options.
+fn options(checks: &mut Checks<'_>) {
+    let application = checks.application;
+    let Some(options) = application.variables.get("FOGFUN_OPTIONS") else { return };
+    for (option, value) in [("--snapshots", &application.snapshots), ("--peers", &application.peers)] {
+        if value.is_some() && !options.contains(option) {
+            checks.add_text(format!(
+                "deploy.env: FOGFUN_OPTIONS would replace the node's option {option}. Add your options to that line \
+                 of /etc/default/fogfun on the boards instead. If the boards have the variable already, add \
+                 --unset FOGFUN_OPTIONS."
+            ));
+        }
     }
 }
 

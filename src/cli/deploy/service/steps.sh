@@ -113,7 +113,7 @@ stage() {
     mark_unproven "${@:5}"
     [ -e $settings ] || "$(program_of new)" install >/dev/null
     prepare_place fogfun "$1" "$2"
-    [ "$4" = save ] || return 0
+    [ "$4" = save ] && [ ! -d $home/previous ] || return 0
     mkdir $home/part
     content "$(variables_file)" >$home/part/variables
     content $home/serial >$home/part/serial

@@ -56,14 +56,14 @@ impl Settings {
                 ("name", _) => settings.name = value,
                 ("boards", _) => settings.boards = value.split_whitespace().map(str::to_owned).collect(),
                 ("swarm", "true") => settings.mode = Mode::Swarm,
-                ("swarm", "false") => settings.mode = Mode::Service,
+                ("swarm", "false" | "") => settings.mode = Mode::Service,
                 ("release", _) => settings.release = Some(value),
                 (SNAPSHOTS, _) => settings.snapshots = Some(value),
-                (REPLICAS, "true") => settings.has_replicas = true,
+                (REPLICAS, "true" | "false" | "") => settings.has_replicas = value == "true",
                 _ => {
-                    let keys = "name, boards, swarm (true or false), release, snapshots and replicas (true)";
                     return Err(format!(
-                        "{}: `{key}={value}` is no setting; there are {keys}",
+                        "{}: cannot read `{key}`. The settings are name, boards, release, snapshots, and swarm and \
+                         replicas with true or false. Variables belong in deploy.env",
                         path.display()
                     ));
                 }
@@ -121,6 +121,8 @@ impl Settings {
         };
         if self.boards.is_empty() {
             Some("name the boards as you do for ssh: fogfun deploy pi@attic")
+        } else if self.boards.iter().any(|login| login.contains(',')) {
+            Some("separate the boards by blanks, without commas")
         } else if let Some(mistake) = self.mode.backend().mistake(self, arguments) {
             Some(mistake)
         } else if self.absent.len() > self.boards.len() / 2 {

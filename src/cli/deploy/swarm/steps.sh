@@ -10,7 +10,7 @@
 quietly() { output=$("$@" 2>&1) || { tail -n 40 <<<"$output"; return 1; }; }
 of_container() { docker inspect --format "{{$1}}" "$(container)" 2>/dev/null || true; }
 of_replica() { docker inspect --format "{{$1}}" "$(replica)" 2>/dev/null || true; }
-stop() { quietly docker stop --time 100 "$(container)"; }
+stop() { quietly docker stop -t 100 "$(container)"; }
 update_node() { quietly docker node update "$@" "$(docker info --format '{{.Swarm.NodeID}}')"; }
 
 init_swarm() { quietly docker swarm init --advertise-addr "$1"; }
@@ -105,7 +105,7 @@ stage() {
     receive "$3"
     mark_unproven "${@:5}"
     prepare_place 10001 "$1" "$2"
-    if [ "$4" = save ] && [ -d $home/current ]; then
+    if [ "$4" = save ] && [ ! -d $home/previous ] && [ -d $home/current ]; then
         copy current previous
         content $home/serial >$home/previous/serial
     fi

@@ -415,3 +415,30 @@ fn the_parsed_command_decides_which_boards_are_asked() {
         assert_eq!(Target::of(&help::parse("fogfun", &words).unwrap().command).unwrap(), target, "{line}");
     }
 }
+
+#[test]
+fn a_variable_may_replace_neither_the_options_of_deploy_nor_hours_by_milliseconds() {
+    let is_refused = |options: &str, snapshots: Option<&str>| {
+        let variables = variables(&[("FOGFUN_OPTIONS", options)]);
+        let application = Application { variables, snapshots: snapshots.map(str::to_owned), ..home() };
+        problems(Mode::Service, &application, &boards(&[""])).contains("would replace")
+    };
+    assert!(is_refused("--keep 48", Some("/mnt/home")));
+    assert!(!is_refused("--keep 48", None) && !is_refused("--snapshots /mnt/home", Some("/mnt/home")));
+
+    let is_interval = |text| {
+        let own = variables(&[("FOGFUN_SNAPSHOTS_EVERY", text)]);
+        checks::of_variables(&Settings::default(), &own, &|_| false).is_ok()
+    };
+    assert_eq!(["60", "60min"].map(is_interval), [false, true]);
+}
+
+#[test]
+fn the_commands_on_a_board_get_the_secret_of_a_bucket_as_the_service_does() {
+    let secret = r#"it's "a" \ $ecret="#;
+    let file = Mode::Service.backend().encode_variable("AWS_SECRET", secret) + "AWS_A='a\"'\nAWS_B=b\n";
+    let script = r#"export_bucket_keys <(echo "$0"); printf '%s|' "$AWS_SECRET" "$AWS_A" "$AWS_B""#;
+    let script = [include_str!("../board/on.sh"), script].concat();
+    let output = Command::new("bash").args(["-c", &script, &file]).output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("{secret}|a\"|b|"));
+}
