@@ -48,7 +48,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
     if listener.sites.as_ref().is_some_and(|sites| sites.lacks_access_list) {
         rows.push((
             "",
-            "each site may read and write the topics of all others: add an `accessFile`".to_owned(),
+            "warning: each site may read and write the topics of all others: add an `accessFile`".to_owned(),
         ));
     }
     rows.extend(letters_dropped(status).map(|text| ("", text)));

@@ -58,8 +58,10 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     // The session of a removed site ends even if it has no record.
     let waiting = waiting.max(1);
     // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
-    ask::repeat(&data, &question, waiting, &mut dropped)
-        .map_err(|Failure(exit, text)| Failure(exit, format!("{text} (dropped before: {dropped})")))?;
+    if let Err(Failure(exit, text)) = ask::repeat(&data, &question, waiting, &mut dropped) {
+        let text = if dropped == 0 { text } else { format!("{text} (dropped before: {dropped})") };
+        return Err(Failure(exit, text));
+    }
     print(&format!("dropped: {dropped}"));
     Ok(Exit::Done)
 }

@@ -62,6 +62,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
 }
 
 fn print_setback(setback: &Setback, data: &Path) {
+    print("all records that the node received or queued after this snapshot are lost, and cannot be counted");
     for queue in &setback.lost {
         let records = count(queue.records, "queued record");
         print(&format!("the listener's client `{}` loses {records}", queue.client_id.escape_debug()));

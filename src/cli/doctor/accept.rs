@@ -30,10 +30,10 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         return Err(Failure(Exit::Degraded, text));
     }
     if lost.is_none() && rebuilt.is_none() {
-        print(if running.is_some_and(|status| status.is_standby()) {
-            ON_STANDBY
-        } else {
-            "nothing was lost"
+        print(match running {
+            Some(status) if status.is_standby() => ON_STANDBY,
+            Some(_) => "nothing was lost",
+            None => AT_REST,
         });
         return Ok(Exit::Done);
     }
@@ -84,6 +84,8 @@ fn show(Rebuilt { kept, list }: &Rebuilt) -> Result<(), Failure> {
     Ok(())
 }
 
+const AT_REST: &str =
+    "nothing was lost in storage. To accept what a restore has lost, run this while the node runs";
 const ON_STANDBY: &str = "this standby's storage has lost nothing. To accept a loss that `fogfun status` shows on \
                           the active board, run this there";
 /// How long the command waits for a node to stop, and then to start.
