@@ -259,7 +259,9 @@ impl State {
     fn describe(&self, arguments: &Deploy) -> &'static str {
         let outcome = match self {
             Self::Ended(outcome) => outcome,
-            Self::Spared => return "left alone, because its version works. To take it back, name it alone",
+            Self::Spared => {
+                return "left alone, because no call has failed there. To take it back, name it alone";
+            }
             Self::Waiting | Self::Started => return "not started, because another site has failed",
         };
         match outcome {

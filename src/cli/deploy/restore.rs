@@ -1,6 +1,7 @@
 //! Finds the snapshot of `deploy --restore` before any board changes, and keeps a plain `deploy` from
 //! starting empty beside a backup.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +12,7 @@ use super::board::calls::Call;
 use super::board::facts::Facts;
 use super::board::ssh::Ssh;
 use super::settings::Settings;
+use super::settings::site::Site;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
 
@@ -29,36 +31,61 @@ pub(super) fn find(
 ) -> Result<Option<Snapshot>, Failure> {
     match (&settings.restore, boards.first()) {
         _ if boards.iter().any(|board| board.has_state(&settings.name)) => Ok(None),
-        (Some(path), Some(first)) => locate(ssh, path, application, first).map(Some),
+        (Some(path), Some(first)) => locate(ssh, path, &settings.site, application, first).map(Some),
         _ => require_no_backup(ssh, application, boards).map(|()| None),
     }
 }
 
 /// A directory stands for its newest snapshot, or for that of the application's directory below it.
-fn locate(ssh: &Ssh, path: &str, application: &Application, first: &Facts) -> Result<Snapshot, Failure> {
+fn locate(
+    ssh: &Ssh,
+    path: &str,
+    site: &Site,
+    application: &Application,
+    first: &Facts,
+) -> Result<Snapshot, Failure> {
     let name = &application.name;
     if path.starts_with("s3://") {
         return Ok(Snapshot::There(path.to_owned()));
     }
     let paths = [format!("{}/{name}", path.trim_end_matches('/')), path.to_owned()];
-    if let Some(file) = paths.iter().find_map(|path| newest_here(Path::new(path))) {
-        let shown = file.display().to_string();
-        let mut input = File::open(&file).map_err(|error| format!("{shown}: {error}"))?;
+    let here = paths.iter().map(|path| snapshots_here(path)).find(|files| !files.is_empty());
+    if let Some(file) = choose(&here.unwrap_or_default(), site)? {
+        let mut input = File::open(file).map_err(|error| format!("{file}: {error}"))?;
         let mut description = String::new();
-        describe(&mut input, &shown, &mut |line| description += &format!("{line}\n"))?;
-        ssh.console.say(&format!("\nThe snapshot is {shown}:\n{description}"));
+        describe(&mut input, file, &mut |line| description += &format!("{line}\n"))?;
+        ssh.console.say(&format!("\nThe snapshot is {file}:\n{description}"));
         require_own(&description, application)?;
-        return Ok(Snapshot::Here(file));
+        return Ok(Snapshot::Here(file.into()));
     }
     if !path.starts_with('/') {
         return Err(format!("--restore: there is no snapshot at {path}.").into());
     }
     let login = &first.login;
-    let file = newest_there(ssh, first, &paths)?.ok_or_else(|| {
+    let there = snapshots_there(ssh, first, &paths)?;
+    let file = choose(&there, site)?.ok_or_else(|| {
         format!("--restore: neither this computer nor {login} has a snapshot at {path}. Is its disk mounted?")
     })?;
     ssh.console.say(&format!("\nThe snapshot is {file} on {login}."));
-    Ok(Snapshot::There(file))
+    Ok(Snapshot::There(file.clone()))
+}
+
+/// Returns the last of the `files`. Sites may share a directory, and only the node's id at the end of a
+/// file's name tells their snapshots apart.
+pub(super) fn choose<'f>(files: &'f [String], site: &Site) -> Result<Option<&'f String>, String> {
+    let mut newest_of_node = BTreeMap::new();
+    for file in files {
+        newest_of_node.insert(file.rsplit('-').next(), file.as_str());
+    }
+    if site.name.is_none() || newest_of_node.len() <= 1 {
+        return Ok(files.last());
+    }
+    let newest: Vec<&str> = newest_of_node.into_values().collect();
+    Err(format!(
+        "--restore: this directory has snapshots of several nodes, which may be other sites. Name the file of \
+         this site, whose snapshots stopped when its board failed. The newest of each node are:\n    {}",
+        newest.join("\n    ")
+    ))
 }
 
 /// A node with another application's snapshot would take over that one's client ids, and end its sessions.
@@ -82,7 +109,7 @@ fn require_no_backup(ssh: &Ssh, application: &Application, boards: &[Facts]) -> 
         return Ok(());
     };
     for board in boards {
-        if let Some(file) = newest_there(ssh, board, std::slice::from_ref(place))? {
+        if let Some(file) = snapshots_there(ssh, board, std::slice::from_ref(place))?.last() {
             return Err(format!(
                 "No board has state, but {} has the snapshot {file}.\n\
                  To continue from there, add --restore {place}. To begin empty, move that directory away.",
@@ -94,14 +121,15 @@ fn require_no_backup(ssh: &Ssh, application: &Application, boards: &[Facts]) -> 
     Ok(())
 }
 
-fn newest_here(path: &Path) -> Option<PathBuf> {
-    if path.is_file() {
-        return Some(path.to_owned());
+/// Returns the file at `path`, or the snapshots in that directory with the newest last.
+fn snapshots_here(path: &str) -> Vec<String> {
+    if Path::new(path).is_file() {
+        return vec![path.to_owned()];
     }
-    let (name, _) = Destination::Directory(path.to_owned()).list().ok()?.pop()?;
-    Some(path.join(name))
+    let listed = Destination::Directory(path.into()).list().unwrap_or_default();
+    listed.iter().map(|(name, _)| Path::new(path).join(name).display().to_string()).collect()
 }
 
-fn newest_there(ssh: &Ssh, board: &Facts, paths: &[String]) -> Result<Option<String>, Failure> {
-    Ok(ssh.ask(&board.login, &Call::NewestSnapshot { paths })?.lines().next().map(str::to_owned))
+fn snapshots_there(ssh: &Ssh, board: &Facts, paths: &[String]) -> Result<Vec<String>, Failure> {
+    Ok(ssh.ask(&board.login, &Call::Snapshots { paths })?.lines().map(str::to_owned).collect())
 }

@@ -249,6 +249,11 @@ impl<'u> Update<'u> {
         if self.source.application.origin == Origin::Folder {
             texts.extend(report::unproven(&self.goal, &self.survey.boards));
         }
+        if self.snapshot.is_some() {
+            texts.extend(
+                self.source.application.user_lists.keys().map(|name| report::users_after_restore(name)),
+            );
+        }
         texts.extend(self.source.application.warnings.iter().cloned());
         if !texts.is_empty() {
             self.ssh.console.say(&format!("\n{}", texts.join("\n")));

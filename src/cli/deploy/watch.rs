@@ -101,7 +101,10 @@ impl Baseline {
     }
 
     /// Judges the version that has been `watched` for this long. Returns `None` while it is too early.
-    pub(crate) fn judge(&self, now: &Status, watched: Duration) -> Option<Verdict> {
+    ///
+    /// `calls_before` were completed before the watch. They may be those of a backlog, so they do not show
+    /// that the version gets new records.
+    pub(crate) fn judge(&self, now: &Status, watched: Duration, calls_before: u64) -> Option<Verdict> {
         let failures = self.new_failures(now);
         if failures.iter().any(|failure| failure.cause.is_some() && has_raised(now, failure)) {
             return Some(Verdict::Fails(failures));
@@ -115,7 +118,7 @@ impl Baseline {
             (watched >= SILENCE_TIME_MAX).then(|| Verdict::Hangs(address.to_owned()))
         } else if self.is_connected && !is_connected(now) {
             Some(Verdict::Disconnected)
-        } else if self.is_busy && !has_calls {
+        } else if self.is_busy && calls(now) == calls_before {
             (watched >= SILENCE_TIME_MAX).then_some(Verdict::Silent)
         } else {
             Some(Verdict::Works)

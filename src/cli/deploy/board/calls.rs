@@ -33,8 +33,8 @@ pub(crate) enum Call<'c> {
     PrintStack,
     /// Prints an archive of a version that the board keeps.
     Pack(Slot),
-    /// Prints each of the paths that is a file, and the newest snapshot of each that is a directory.
-    NewestSnapshot {
+    /// Prints the snapshots at the first of these files and directories that has any, with the newest last.
+    Snapshots {
         paths: &'c [String],
     },
     /// Prints what `snapshot inspect` says about a snapshot on the board. It needs a staged bundle.
@@ -117,7 +117,7 @@ impl Call<'_> {
             Self::Token => line_of(&["token"]),
             Self::PrintStack => line_of(&["print_stack"]),
             Self::Pack(slot) => line_of(&["pack", slot.name()]),
-            Self::NewestSnapshot { paths } => line_with(&["newest_snapshot"], paths),
+            Self::Snapshots { paths } => line_with(&["snapshots"], paths),
             Self::Inspect { path } => line_of(&["inspect", path]),
             Self::LastWords => line_of(&["last_words"]),
             Self::Change(change) => format!("step {}", change.line()),

@@ -121,10 +121,11 @@ list_versions() {
     done
 }
 
-# newest_snapshot PATH...
-newest_snapshot() {
+# snapshots PATH...: prints those at the first path that has any, with the newest last.
+snapshots() {
     for path; do
-        [ ! -f "$path" ] || echo "$path"
-        [ ! -d "$path" ] || find "${path%/}/" -maxdepth 1 -name '*.snapshot' | LC_ALL=C sort | tail -n 1
+        [ ! -f "$path" ] || { echo "$path"; return; }
+        [ -d "$path" ] || continue
+        ! find "${path%/}/" -maxdepth 1 -name '*.snapshot' | LC_ALL=C sort | grep . || return 0
     done
 }

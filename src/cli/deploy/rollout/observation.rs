@@ -64,12 +64,13 @@ pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut Facts) -> Result<Verdic
     let mut baseline = rollout.baseline.clone();
     // The version of `--back` has worked, so a silence is that of the devices.
     baseline.is_busy &= rollout.application.origin == Origin::Folder;
+    let calls_before = board.node.status.as_deref().map_or(0, watch::calls);
     let begin = Instant::now();
     loop {
         thread::sleep(POLL_INTERVAL);
         *board = probe(rollout.ssh, &board.login)?;
         let Some(now) = board.node.status.as_deref() else { return Ok(Verdict::Stopped) };
-        if let Some(verdict) = baseline.judge(now, begin.elapsed()) {
+        if let Some(verdict) = baseline.judge(now, begin.elapsed(), calls_before) {
             return Ok(verdict);
         }
     }

@@ -83,6 +83,13 @@ pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[Fac
     })
 }
 
+pub(crate) fn users_after_restore(list: &str) -> String {
+    format!(
+        "warning: a snapshot has no logins, so they come from the file `{list}` of this folder. If you have \
+         changed users from another computer, make those changes again."
+    )
+}
+
 fn of_absent_boards(settings: &Settings) -> String {
     let absent = settings.absent.join(" and ");
     let has_spare = settings.present().count() > settings.boards.len() / 2 + 1;

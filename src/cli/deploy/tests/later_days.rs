@@ -260,7 +260,7 @@ fn node(calls: u64, failure: Option<&str>) -> Status {
 /// Returns the verdict, and the seconds that it takes.
 fn verdict(baseline: &Baseline, now: &Status) -> (Verdict, u64) {
     let kept = Baseline::decode(&baseline.encode());
-    (0..).find_map(|seconds| Some((kept.judge(now, Duration::from_secs(seconds))?, seconds))).unwrap()
+    (0..).find_map(|seconds| Some((kept.judge(now, Duration::from_secs(seconds), 0)?, seconds))).unwrap()
 }
 
 fn blames(before: &Status, now: &Status) -> bool {
@@ -330,6 +330,8 @@ fn silence_blames_the_update_only_of_a_busy_application() {
     baseline.is_busy = true;
     assert_eq!(verdict(&baseline, &node(0, None)), (Verdict::Silent, 30));
     assert_eq!(verdict(&baseline, &node(1, None)), (Verdict::Works, 6));
+    let after_backlog = baseline.judge(&node(9, None), Duration::from_secs(30), 9);
+    assert_eq!(after_backlog, Some(Verdict::Silent));
 }
 
 #[test]
@@ -441,4 +443,14 @@ fn the_commands_on_a_board_get_the_secret_of_a_bucket_as_the_service_does() {
     let script = [include_str!("../board/on.sh"), script].concat();
     let output = Command::new("bash").args(["-c", &script, &file]).output().unwrap();
     assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("{secret}|a\"|b|"));
+}
+
+#[test]
+fn a_site_restores_no_directory_that_has_snapshots_of_several_nodes() {
+    let files = ["1-a", "2-b", "3-b"].map(|name| format!("/mnt/fogfun-{name}.snapshot"));
+    let east = Site { name: Some("east".to_owned()) };
+    let refusal = restore::choose(&files, &east).unwrap_err();
+    assert!(refusal.contains(&files[0]) && refusal.contains(&files[2]) && !refusal.contains(&files[1]));
+    assert_eq!(restore::choose(&files[1..], &east), Ok(Some(&files[2])));
+    assert_eq!(restore::choose(&files, &Site::default()), Ok(Some(&files[2])));
 }
