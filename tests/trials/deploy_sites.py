@@ -33,9 +33,11 @@ def ten_sites(user: User, guest: User, release: Path) -> None:
 
     shutil.copytree(user.folder, guest.folder, ignore=shutil.ignore_patterns("deploy.env", "*.password"))
     guest.edit("{celsius}", "{celsuis}", user.code)
-    for _ in ("first", "again"):
-        endings = deploy_all(guest, 4)
-        assert endings == dict.fromkeys(SHOPS, "not") | {"away": "skipped", "north": "failed"}, endings
+    endings = deploy_all(guest, 4)
+    assert endings == dict.fromkeys(SHOPS, "not") | {"away": "skipped", "north": "failed"}, endings
+    # The site that has failed now goes first, so the one that is away is not even tried.
+    endings = deploy_all(guest, 4)
+    assert endings == dict.fromkeys(SHOPS, "not") | {"north": "failed"}, endings
     until(
         "a reading is a dead letter",
         lambda: "celsuis" in guest.type("fogfun dlq list --on north || true"),
