@@ -195,8 +195,9 @@ def listener_and_back(user: User) -> None:
     user.type("echo bright | fogfun passwd --file users lamp --on attic")
     login = "mosquitto_pub -h 10.99.0.2 -u lamp -P bright -t test -n"
     until("the new user logs in", lambda: user.laptop.succeeds(login))
-    user.expect("fogfun deploy", "keep    in users: lamp", "already")
-    claim("passwd gives the Swarm a user, which makes no new version")
+    assert "lamp:" in (user.folder / "users").read_text()
+    assert "lamp" not in user.expect("fogfun deploy", "already")
+    claim("passwd gives the Swarm and the folder a user, which makes no new version")
 
     user.type("fogfun deploy --back")
     with user.books("kelvin", "--back returns to Mosquitto, with the devices' password"):
