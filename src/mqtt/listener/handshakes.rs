@@ -1,5 +1,5 @@
-//! The connections that have no session yet: their CONNECT is incomplete, or waits to be admitted. Those
-//! that a site has lost to a second board wait here too, for a late answer to its probe.
+//! The connections that have no session yet: their CONNECT is incomplete, or waits to be admitted. A
+//! connection that has lost its session may wait here too, until its socket is closed.
 //!
 //! The listener refuses only a wrong login, a foreign web page and what it cannot understand. Otherwise a
 //! CONNECT waits, since some clients give up for good when they are refused.
@@ -21,9 +21,7 @@ use super::connection::Arrival;
 use super::context::{ListenerContext, quoted};
 use super::cursor::{Refusal, Version, code};
 use super::io::{Output, Reached};
-use super::queue::UNUSED_ID;
 use super::writer::turn_away;
-use crate::codec::fields::kind;
 
 #[derive(Default)]
 pub(super) struct Handshakes(BTreeMap<ConnectionNumber, Stage>);
@@ -45,7 +43,7 @@ enum Stage {
     Replaced(Replaced),
 }
 
-/// A site's connection that has not answered its probe in time, and has lost its session.
+/// A connection that has lost its session, and whose socket stays open for a while.
 pub(super) struct Replaced {
     pub(super) client_id: SmolStr,
     pub(super) address: IpAddr,
@@ -92,13 +90,7 @@ impl Handshakes {
         context: &mut ListenerContext<'_>,
     ) {
         let (peer, reached, is_encrypted, foreign_origin, bytes) = match self.0.get_mut(&connection) {
-            None => return,
-            Some(Stage::Replaced(replaced)) => {
-                if replaced.note_answer(received, context) {
-                    self.give_up(connection, context);
-                }
-                return;
-            }
+            None | Some(Stage::Replaced(_)) => return,
             Some(Stage::Incomplete { peer, reached, is_encrypted, foreign_origin, bytes, .. }) => {
                 (*peer, *reached, *is_encrypted, foreign_origin, bytes)
             }
@@ -130,7 +122,7 @@ impl Handshakes {
             && let Some(lack) = lack_without_login(config, foreign_origin.as_deref())
         {
             self.0.remove(&connection);
-            let text = format!("{} at {} {lack}", session(&connect.client_id), peer.ip());
+            let text = format!("{} at {} {lack}", client_name(&connect.client_id), peer.ip());
             context.note_refused_login(&connect.client_id, text);
             return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.common.wire);
         }
@@ -159,7 +151,7 @@ impl Handshakes {
                 arrival.is_ended = true;
                 return;
             }
-            let id = session(&arrival.connect.client_id);
+            let id = client_name(&arrival.connect.client_id);
             let address = arrival.peer.ip();
             let text = format!("{id} at {address} has not waited for CONNACK: its packets are dropped");
             context.event(AlarmKind::LoginRefused, &text);
@@ -179,7 +171,7 @@ impl Handshakes {
             return Some(*arrival);
         }
         let Connect { client_id, login, version, .. } = &arrival.connect;
-        let id = session(client_id);
+        let id = client_name(client_id);
         let user = quoted(login.as_ref().map_or("", |login| &login.user));
         let address = arrival.peer.ip();
         let text = format!("{id} at {address} has a wrong password for {user}, or that user is unknown");
@@ -199,8 +191,15 @@ impl Handshakes {
         self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: Some(until) });
     }
 
-    pub(super) fn await_late_answer(&mut self, connection: ConnectionNumber, replaced: Replaced) {
+    pub(super) fn keep_replaced(&mut self, connection: ConnectionNumber, replaced: Replaced) {
         self.0.insert(connection, Stage::Replaced(replaced));
+    }
+
+    pub(super) fn replaced(&self, connection: ConnectionNumber) -> Option<&Replaced> {
+        match self.0.get(&connection)? {
+            Stage::Replaced(replaced) => Some(replaced),
+            Stage::Incomplete { .. } | Stage::Complete { .. } => None,
+        }
     }
 
     /// Removes a connection with this client id that is [held](Self::hold).
@@ -261,7 +260,7 @@ impl Handshakes {
         }
     }
 
-    fn give_up(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
+    pub(super) fn give_up(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
         if let Some(Stage::Incomplete { peer, is_encrypted, .. }) = self.0.remove(&connection) {
             let what = if is_encrypted { "TLS handshake and CONNECT" } else { "CONNECT" };
             context.event(
@@ -270,27 +269,6 @@ impl Handshakes {
             );
         }
         context.common.wire.push(Output::Close { connection });
-    }
-}
-
-impl Replaced {
-    /// Returns whether these bytes have the probe's answer. They may begin in the middle of a packet.
-    fn note_answer(&self, bytes: &[u8], context: &mut ListenerContext<'_>) -> bool {
-        let is_answer =
-            |it: &[u8]| matches!(it, [kind::PUBCOMP, 2..=4, id @ ..] if id == UNUSED_ID.to_be_bytes());
-        if !bytes.windows(4).any(is_answer) {
-            return false;
-        }
-        let Self { client_id, address, successor, .. } = self;
-        let id = session(client_id);
-        let text = format!(
-            "a second board at {successor} has taken the session, although {id} at {address} is alive"
-        );
-        context.worker.event(AlarmKind::SiteRunsTwice, &text);
-        if let Some(notes) = context.common.notes.get_mut(client_id) {
-            notes.on_taken(context.now, *successor, *address);
-        }
-        true
     }
 }
 
@@ -309,7 +287,8 @@ fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> 
     Some(format!("has the origin {origin} and no checked login; {remedy}"))
 }
 
-fn session(id: &str) -> String {
+/// The client in words, for the log.
+pub(super) fn client_name(id: &str) -> String {
     if id.is_empty() { "a client without an id".to_owned() } else { format!("the client {}", quoted(id)) }
 }
 

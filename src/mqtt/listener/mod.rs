@@ -21,6 +21,7 @@
 //! | `catch_up` | the clients for which timers wait after a start |
 //! | `roster`, `missed` | the subscribers that are expected back, and the results that wait for them |
 //! | `pattern`, `notes`, `runs` | what module.yaml declares of a session, and what is known of its client |
+//! | `hub` | the sites, and the other clients with declared sessions |
 //! | `server`, `sessions`, `context`, `status` | the wiring, and its description |
 //!
 //! Invariant: an answer or a record leaves only when what it claims is committed. A client's record with
@@ -43,6 +44,7 @@ mod dispatcher;
 mod filters;
 mod handshakes;
 mod held;
+mod hub;
 mod inherited;
 mod interrupted;
 pub mod io;
@@ -292,7 +294,7 @@ impl Connector for ListenerConnector {
     }
 
     fn queued_for(&self, name: &str) -> u64 {
-        self.server.named(name).map(|session| session.queue.records()).sum()
+        hub::operator::named(name, &self.server.sessions).map(|session| session.queue.records()).sum()
     }
 
     fn end_queues(&mut self, now: Instant, name: &str, worker: &mut dyn WorkerApi) -> Result<(), String> {
@@ -339,7 +341,8 @@ impl ListenerConnector {
             status.older_boards.clone_from(names);
         }
         if self.is_open() {
-            status.sites = self.server.sites_status(&self.common);
+            let Server { hub, sessions, dispatcher, .. } = &self.server;
+            status.sites = hub.sites_status(sessions, dispatcher, &self.common);
         }
         status
     }
@@ -368,7 +371,7 @@ impl Phase {
             });
             if may_store && server.recover(*is_outdated, context).is_some() {
                 if let Some(users) = users {
-                    server.follow_users(users, context);
+                    hub::users::follow(users, server, context);
                 }
                 *self = Self::Retained;
             }

@@ -1,24 +1,19 @@
 //! Wires the parts of a listener that serves: how sessions take their turns, and end. [`admission`] begins
-//! them, [`declared`] those that module.yaml declares, and [`sites`] those that follow the file of users.
+//! them, and [`declared`] those that the [`hub`] declares.
 
 mod admission;
 mod declared;
-mod operator;
 mod returns;
-mod rivals;
-mod sites;
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::io::{ConnectorIndex, Notice};
+use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, Notice};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
 
-use self::declared::Redeclared;
 use super::catch_up::CatchUp;
 use super::cleanup::Cleanup;
 use super::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
@@ -27,6 +22,8 @@ use super::context::{ListenerContext, advance, quoted};
 use super::cursor::{Refusal, code};
 use super::dispatcher::{Dispatcher, is_heard};
 use super::handshakes::{CONNECT_TIME_MAX, Handshakes};
+use super::hub::users::RecoveredDeclarations;
+use super::hub::{self, Hub};
 use super::inherited::InheritedWills;
 use super::io::Input;
 use super::outdated::EndedSessions;
@@ -43,14 +40,11 @@ pub(super) struct Server {
     pub(super) sessions: Sessions,
     pub(super) dispatcher: Dispatcher,
     pub(super) catch_up: CatchUp,
+    pub(super) hub: Hub,
     handshakes: Handshakes,
     cleanup: Cleanup,
     ended: EndedSessions,
     wills: InheritedWills,
-    /// The users who are sites but lack a session, each with the reason.
-    left_out: BTreeMap<String, String>,
-    /// The records that a restore has lost, by the client id of a session that is not yet declared again.
-    lost_in_restore: BTreeMap<String, u64>,
     /// The highest session number in use.
     session_number: u64,
     /// The secret from which assigned client ids derive.
@@ -84,27 +78,19 @@ impl Server {
         let mut ended = Vec::new();
         let mut sessions = 0;
         let mut restarted = Vec::new();
-        let mut redeclared = BTreeMap::new();
+        let mut declarations = RecoveredDeclarations::default();
         let config = Arc::clone(&context.common.config);
         let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
         context.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
             let stored = minicbor::decode::<StoredSession<'_>>(value).ok();
             if let (None, Ok(StoredLoss { records })) = (&stored, minicbor::decode(value)) {
-                self.lost_in_restore
-                    .insert(String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned(), records);
+                self.hub.recover_loss(String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned(), records);
             }
             let is_persistent = stored.as_ref().is_none_or(|stored| stored.is_clean.is_none());
             let stored = if is_outdated { None } else { stored };
             if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
                 stored.expiry_s = stored.expiry_s.min(expiry_s_max);
-                if let Some(declaration) = &stored.declaration
-                    && let Some(declared) = config.declared(id, stored.user)
-                {
-                    let removed_ms =
-                        std::mem::replace(&mut stored.absent_since_ms, declaration.absent_since_ms);
-                    let topics = declaration.topics.iter().map(|topic| (*topic).to_owned()).collect();
-                    redeclared.insert(id.to_owned(), Redeclared { declared, topics, removed_ms });
-                }
+                declarations.add(id, &mut stored, &config);
                 let session = Session::new(id.into(), &stored, is_persistent, now);
                 if let Some(will) = &session.will {
                     self.wills.insert(will, session.session_number);
@@ -146,7 +132,7 @@ impl Server {
             context.write(key, None);
             self.ended_at_start = context.awaited();
         }
-        self.declare_sessions(redeclared, context);
+        declarations.declare_all(self, context);
         for session_number in self.sessions.iter().map(|session| session.session_number).collect::<Vec<_>>() {
             self.sessions.touch(session_number);
         }
@@ -183,10 +169,10 @@ impl Server {
         match input {
             // The listener has taken these when they came.
             Input::OlderBoards(_) | Input::Access(_) => {}
-            Input::Users(users) => self.follow_users(&users, context),
-            Input::SomeUsers(users) => self.add_sites(&users, context),
+            Input::Users(users) => hub::users::follow(&users, self, context),
+            Input::SomeUsers(users) => hub::users::add(&users, self, context),
             Input::Revoked(users) => self.revoke(&users, context),
-            Input::LossAccepted => self.accept_losses(context),
+            Input::LossAccepted => hub::operator::accept_losses(&mut self.sessions, context),
             Input::Trouble { kind, text } => context.event(kind, &text),
             Input::Mended { kind } => context.common.status.troubles.retain(|trouble| trouble.kind != kind),
             Input::Metrics(metrics) => {
@@ -207,16 +193,7 @@ impl Server {
                     format!("a client at {} is turned away: {connections_max} are connected", peer.ip());
                 context.refuse(AlarmKind::ListenerFull, 1, &text);
             }
-            Input::Received { connection, bytes } => {
-                match self
-                    .sessions
-                    .touch_connected(connection)
-                    .and_then(|session| session.connection.as_mut())
-                {
-                    Some(accepted) => accepted.on_received(context.now, &bytes),
-                    None => self.handshakes.on_received(connection, &bytes, context),
-                }
-            }
+            Input::Received { connection, bytes } => self.on_received(connection, &bytes, context),
             Input::Moved { connection } => {
                 let session = self.sessions.touch_connected(connection);
                 if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
@@ -260,6 +237,19 @@ impl Server {
                 }
                 None => self.handshakes.on_closed(connection, context),
             },
+        }
+    }
+
+    fn on_received(&mut self, connection: ConnectionNumber, bytes: &[u8], context: &mut ListenerContext<'_>) {
+        let session = self.sessions.touch_connected(connection);
+        if let Some(accepted) = session.and_then(|session| session.connection.as_mut()) {
+            accepted.on_received(context.now, bytes);
+        } else if let Some(replaced) = self.handshakes.replaced(connection) {
+            if self.hub.take_late_answer(replaced, bytes, context) {
+                self.handshakes.give_up(connection, context);
+            }
+        } else {
+            self.handshakes.on_received(connection, bytes, context);
         }
     }
 
@@ -421,7 +411,7 @@ impl Server {
                 Step::Unsubscribed(removed) => self.on_unsubscribed(session_number, &removed),
                 Step::Publish(publish) => self.accept(session_number, &publish, context),
                 Step::Relay(publish) => self.relay(session_number, publish, context),
-                Step::Alive => self.refuse_rivals(session_number, context),
+                Step::Alive => self.hub.on_probe_answered(session, &mut self.handshakes, context),
                 Step::Left => {
                     self.disconnect(session_number, None, context);
                     return Ok(());
@@ -446,7 +436,7 @@ impl Server {
             self.dispatcher.connectors.pass(record, &record.parts(), context);
             return;
         }
-        let is_report = self.take_report(session_number, record, context);
+        let is_report = self.hub.take_report(session_number, record, &self.sessions, context);
         if !is_report {
             context.count_received();
         }
@@ -456,7 +446,7 @@ impl Server {
             code::SUCCESS
         } else if !is_allowed {
             code::NOT_AUTHORIZED
-        } else if self.note_unrouted(session_number, record, context) {
+        } else if hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context) {
             context.common.count_unrouted(record.parts().topic);
             code::TOPIC_INVALID
         } else {
@@ -486,7 +476,7 @@ impl Server {
 
     /// Passes a client's record with QoS 0 to its subscribers. It then waits only if an ingress takes it.
     fn relay(&mut self, session_number: u64, mut publish: Publish, context: &mut ListenerContext<'_>) {
-        if self.take_report(session_number, &publish.record, context) {
+        if self.hub.take_report(session_number, &publish.record, &self.sessions, context) {
             return;
         }
         let is_held = self.dispatcher.holds(publish.topic) || publish.is_delayed_by(&context.common.held);
@@ -529,7 +519,7 @@ impl Server {
         if !self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context)) {
             return false;
         }
-        self.note_unrouted(session_number, record, context);
+        hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context);
         publish.is_relayed = true;
         self.wills.on_published(record, &mut self.sessions, context);
         self.dispatcher.relay(record, &mut self.sessions, context)
@@ -608,8 +598,10 @@ impl Server {
         }
         let will = session.detach(reason, context);
         let is_over = session.is_expired(context.now);
+        if let Some(waiting) = hub::probe::cancel(session, &mut self.handshakes) {
+            self.hold(context.now, waiting);
+        }
         self.sessions.assign(connection, None);
-        self.end_probe(session_number, context);
         if is_over {
             self.end(session_number, context);
         } else {
@@ -622,7 +614,7 @@ impl Server {
     fn end(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
         let Some(mut session) = self.sessions.remove(session_number) else { return };
         session.filters.remove_all(&mut self.dispatcher.tree);
-        context.common.notes.remove(&session.id);
+        self.hub.on_ended(&session, context);
         if let Some(reached_at) = session.reached_at {
             self.ended.insert(session.origin, reached_at);
         }
@@ -702,9 +694,7 @@ impl Server {
                     let text =
                         format!("the session of {} has expired, with {records} records", session.name());
                     context.event(AlarmKind::ClientExpired, &text);
-                    if session.is_site() && records > 0 {
-                        context.event(AlarmKind::SiteRemoved, &text);
-                    }
+                    hub::on_expired(session, &text, context);
                 }
                 self.end(session_number, context);
             } else {

@@ -10,7 +10,7 @@ mod sending;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::{AlarmKind, ClientStatus};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::to_cbor;
 use smol_str::SmolStr;
@@ -21,6 +21,7 @@ use super::connection::{Arrival, Connection};
 use super::context::{LAZILY, ListenerContext, quoted};
 use super::cursor::{Refusal, code};
 use super::filters::Filters;
+use super::notes::Notes;
 use super::pattern::DeclaredSession;
 use super::queue::Queue;
 use super::reader::Publish;
@@ -154,12 +155,19 @@ impl Session {
         let expiry_s = self.granted_expiry_s(arrival.connect.expiry_s, context);
         let is_present = awaited.is_none();
         if let Some(notes) = context.common.notes.get_mut(&self.id) {
-            notes.on_connected(context.now, arrival.peer.ip());
+            *notes = Notes::default();
         }
         let config = &context.common.config;
         let is_site = self.is_site();
         let is_declared = self.declared.is_some();
-        let welcome = Welcome { is_present, client_id: &self.id, expiry_s, is_declared, is_site, config };
+        let welcome = Welcome {
+            is_present,
+            client_id: &self.id,
+            expiry_s,
+            is_declared,
+            wants_reports: is_site,
+            config,
+        };
         let connack = (awaited.unwrap_or_default(), welcome.connack(&arrival.connect));
         self.is_expected = false;
         self.has_connected = true;
@@ -320,6 +328,18 @@ impl Session {
             .map(|connection| format!(" at {}", connection.peer.ip()))
             .unwrap_or_default();
         format!("the client {}{place}", quoted(&self.id))
+    }
+
+    pub(super) fn status(&self) -> ClientStatus {
+        ClientStatus {
+            id: self.id.to_string(),
+            user: self.user.clone(),
+            address: self.connection.as_ref().map(|connection| connection.peer.to_string()),
+            is_kept: self.is_persistent,
+            uses_qos_2: self.uses_qos_2,
+            queued: self.queue.records(),
+            dropped: self.dropped,
+        }
     }
 
     /// The memory of the session and its connection, without the queue and large packets.

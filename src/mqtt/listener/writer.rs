@@ -284,7 +284,7 @@ pub(super) struct Welcome<'a> {
     pub(super) client_id: &'a str,
     pub(super) expiry_s: u32,
     pub(super) is_declared: bool,
-    pub(super) is_site: bool,
+    pub(super) wants_reports: bool,
     pub(super) config: &'a ListenerConfig,
 }
 
@@ -310,7 +310,7 @@ impl Welcome<'_> {
                 put_binary(&mut properties, self.client_id.as_bytes());
             }
             let declared = self.is_declared.then_some(DECLARED_PROPERTY);
-            let report = self.is_site.then_some([REPORT_PROPERTY, REPORT_TOPIC]);
+            let report = self.wants_reports.then_some([REPORT_PROPERTY, REPORT_TOPIC]);
             for [name, value] in declared.into_iter().chain(report) {
                 properties.push(property::USER);
                 put_binary(&mut properties, name.as_bytes());

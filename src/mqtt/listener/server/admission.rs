@@ -11,12 +11,13 @@ use ring::digest::{SHA256, digest};
 use smol_str::SmolStr;
 
 use super::declared::begin_anew;
-use super::{Server, is_live, rivals};
+use super::{Server, is_live};
 use crate::listener::connect::Connect;
 use crate::listener::connection::Arrival;
 use crate::listener::context::{ListenerContext, advance, quoted};
 use crate::listener::cursor::code;
 use crate::listener::handshakes::BRAKE;
+use crate::listener::hub::probe;
 use crate::listener::io::Output;
 use crate::listener::outdated::{CLOSE_AWAITED, Order, only_qos_0};
 use crate::listener::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Session, granted_expiry_s};
@@ -25,22 +26,18 @@ use crate::listener::will::Will;
 use crate::listener::writer::turn_away;
 
 impl Server {
-    /// Decides about a connection, or holds it: if it may turn out to be outdated or a site's second board,
-    /// or if its client id is taken over again and again.
+    /// Decides about a connection, or holds it: if it may turn out to be outdated, if the hub probes its
+    /// session's client, or if its client id is taken over again and again.
     pub(super) fn on_arrival(&mut self, mut arrival: Arrival, context: &mut ListenerContext<'_>) {
-        if self.would_end_other_site(&arrival, &context.common.config) {
-            arrival.connect.client_id = SmolStr::default();
-        }
-        if let Some(reason) = self.refusal_of_declared(&arrival, context) {
+        if let Some(reason) = self.hub.check_arrival(&mut arrival, &self.sessions, context) {
             return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.common.wire);
         }
         let order = self.order_of(&arrival, context.now);
         if order == Order::Older {
             return self.dismiss(arrival, order, context);
         }
-        if self.probe(&arrival, context) {
-            self.handshakes.hold(context.now + rivals::ANSWER_TIME, arrival);
-            return advance(&mut self.sweep_at, context.now + rivals::ANSWER_TIME);
+        if let Some(until) = probe::send(&arrival, &mut self.sessions, context) {
+            return self.hold(until, arrival);
         }
         let rival = self.sessions.with_id(&arrival.connect.client_id).filter(|rival| {
             let (since, count) = rival.takeovers;
@@ -54,11 +51,16 @@ impl Server {
             self.handshakes.brake(context.now, arrival);
             advance(&mut self.sweep_at, context.now + BRAKE);
         } else if order == Order::Unknown && !arrival.is_ended {
-            self.handshakes.hold(context.now + CLOSE_AWAITED, arrival);
-            advance(&mut self.sweep_at, context.now + CLOSE_AWAITED);
+            self.hold(context.now + CLOSE_AWAITED, arrival);
         } else {
             self.admit_unless_outdated(arrival, context);
         }
+    }
+
+    /// Makes a connection wait. The first sweep from `until` on admits it.
+    pub(super) fn hold(&mut self, until: Instant, arrival: Arrival) {
+        self.handshakes.hold(until, arrival);
+        advance(&mut self.sweep_at, until);
     }
 
     pub(super) fn admit_unless_outdated(&mut self, arrival: Arrival, context: &mut ListenerContext<'_>) {
@@ -91,7 +93,11 @@ impl Server {
 
     /// Gives a connection its session: the one that the client has, or a new one [3.1.4-3, 3.1.2-4 to -6].
     fn admit(&mut self, arrival: Arrival, context: &mut ListenerContext<'_>) {
-        self.await_late_answer(&arrival, context);
+        if let Some(closes_at) =
+            probe::await_late_answer(context.now, &arrival, &mut self.sessions, &mut self.handshakes)
+        {
+            advance(&mut self.sweep_at, closes_at);
+        }
         let connect = &arrival.connect;
         let connection = arrival.connection;
         let user = connect.login.as_ref().map(|login| login.user.as_str());
@@ -124,7 +130,7 @@ impl Server {
         if let Some(session) = self.sessions.touch(session_number) {
             let ends = self.ending.iter().filter(|(origin, _)| *origin == session.origin);
             let ended_in = ends.map(|(_, epoch)| *epoch).fold(self.ended_at_start, Epoch::max);
-            rivals::note_run(session, &arrival, context);
+            self.hub.on_admitted(session, &arrival, context);
             let begins_anew = connect.is_clean_start || !session.has_connected;
             let awaited = match resumed {
                 None => Some(ended_in),

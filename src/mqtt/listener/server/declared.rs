@@ -1,5 +1,5 @@
-//! The sessions that module.yaml declares. Each is a persistent session that exists from the start and never
-//! expires, so that records wait for a site however long it is away.
+//! Creates and ends the sessions that the [`hub`] declares. Each is a persistent session that exists from the
+//! start and never expires, so that records wait for its client however long that is away.
 //!
 //! | schedule | rule |
 //! |---|---|
@@ -7,68 +7,35 @@
 //! | the client connects first, or after a restore | CONNACK says "no session", so it forgets its ids |
 //! | the node crashes just after that CONNACK | it has waited for the commit, so the next says "present" |
 //! | a new card starts clean, and uses the old packet ids | their delete is committed before CONNACK |
-//! | another user has the client id | it is refused, and the session's own client stays connected |
-//! | the listener's keys are damaged | it is refused, since a clean session would void its handshakes |
 //! | a leader's module or version lacks the declaration | the session is an ordinary one from that start on |
-//! | a record of the client would reach nothing | `status` names its topic, and a site's is refused |
 //!
 //! The keys are those of any persistent session, so boards of older versions read them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 
 use super::Server;
-use crate::listener::connection::Arrival;
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::ListenerContext;
 use crate::listener::cursor::code;
-use crate::listener::notes::Notes;
+use crate::listener::hub::users::SessionOwner;
+use crate::listener::hub::{self, Hub};
 use crate::listener::pattern::DeclaredSession;
-use crate::listener::record::Record;
-use crate::listener::session::{NEVER_EXPIRES, Session};
+use crate::listener::session::{NEVER_EXPIRES, SESSION_BYTES, Session};
+use crate::listener::sessions::Sessions;
 use crate::listener::stored::StoredSession;
 
-/// A stored session that was declared, and that the module still declares.
-pub(super) struct Redeclared {
-    pub(super) declared: Arc<DeclaredSession>,
-    /// The topics of the earlier declaration.
-    pub(super) topics: Vec<String>,
-    pub(super) removed_ms: Option<u64>,
-}
-
-impl Server {
-    /// Makes the recovered sessions what the module declares, and adds the listed ones that storage lacks.
-    /// `stored` has the sessions by their client ids.
-    pub(super) fn declare_sessions(
-        &mut self,
-        stored: BTreeMap<String, Redeclared>,
-        context: &mut ListenerContext<'_>,
-    ) {
-        for declared in &Arc::clone(&context.common.config).sessions {
-            if !stored.contains_key(&declared.client_id) {
-                self.declare(Arc::clone(declared), &[], context);
-            }
-        }
-        for (client_id, Redeclared { declared, topics, removed_ms }) in stored {
-            if declared.is_site
-                && let Some(session_number) = self.sessions.with_id(&client_id).map(|it| it.session_number)
-                && let Some(session) = self.sessions.touch(session_number)
-            {
-                session.removed_at = removed_ms.map(|ms| Instant::from_millis(ms).min(context.now));
-                // The hub's own downtime is no absence of a site.
-                if session.is_expected {
-                    session.absent_since = context.now;
-                }
-            }
-            self.declare(declared, &topics, context);
-        }
+impl SessionOwner for Server {
+    fn hub(&mut self) -> &mut Hub {
+        &mut self.hub
     }
 
-    /// Makes the session with this client id a declared one, or creates it.
-    pub(super) fn declare(
+    fn sessions(&mut self) -> &mut Sessions {
+        &mut self.sessions
+    }
+
+    fn declare(
         &mut self,
         declared: Arc<DeclaredSession>,
         former_topics: &[String],
@@ -84,73 +51,38 @@ impl Server {
         for topic in &declared.topics {
             session.filters.declare(topic, tree, context);
         }
-        session.lost_in_restore += self.lost_in_restore.remove(&declared.client_id).unwrap_or(0);
         session.declared = Some(declared);
+        self.hub.on_declared(session, context);
         session.store(context);
-        context.common.notes.insert(session.id.clone(), Notes::default());
         self.sessions.recount(session_number);
     }
 
-    /// Returns the reason code for a connection that must not have the declared session of its client id.
-    pub(super) fn refusal_of_declared(
-        &self,
-        arrival: &Arrival,
-        context: &mut ListenerContext<'_>,
-    ) -> Option<u8> {
-        let client_id = &arrival.connect.client_id;
-        let user = arrival.connect.login.as_ref().map(|login| login.user.as_str());
-        let existing = self.sessions.with_id(client_id).and_then(|session| session.declared.clone());
-        let declared = existing.clone().or_else(|| context.common.config.declared(client_id, user))?;
-        let refused = |why: &str| {
-            format!("the client {} at {} is refused, because {why}", quoted(client_id), arrival.peer.ip())
-        };
-        if user != declared.user.as_deref() {
-            let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted);
-            let text = refused(&format!(
-                "the listener declares its session for another user: {} instead of {}",
-                name(declared.user.as_deref()),
-                name(user)
+    fn make_room_to_declare(&mut self, context: &mut ListenerContext<'_>) -> Result<(), String> {
+        let sessions_max = context.common.config.persistent_sessions_max();
+        if self.sessions.persistent() >= sessions_max && !self.evict_abandoned(context) {
+            return Err(format!(
+                "the listener has room for {sessions_max} sessions, so raise `connectionsMax`"
             ));
-            context.note_refused_login(client_id, text);
-            return Some(code::NOT_AUTHORIZED);
         }
-        if context.common.is_damaged {
-            let text = refused("its declared session is in damaged storage");
-            context.event(AlarmKind::ListenerUnread, &text);
-            return Some(code::UNAVAILABLE);
+        if !self.make_room(SESSION_BYTES, context) {
+            return Err("the listener's memory is full, so raise `memory_bytes` in the board file".to_owned());
         }
-        if existing.is_none() {
-            let why = self.left_out.get(user?).map_or("its site has no session", String::as_str);
-            context.worker.event(AlarmKind::SiteLeftOut, &refused(why));
-            return Some(code::QUOTA_EXCEEDED);
-        }
-        None
+        Ok(())
     }
+}
 
-    /// Notes the topic of a declared session's record that would reach nothing and is not retained. Returns
-    /// whether it is such a record of a site.
-    pub(super) fn note_unrouted(
-        &self,
-        session_number: u64,
-        record: &Record,
+impl Server {
+    /// Ends the sessions that [the operator has named](hub::operator::named), with their queues.
+    pub(in crate::listener) fn end_named(
+        &mut self,
+        name: &str,
         context: &mut ListenerContext<'_>,
-    ) -> bool {
-        let Some(session) = self.sessions.get(session_number).filter(|it| it.declared.is_some()) else {
-            return false;
-        };
-        let parts = record.parts();
-        // The dispatcher has its own answers for topics with `$`.
-        if parts.retain
-            || parts.topic.starts_with('$')
-            || self.dispatcher.connectors.is_taken(&parts)
-            || self.dispatcher.has_receiver(parts.topic, &self.sessions, context.common)
-        {
-            return false;
+    ) -> Result<(), String> {
+        for session_number in hub::operator::sessions_to_end(name, &self.sessions)? {
+            self.end(session_number, context);
         }
-        if let Some(notes) = context.common.notes.get_mut(&session.id) {
-            notes.unrouted_topic = Some(parts.topic.to_owned());
-        }
-        session.is_site()
+        context.worker.commit();
+        Ok(())
     }
 
     /// Returns the number of the stored session with the declared client id and user. It ends that of another

@@ -1,4 +1,4 @@
-//! Two boards that run as one site. The heads of the listener's `rivals.rs` and `interrupted.rs` list these
+//! Two boards that run as one site. The heads of the listener's `probe.rs` and `interrupted.rs` list these
 //! schedules.
 
 use fogfun_core::state::key::Kind;

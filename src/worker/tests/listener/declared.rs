@@ -1,4 +1,5 @@
-//! The sessions that module.yaml declares. The head of the listener's `declared.rs` lists these schedules.
+//! The sessions that module.yaml declares. The heads of the listener's `server/declared.rs`,
+//! `hub/connect.rs` and `hub/publish.rs` describe these schedules.
 
 use fogfun_core::admin::DeclaredStatus;
 use fogfun_core::connector::io::SessionStart;

@@ -1,4 +1,4 @@
-//! A hub's sites. The head of the listener's `sites.rs` lists these schedules.
+//! A hub's sites. The heads of the listener's `hub/users.rs` and `hub/connect.rs` list these schedules.
 
 use std::collections::BTreeSet;
 

@@ -1,0 +1,110 @@
+//! Decides whether a connection may have a declared session, and prepares a site's session for it.
+//!
+//! | schedule | rule |
+//! |---|---|
+//! | another user has the client id | it is refused, and the session's own client stays connected |
+//! | the listener's keys are damaged | it is refused, since a clean session would void its handshakes |
+//! | the site's session has found no room | it is refused, and the log says why |
+//! | a renamed site or a copy ends its old session | it gets a clean one with an assigned id instead |
+//! | an earlier run of the site gets its session back | `status` names the site, which has a second board |
+
+use fogfun_core::admin::AlarmKind;
+use smol_str::SmolStr;
+
+use super::Hub;
+use crate::listener::config::ListenerConfig;
+use crate::listener::connection::Arrival;
+use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::cursor::code;
+use crate::listener::runs::Succession;
+use crate::listener::session::Session;
+use crate::listener::sessions::Sessions;
+
+impl Hub {
+    /// Returns the reason code with which to refuse a connection. One that is not refused may lose its client
+    /// id, so that it gets an assigned one.
+    pub(crate) fn check_arrival(
+        &self,
+        arrival: &mut Arrival,
+        sessions: &Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> Option<u8> {
+        if would_end_other_site(arrival, sessions, &context.common.config) {
+            arrival.connect.client_id = SmolStr::default();
+        }
+        self.refusal_of(arrival, sessions, context)
+    }
+
+    /// Prepares the session of a site for a connection that may come from another board than the last one.
+    pub(crate) fn on_admitted(
+        &mut self,
+        session: &mut Session,
+        arrival: &Arrival,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let Some(site) = self.sites.get_mut(&session.id) else { return };
+        let address = arrival.peer.ip();
+        match site.on_connected(context.now, arrival.connect.run_id, address) {
+            Succession::Continues => return,
+            Succession::Unknown => {}
+            Succession::ReturnsAfter(other) => {
+                let name = session.name();
+                let text = format!("a second board at {other} has had the session of {name} at {address}");
+                context.worker.event(AlarmKind::SiteRunsTwice, &text);
+            }
+        }
+        session.unreleased.keep_fingerprints(context);
+    }
+
+    /// Returns the reason code for a connection that must not have the declared session of its client id.
+    fn refusal_of(
+        &self,
+        arrival: &Arrival,
+        sessions: &Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> Option<u8> {
+        let client_id = &arrival.connect.client_id;
+        let user = arrival.connect.login.as_ref().map(|login| login.user.as_str());
+        let existing = sessions.with_id(client_id).and_then(|session| session.declared.clone());
+        let declared = existing.clone().or_else(|| context.common.config.declared(client_id, user))?;
+        let refused = |why: &str| {
+            format!("the client {} at {} is refused, because {why}", quoted(client_id), arrival.peer.ip())
+        };
+        if user != declared.user.as_deref() {
+            let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted);
+            let text = refused(&format!(
+                "the listener declares its session for another user: {} instead of {}",
+                name(declared.user.as_deref()),
+                name(user)
+            ));
+            context.note_refused_login(client_id, text);
+            return Some(code::NOT_AUTHORIZED);
+        }
+        if context.common.is_damaged {
+            let text = refused("its declared session is in damaged storage");
+            context.event(AlarmKind::ListenerUnread, &text);
+            return Some(code::UNAVAILABLE);
+        }
+        if existing.is_none() {
+            let why = self.left_out.get(user?).map_or("its site has no session", String::as_str);
+            context.worker.event(AlarmKind::SiteLeftOut, &refused(why));
+            return Some(code::QUOTA_EXCEEDED);
+        }
+        None
+    }
+}
+
+/// Whether one site asks to end the session of another, as a renamed site or a copied card does. A
+/// refusal would make it try again for a day.
+fn would_end_other_site(arrival: &Arrival, sessions: &Sessions, config: &ListenerConfig) -> bool {
+    let connect = &arrival.connect;
+    let Some(login) = &connect.login else { return false };
+    let is_site = config.sites.as_ref().is_some_and(|pattern| pattern.includes(&login.user));
+    let is_of_other = |session: &Session| {
+        let may_be_former = session.removed_at.is_some() || is_site && session.is_site();
+        may_be_former && session.user.as_deref() != Some(login.user.as_str())
+    };
+    connect.is_clean_start
+        && connect.expiry_s == 0
+        && sessions.with_id(&connect.client_id).is_some_and(is_of_other)
+}

@@ -1,0 +1,44 @@
+//! What the operator does to stored sessions: ends those of a retired site, and accepts what a restore has
+//! lost.
+
+use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::session::Session;
+use crate::listener::sessions::Sessions;
+
+/// The stored sessions of the site with this name, and the one with this client id.
+pub(crate) fn named<'a>(name: &str, sessions: &'a Sessions) -> impl Iterator<Item = &'a Session> {
+    let is_named = move |it: &&Session| it.id == name || it.is_site() && it.user.as_deref() == Some(name);
+    sessions.iter().filter(|session| session.is_persistent).filter(is_named)
+}
+
+/// Returns the numbers of the [`named`] sessions, if all of them would expire anyway. Any other session may
+/// have handshakes that its client resumes.
+pub(crate) fn sessions_to_end(name: &str, sessions: &Sessions) -> Result<Vec<u64>, String> {
+    let mut numbers = Vec::new();
+    for session in named(name, sessions) {
+        let why_not = match session.expires_at() {
+            None if session.is_site() => {
+                "is still a site: first remove its user with `fogfun passwd --delete`"
+            }
+            None => "is declared: first remove it from `sessions`",
+            Some(_) if session.connection.is_some() => "is connected: first stop it",
+            Some(_) => {
+                numbers.push(session.session_number);
+                continue;
+            }
+        };
+        return Err(format!("{} {why_not}", quoted(name)));
+    }
+    Ok(numbers)
+}
+
+pub(crate) fn accept_losses(sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
+    let with_loss = sessions.iter().filter(|session| session.lost_in_restore > 0);
+    for session_number in with_loss.map(|session| session.session_number).collect::<Vec<_>>() {
+        if let Some(session) = sessions.touch(session_number) {
+            session.lost_in_restore = 0;
+            session.store(context);
+            context.worker.commit();
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Keeps a second board away from the session of a site whose first board is alive.
+//!
+//! ```text
+//! second ── CONNECT ─▶ listener ── PUBREL 65535 ─▶ first
+//!        ◀─ refused ──          ◀─ PUBCOMP 65535 ─
+//! ```
+//! MQTT gives a session to the newest connection. Two boards would so share a site's records, and release
+//! each other's packet ids. A new connection alone proves nothing, since a site also reconnects after a power
+//! cut or a change of its address, while the old connection still looks alive. So the listener *probes* the
+//! old one with a packet that every client answers. Only an answer keeps the new connection out.
+//!
+//! | the old connection | the new one |
+//! |---|---|
+//! | answers | is refused, and `status` names the site if that goes on |
+//! | ends | gets the session at once |
+//! | stays silent | gets the session after [`ANSWER_TIME`], as it would have without a probe |
+//! | answers after that | keeps the session, and `status` names the site |
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::state::epoch::Epoch;
+
+use super::Hub;
+use crate::codec::fields::kind;
+use crate::config::Qos;
+use crate::listener::connection::{Arrival, Connection};
+use crate::listener::context::ListenerContext;
+use crate::listener::cursor::code;
+use crate::listener::handshakes::{Handshakes, Replaced, client_name};
+use crate::listener::queue::UNUSED_ID;
+use crate::listener::session::Session;
+use crate::listener::sessions::Sessions;
+use crate::listener::writer::{Answer, turn_away};
+
+/// Probes the site that has the client id of `arrival`, if it is connected. Returns until when `arrival` must
+/// wait for the answer.
+pub(crate) fn send(
+    arrival: &Arrival,
+    sessions: &mut Sessions,
+    context: &mut ListenerContext<'_>,
+) -> Option<Instant> {
+    let connection = probed_connection(&arrival.connect.client_id, sessions)?;
+    let probe = Answer::new(kind::PUBREL, UNUSED_ID, code::SUCCESS);
+    connection.writer.answer(Epoch::default(), probe, context);
+    Some(context.now + ANSWER_TIME)
+}
+
+/// Keeps the socket of a silent site open when `arrival` takes its session, since its link may be slow.
+/// Returns when that socket is to be closed.
+pub(crate) fn await_late_answer(
+    now: Instant,
+    arrival: &Arrival,
+    sessions: &mut Sessions,
+    handshakes: &mut Handshakes,
+) -> Option<Instant> {
+    let client_id = arrival.connect.client_id.clone();
+    let connection = probed_connection(&client_id, sessions)?;
+    connection.writer.leaves_socket = true;
+    let closes_at = now + LATE_ANSWER_TIME;
+    let replaced =
+        Replaced { client_id, address: connection.peer.ip(), successor: arrival.peer.ip(), closes_at };
+    handshakes.keep_replaced(connection.writer.connection, replaced);
+    Some(closes_at)
+}
+
+/// Returns a connection that has waited for the answer of a site whose own connection has just ended.
+pub(crate) fn cancel(session: &Session, handshakes: &mut Handshakes) -> Option<Arrival> {
+    if session.is_site() { handshakes.take_held(&session.id) } else { None }
+}
+
+impl Hub {
+    /// Refuses the connections that wait for the session of a site which has answered a probe.
+    pub(crate) fn on_probe_answered(
+        &mut self,
+        session: &Session,
+        handshakes: &mut Handshakes,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let Some(site) = self.sites.get_mut(&session.id) else { return };
+        let Some(holder) = &session.connection else { return };
+        while let Some(second) = handshakes.take_held(&session.id) {
+            let address = second.peer.ip();
+            let text = format!("a second board at {address} is refused, because {} is alive", session.name());
+            context.worker.event(AlarmKind::SiteRunsTwice, &text);
+            site.on_second_board(context.now, address, holder.peer.ip());
+            let wire = &mut context.common.wire;
+            turn_away(second.connection, second.connect.version, code::CLIENT_ID_INVALID, wire);
+        }
+    }
+
+    /// Returns whether these bytes of a replaced connection contain the answer to its probe. They may begin
+    /// in the middle of a packet.
+    pub(crate) fn take_late_answer(
+        &mut self,
+        replaced: &Replaced,
+        bytes: &[u8],
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        let is_answer =
+            |it: &[u8]| matches!(it, [kind::PUBCOMP, 2..=4, id @ ..] if id == UNUSED_ID.to_be_bytes());
+        if !bytes.windows(4).any(is_answer) {
+            return false;
+        }
+        let Replaced { client_id, address, successor, .. } = replaced;
+        let id = client_name(client_id);
+        let text = format!(
+            "a second board at {successor} has taken the session, although {id} at {address} is alive"
+        );
+        context.worker.event(AlarmKind::SiteRunsTwice, &text);
+        if let Some(site) = self.sites.get_mut(client_id) {
+            site.on_taken(context.now, *successor, *address);
+        }
+        true
+    }
+}
+
+/// Returns the open connection with this client id, if it is a site's and can answer a probe.
+fn probed_connection<'a>(client_id: &str, sessions: &'a mut Sessions) -> Option<&'a mut Connection> {
+    let session = sessions.with_id(client_id)?;
+    // A device without QoS 2 does not know PUBREL.
+    if !session.declared.as_ref().is_some_and(|it| it.is_site && it.qos_max == Qos::ExactlyOnce) {
+        return None;
+    }
+    let session = sessions.touch(session.session_number)?;
+    session.connection.as_deref_mut().filter(|connection| connection.is_open())
+}
+
+/// Chosen: a mobile link answers within it, and Tasmota waits 4 s for its CONNACK.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+/// Chosen: a link that is slower carries no records either.
+const LATE_ANSWER_TIME: Duration = Duration::from_secs(20);

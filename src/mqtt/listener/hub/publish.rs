@@ -1,0 +1,68 @@
+//! Takes the reports of sites, and notices a record of a declared session that would reach nothing.
+//!
+//! `status` names the topic of such a record. The record of a site is also refused, so that the site learns
+//! of the fault.
+
+use fogfun_core::admin::{AlarmKind, SiteReport};
+
+use super::Hub;
+use crate::codec::REPORT_TOPIC;
+use crate::listener::context::ListenerContext;
+use crate::listener::dispatcher::Dispatcher;
+use crate::listener::record::Record;
+use crate::listener::sessions::Sessions;
+
+impl Hub {
+    /// Returns false unless the record is a site's report, which then goes no further.
+    pub(crate) fn take_report(
+        &mut self,
+        session_number: u64,
+        record: &Record,
+        sessions: &Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        if context.common.config.sites.is_none() {
+            return false;
+        }
+        let parts = record.parts();
+        if parts.topic != REPORT_TOPIC {
+            return false;
+        }
+        let Some(session) = sessions.get(session_number) else { return false };
+        let Some(site) = self.sites.get_mut(&session.id) else { return false };
+        let is_valid = site.on_report(context.now, parts.payload);
+        if !is_valid {
+            let text = format!("dropped a record: {} has sent {}", session.name(), SiteReport::INVALID);
+            context.event(AlarmKind::TopicRefused, &text);
+            context.common.status.dropped += 1;
+        }
+        true
+    }
+}
+
+/// Notes the topic of a declared session's record that would reach nothing and is not retained. Returns
+/// whether the record is to be refused.
+pub(crate) fn note_unrouted(
+    session_number: u64,
+    record: &Record,
+    sessions: &Sessions,
+    dispatcher: &Dispatcher,
+    context: &mut ListenerContext<'_>,
+) -> bool {
+    let Some(session) = sessions.get(session_number).filter(|it| it.declared.is_some()) else {
+        return false;
+    };
+    let parts = record.parts();
+    // The dispatcher has its own answers for topics with `$`.
+    if parts.retain
+        || parts.topic.starts_with('$')
+        || dispatcher.connectors.is_taken(&parts)
+        || dispatcher.has_receiver(parts.topic, sessions, context.common)
+    {
+        return false;
+    }
+    if let Some(notes) = context.common.notes.get_mut(&session.id) {
+        notes.unrouted_topic = Some(parts.topic.to_owned());
+    }
+    session.is_site()
+}

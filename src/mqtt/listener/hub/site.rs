@@ -1,0 +1,90 @@
+//! What the hub knows of one session of a site: its last report, and the signs of a second board.
+
+use std::net::IpAddr;
+
+use embassy_time::Instant;
+use fogfun_core::admin::{RivalStatus, SiteReport};
+
+use crate::listener::runs::{RunId, Runs, Succession};
+
+#[derive(Default)]
+pub(super) struct Site {
+    report: LastReport,
+    second_board: Option<RivalStatus>,
+    runs: Runs,
+}
+
+/// The newest report of the site's present or last connection.
+#[derive(Default)]
+pub(super) enum LastReport {
+    #[default]
+    None,
+    Invalid,
+    Valid {
+        report: Box<SiteReport>,
+        received_at: Instant,
+    },
+}
+
+impl Site {
+    /// Notes a new connection, on which the site reports again. Returns how its run relates to earlier ones.
+    pub(super) fn on_connected(
+        &mut self,
+        now: Instant,
+        run_id: Option<RunId>,
+        address: IpAddr,
+    ) -> Succession {
+        self.report = LastReport::None;
+        let succession = self.runs.on_connected(run_id, address);
+        if let Succession::ReturnsAfter(other) = succession {
+            self.on_taken(now, other, address);
+        }
+        // Behind one address, the second board cannot be told from the first.
+        if let Some(second) = &mut self.second_board
+            && second.persists(now.as_millis())
+            && second.address == address.to_string()
+            && second.address != second.holder_address
+        {
+            second.taken_ms = Some(now.as_millis());
+        }
+        succession
+    }
+
+    /// Keeps the report in this payload. Returns whether it is valid.
+    pub(super) fn on_report(&mut self, now: Instant, payload: &[u8]) -> bool {
+        self.report = match SiteReport::decode(payload) {
+            Some(report) => LastReport::Valid { report: Box::new(report), received_at: now },
+            None => LastReport::Invalid,
+        };
+        matches!(self.report, LastReport::Valid { .. })
+    }
+
+    /// Notes that a client at `address` was refused, because that at `holder` is alive.
+    pub(super) fn on_second_board(&mut self, now: Instant, address: IpAddr, holder: IpAddr) {
+        let now_ms = now.as_millis();
+        let earlier = self.second_board.as_ref().filter(|second| !second.has_left(now_ms));
+        self.second_board = Some(RivalStatus {
+            address: address.to_string(),
+            holder_address: holder.to_string(),
+            first_refused_ms: earlier.map_or(now_ms, |second| second.first_refused_ms),
+            last_refused_ms: now_ms,
+            taken_ms: self.second_board.as_ref().and_then(|second| second.taken_ms),
+        });
+    }
+
+    /// Notes that a client at `address` has got the session, although that at `holder` was alive.
+    pub(super) fn on_taken(&mut self, now: Instant, address: IpAddr, holder: IpAddr) {
+        self.on_second_board(now, address, holder);
+        if let Some(second) = &mut self.second_board {
+            second.taken_ms = Some(now.as_millis());
+        }
+    }
+
+    pub(super) fn report(&self) -> &LastReport {
+        &self.report
+    }
+
+    pub(super) fn second_board(&self) -> Option<&RivalStatus> {
+        self.second_board.as_ref()
+    }
+}
