@@ -1,38 +1,43 @@
-//! Wires the parts of a listener that serves: how sessions take their turns, and end. [`admission`] begins
-//! them, and [`declared`] those that the [`hub`] declares.
+//! Wires the parts of a listener that serves: it passes inputs to the connections, gives the sessions their
+//! turns, and ends them.
+//!
+//! | file | has |
+//! |---|---|
+//! | [`recovery`] | the sessions that a start finds on storage |
+//! | [`admission`] | the session that a new connection gets |
+//! | [`declared`] | the sessions that the [`hub`] declares |
+//! | [`publishing`] | the way of records, results and wills to the dispatcher |
+//! | [`returns`] | the results for subscribers that return after a downtime |
 
 mod admission;
 mod declared;
+mod publishing;
+mod recovery;
 mod returns;
-
-use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::connector::io::{ConnectionNumber, ConnectorIndex, Notice};
+use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_core::state::epoch::Epoch;
-use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
+use fogfun_core::state::key::Kind;
 
 use super::catch_up::CatchUp;
 use super::cleanup::Cleanup;
 use super::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
 use super::connectors::SubscribedConnectors;
-use super::context::{ListenerContext, advance, quoted};
+use super::context::{ListenerContext, advance};
 use super::cursor::{Refusal, code};
-use super::dispatcher::{Dispatcher, is_heard};
+use super::dispatcher::Dispatcher;
 use super::handshakes::{CONNECT_TIME_MAX, Handshakes};
-use super::hub::users::RecoveredDeclarations;
 use super::hub::{self, Hub};
 use super::inherited::InheritedWills;
 use super::io::Input;
 use super::outdated::EndedSessions;
-use super::reader::Publish;
-use super::record::{Purpose, Record};
+use super::record::Record;
 use super::retained;
-use super::session::{Allowance, NEVER_EXPIRES, Session, Step, granted_expiry_s};
+use super::session::{Allowance, Session, Step};
 use super::sessions::Sessions;
-use super::stored::{DISPATCHER, StoredLoss, StoredSession, client_key, number_of, session_number_of};
+use super::stored::client_key;
 use super::waiting::WaitingBounds;
 
 #[derive(Default)]
@@ -67,102 +72,6 @@ pub(super) struct Server {
 impl Server {
     pub(super) fn new(connectors: SubscribedConnectors, seed: u64) -> Self {
         Self { dispatcher: Dispatcher::new(connectors), seed, ..Self::default() }
-    }
-
-    /// Reads the stored sessions, and measures their queues. If storage has lost epochs, all sessions end,
-    /// since their old packet ids would swallow new records.
-    pub(super) fn recover(&mut self, is_outdated: bool, context: &mut ListenerContext<'_>) -> Option<()> {
-        let catch_up = std::mem::take(&mut self.catch_up);
-        *self = Self { catch_up, ..Self::new(std::mem::take(&mut self.dispatcher.connectors), self.seed) };
-        let now = context.now;
-        let mut ended = Vec::new();
-        let mut sessions = 0;
-        let mut restarted = Vec::new();
-        let mut declarations = RecoveredDeclarations::default();
-        let config = Arc::clone(&context.common.config);
-        let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
-        context.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
-            let stored = minicbor::decode::<StoredSession<'_>>(value).ok();
-            if let (None, Ok(StoredLoss { records })) = (&stored, minicbor::decode(value)) {
-                self.hub.recover_loss(String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned(), records);
-            }
-            let is_persistent = stored.as_ref().is_none_or(|stored| stored.is_clean.is_none());
-            let stored = if is_outdated { None } else { stored };
-            if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
-                stored.expiry_s = stored.expiry_s.min(expiry_s_max);
-                declarations.add(id, &mut stored, &config);
-                let session = Session::new(id.into(), &stored, is_persistent, now);
-                if let Some(will) = &session.will {
-                    self.wills.insert(will, session.session_number);
-                }
-                if is_persistent && stored.absent_since_ms.is_none() {
-                    restarted.push(session.session_number);
-                }
-                self.session_number = self.session_number.max(session.session_number);
-                self.sessions.insert(session);
-            } else {
-                sessions += u64::from(is_persistent);
-                ended.push(key.to_vec());
-            }
-            ControlFlow::Continue(())
-        })?;
-        let mut lost = 0;
-        for kind in SESSION_KINDS {
-            context.scan(&listener_key(kind, &[]), &[], &mut |key, value| {
-                let has_session = self.recover_key(kind, key, value);
-                lost += u64::from(kind == Kind::Queued && !has_session);
-                ControlFlow::Continue(())
-            })?;
-        }
-        retained::measure(context)?;
-        self.recover_roster(context)?;
-        self.dispatcher.connectors.recover(context)?;
-        for session_number in restarted {
-            if let Some(session) = self.sessions.get_mut(session_number) {
-                session.store(context);
-            }
-        }
-        if sessions > 0 {
-            let why = "storage was restored or has lost data";
-            let text = format!("{sessions} persistent sessions have ended with {lost} queued records: {why}");
-            context.common.status.dropped += lost;
-            context.event(AlarmKind::ClientSessionsEnded, &text);
-        }
-        for key in ended {
-            context.write(key, None);
-            self.ended_at_start = context.awaited();
-        }
-        declarations.declare_all(self, context);
-        for session_number in self.sessions.iter().map(|session| session.session_number).collect::<Vec<_>>() {
-            self.sessions.touch(session_number);
-        }
-        Some(())
-    }
-
-    /// Returns false if the key's session has ended.
-    fn recover_key(&mut self, kind: Kind, key: &[u8], value: &[u8]) -> bool {
-        let session_number = session_number_of(key);
-        self.session_number = self.session_number.max(session_number);
-        match (kind, self.sessions.get_mut(session_number)) {
-            (Kind::Queued, _) if session_number == DISPATCHER => {
-                self.dispatcher.recover(number_of(key), value)
-            }
-            _ if session_number == DISPATCHER => {}
-            (_, None) => {
-                self.cleanup.add(kind, session_number);
-                return false;
-            }
-            (Kind::Queued, Some(session)) => session.queue.recover(number_of(key), value),
-            (Kind::Held, Some(session)) => {
-                session.unreleased.recover(key.last_chunk().map_or(0, |id| u16::from_be_bytes(*id)), value);
-            }
-            (_, Some(session)) => {
-                if let Ok(stored) = minicbor::decode(value) {
-                    session.filters.recover(stored, &mut self.dispatcher.tree);
-                }
-            }
-        }
-        true
     }
 
     pub(super) fn handle_input(&mut self, input: Input, context: &mut ListenerContext<'_>) {
@@ -312,57 +221,6 @@ impl Server {
         self.release_egresses(context);
     }
 
-    /// Takes what an egress has posted.
-    pub(super) fn take_result(
-        &mut self,
-        record: Record,
-        purpose: Purpose,
-        context: &mut ListenerContext<'_>,
-    ) {
-        if purpose == Purpose::Awaited {
-            self.awaited.push(record);
-            return self.release_egresses(context);
-        }
-        // The subscribers get this result when they return after the next start.
-        if self.is_closed && !self.dispatcher.roster.is_empty() {
-            return self.dispatcher.postpone(record, None, context);
-        }
-        let unheard = context.common.status.unheard;
-        self.publish(record, context);
-        if purpose == Purpose::Moved {
-            self.dispatcher.missed.count_last(context);
-        }
-        if purpose == Purpose::Moved && context.common.status.unheard > unheard {
-            context.common.status.dropped += 1;
-            let topic = quoted(&context.common.status.unheard_topic);
-            let text = format!(
-                "a result on {topic} found no subscriber with QoS 1 or 2, just after the move from a broker"
-            );
-            context.event(AlarmKind::ResultsUnheard, &text);
-        }
-    }
-
-    /// Tells each waiting egress whose topic has a subscriber.
-    fn release_egresses(&mut self, context: &mut ListenerContext<'_>) {
-        self.awaited.retain(|record| {
-            let parts = record.parts();
-            let mut found = Vec::new();
-            self.dispatcher.tree.find(parts.topic, &mut found);
-            let is_heard = is_heard(parts.qos(), &found);
-            if let Some(of) = parts.origin.and_then(|it| it.try_into().ok())
-                && is_heard
-            {
-                context.worker.notify(Notice::Intake { of: ConnectorIndex(of), is_closed: false });
-            }
-            !is_heard
-        });
-    }
-
-    fn publish(&mut self, record: Record, context: &mut ListenerContext<'_>) -> u8 {
-        self.wills.on_published(&record, &mut self.sessions, context);
-        self.dispatcher.publish(record, &mut self.sessions, context)
-    }
-
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let due = [self.sweep_at, self.catch_up.poll_timeout(), self.dispatcher.roster.poll_timeout()];
         due.into_iter().flatten().min()
@@ -424,105 +282,6 @@ impl Server {
                 }
             }
         }
-    }
-
-    /// Takes a client's record while the intake is open, and answers it.
-    fn accept(&mut self, session_number: u64, publish: &Publish, context: &mut ListenerContext<'_>) {
-        let is_queued = self.catch_up.on_record(context.now, session_number, publish.qos);
-        let marked = is_queued.then(|| publish.record.to_queued());
-        let record = marked.as_ref().unwrap_or(&publish.record);
-        if publish.is_relayed {
-            self.note_publisher(session_number, record, context);
-            self.dispatcher.connectors.pass(record, &record.parts(), context);
-            return;
-        }
-        let is_report = self.hub.take_report(session_number, record, &self.sessions, context);
-        if !is_report {
-            context.count_received();
-        }
-        let is_allowed =
-            self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context));
-        let reason = if is_report {
-            code::SUCCESS
-        } else if !is_allowed {
-            code::NOT_AUTHORIZED
-        } else if hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context) {
-            context.common.count_unrouted(record.parts().topic);
-            code::TOPIC_INVALID
-        } else {
-            self.note_publisher(session_number, record, context);
-            self.publish(record.clone(), context)
-        };
-        if let Some(session) = self.sessions.get_mut(session_number) {
-            if reason < code::FAILURE {
-                session.unreleased.on_accepted(publish.id);
-            }
-            session.acknowledge(publish, reason, context);
-        }
-    }
-
-    /// Stores that timers must wait for this client, in the frame of its first record for an ingress.
-    fn note_publisher(&mut self, session_number: u64, record: &Record, context: &mut ListenerContext<'_>) {
-        if let Some(session) = self.sessions.get_mut(session_number)
-            && !session.may_feed_ingress
-            && self.dispatcher.connectors.has_ingress_for(record.parts().topic)
-        {
-            session.may_feed_ingress = true;
-            if session.is_persistent {
-                session.store(context);
-            }
-        }
-    }
-
-    /// Passes a client's record with QoS 0 to its subscribers. It then waits only if an ingress takes it.
-    fn relay(&mut self, session_number: u64, mut publish: Publish, context: &mut ListenerContext<'_>) {
-        if self.hub.take_report(session_number, &publish.record, &self.sessions, context) {
-            return;
-        }
-        let is_held = self.dispatcher.holds(publish.topic) || publish.is_delayed_by(&context.common.held);
-        let waits = is_held || self.pass_to_subscribers(session_number, &mut publish, context);
-        let is_throttled =
-            publish.is_retained && context.common.retained.congested_until(context.now).is_some();
-        if (waits || is_throttled)
-            && let Some(connection) = self.sessions.connection_mut(session_number)
-        {
-            connection.is_throttled = is_throttled;
-            if waits {
-                connection.push_waiting(context.now, publish);
-            }
-        }
-    }
-
-    /// Relays the client's records with QoS 0 that have waited for others which are gone now.
-    fn relay_freed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
-        while let Some(connection) = self.sessions.connection_mut(session_number)
-            && let Some((index, mut publish)) = connection
-                .take_freed(|it| !self.dispatcher.holds(it.topic) && !it.is_delayed_by(&context.common.held))
-        {
-            if self.pass_to_subscribers(session_number, &mut publish, context)
-                && let Some(connection) = self.sessions.connection_mut(session_number)
-            {
-                connection.put_back(index, publish);
-            }
-        }
-    }
-
-    /// Relays a record with QoS 0, unless it is forbidden. Returns whether an ingress is to get it too.
-    fn pass_to_subscribers(
-        &mut self,
-        session_number: u64,
-        publish: &mut Publish,
-        context: &mut ListenerContext<'_>,
-    ) -> bool {
-        context.count_received();
-        let record = &publish.record;
-        if !self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context)) {
-            return false;
-        }
-        hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context);
-        publish.is_relayed = true;
-        self.wills.on_published(record, &mut self.sessions, context);
-        self.dispatcher.relay(record, &mut self.sessions, context)
     }
 
     /// Keeps the large packets within their memory. Clients that have paused within one give way first.
@@ -631,35 +390,6 @@ impl Server {
         self.publish_will(will, context);
     }
 
-    fn publish_will(&mut self, will: Option<Record>, context: &mut ListenerContext<'_>) {
-        if self.is_stopping {
-            return;
-        }
-        let Some(will) = will else { return };
-        let parts = will.parts();
-        let leaves_at_once = parts.is_relayed()
-            && self.dispatcher.waiting() == 0
-            && !self.dispatcher.connectors.is_taken(&parts);
-        let is_late = !leaves_at_once && !context.common.is_damaged && !context.worker.has_room();
-        if is_late {
-            self.late_will_bytes += WILL_BYTES + will.bytes().len();
-        }
-        if is_late && self.late_will_bytes > context.common.config.memory_bytes / 4 {
-            let topic = quoted(parts.topic);
-            let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
-            context.event(AlarmKind::ListenerMemory, &text);
-            context.common.status.dropped += 1;
-        } else if !context.common.is_damaged {
-            self.publish(will, context);
-        } else if self.dispatcher.relay(&will, &mut self.sessions, context) {
-            context.event(
-                AlarmKind::Qos0Dropped,
-                "a will does not reach the functions, because storage is damaged",
-            );
-            context.common.status.dropped += 1;
-        }
-    }
-
     /// Visits all sessions for their timeouts, at most ten times a second.
     fn sweep(&mut self, due: Instant, context: &mut ListenerContext<'_>) {
         let now = context.now;
@@ -716,8 +446,6 @@ fn is_live(session: &Session) -> bool {
 
 /// The kinds of keys that begin with a session number.
 const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
-/// About the memory that a published will takes until its commit, apart from its record.
-const WILL_BYTES: usize = 256;
 /// The bytes of all large packets that are incomplete.
 const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A timeout that is this late shows that the node did not run.

@@ -1,0 +1,209 @@
+//! Passes records to the dispatcher: those of clients, the results of egresses, and wills.
+//!
+//! A client's record is *accepted* while the intake is open, and then answered. A record with QoS 0 is first
+//! *relayed* to its subscribers, for which the intake need not be open.
+
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::connector::io::{ConnectorIndex, Notice};
+
+use super::Server;
+use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::cursor::code;
+use crate::listener::dispatcher::is_heard;
+use crate::listener::hub;
+use crate::listener::reader::Publish;
+use crate::listener::record::{Purpose, Record};
+
+impl Server {
+    /// Takes a client's record while the intake is open, and answers it.
+    pub(super) fn accept(
+        &mut self,
+        session_number: u64,
+        publish: &Publish,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let is_queued = self.catch_up.on_record(context.now, session_number, publish.qos);
+        let marked = is_queued.then(|| publish.record.to_queued());
+        let record = marked.as_ref().unwrap_or(&publish.record);
+        if publish.is_relayed {
+            self.note_publisher(session_number, record, context);
+            self.dispatcher.connectors.pass(record, &record.parts(), context);
+            return;
+        }
+        let is_report = self.hub.take_report(session_number, record, &self.sessions, context);
+        if !is_report {
+            context.count_received();
+        }
+        let is_allowed =
+            self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context));
+        let reason = if is_report {
+            code::SUCCESS
+        } else if !is_allowed {
+            code::NOT_AUTHORIZED
+        } else if hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context) {
+            context.common.count_unrouted(record.parts().topic);
+            code::TOPIC_INVALID
+        } else {
+            self.note_publisher(session_number, record, context);
+            self.publish(record.clone(), context)
+        };
+        if let Some(session) = self.sessions.get_mut(session_number) {
+            if reason < code::FAILURE {
+                session.unreleased.on_accepted(publish.id);
+            }
+            session.acknowledge(publish, reason, context);
+        }
+    }
+
+    /// Stores that timers must wait for this client, in the frame of its first record for an ingress.
+    fn note_publisher(&mut self, session_number: u64, record: &Record, context: &mut ListenerContext<'_>) {
+        if let Some(session) = self.sessions.get_mut(session_number)
+            && !session.may_feed_ingress
+            && self.dispatcher.connectors.has_ingress_for(record.parts().topic)
+        {
+            session.may_feed_ingress = true;
+            if session.is_persistent {
+                session.store(context);
+            }
+        }
+    }
+
+    /// Passes a client's record with QoS 0 to its subscribers. It then waits only if an ingress takes it.
+    pub(super) fn relay(
+        &mut self,
+        session_number: u64,
+        mut publish: Publish,
+        context: &mut ListenerContext<'_>,
+    ) {
+        if self.hub.take_report(session_number, &publish.record, &self.sessions, context) {
+            return;
+        }
+        let is_held = self.dispatcher.holds(publish.topic) || publish.is_delayed_by(&context.common.held);
+        let waits = is_held || self.pass_to_subscribers(session_number, &mut publish, context);
+        let is_throttled =
+            publish.is_retained && context.common.retained.congested_until(context.now).is_some();
+        if (waits || is_throttled)
+            && let Some(connection) = self.sessions.connection_mut(session_number)
+        {
+            connection.is_throttled = is_throttled;
+            if waits {
+                connection.push_waiting(context.now, publish);
+            }
+        }
+    }
+
+    /// Relays the client's records with QoS 0 that have waited for others which are gone now.
+    pub(super) fn relay_freed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
+        while let Some(connection) = self.sessions.connection_mut(session_number)
+            && let Some((index, mut publish)) = connection
+                .take_freed(|it| !self.dispatcher.holds(it.topic) && !it.is_delayed_by(&context.common.held))
+        {
+            if self.pass_to_subscribers(session_number, &mut publish, context)
+                && let Some(connection) = self.sessions.connection_mut(session_number)
+            {
+                connection.put_back(index, publish);
+            }
+        }
+    }
+
+    /// Relays a record with QoS 0, unless it is forbidden. Returns whether an ingress is to get it too.
+    fn pass_to_subscribers(
+        &mut self,
+        session_number: u64,
+        publish: &mut Publish,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        context.count_received();
+        let record = &publish.record;
+        if !self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context)) {
+            return false;
+        }
+        hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context);
+        publish.is_relayed = true;
+        self.wills.on_published(record, &mut self.sessions, context);
+        self.dispatcher.relay(record, &mut self.sessions, context)
+    }
+
+    /// Takes what an egress has posted.
+    pub(in crate::listener) fn take_result(
+        &mut self,
+        record: Record,
+        purpose: Purpose,
+        context: &mut ListenerContext<'_>,
+    ) {
+        if purpose == Purpose::Awaited {
+            self.awaited.push(record);
+            return self.release_egresses(context);
+        }
+        // The subscribers get this result when they return after the next start.
+        if self.is_closed && !self.dispatcher.roster.is_empty() {
+            return self.dispatcher.postpone(record, None, context);
+        }
+        let unheard = context.common.status.unheard;
+        self.publish(record, context);
+        if purpose == Purpose::Moved {
+            self.dispatcher.missed.count_last(context);
+        }
+        if purpose == Purpose::Moved && context.common.status.unheard > unheard {
+            context.common.status.dropped += 1;
+            let topic = quoted(&context.common.status.unheard_topic);
+            let text = format!(
+                "a result on {topic} found no subscriber with QoS 1 or 2, just after the move from a broker"
+            );
+            context.event(AlarmKind::ResultsUnheard, &text);
+        }
+    }
+
+    /// Tells each waiting egress whose topic has a subscriber.
+    pub(super) fn release_egresses(&mut self, context: &mut ListenerContext<'_>) {
+        self.awaited.retain(|record| {
+            let parts = record.parts();
+            let mut found = Vec::new();
+            self.dispatcher.tree.find(parts.topic, &mut found);
+            let is_heard = is_heard(parts.qos(), &found);
+            if let Some(of) = parts.origin.and_then(|it| it.try_into().ok())
+                && is_heard
+            {
+                context.worker.notify(Notice::Intake { of: ConnectorIndex(of), is_closed: false });
+            }
+            !is_heard
+        });
+    }
+
+    fn publish(&mut self, record: Record, context: &mut ListenerContext<'_>) -> u8 {
+        self.wills.on_published(&record, &mut self.sessions, context);
+        self.dispatcher.publish(record, &mut self.sessions, context)
+    }
+
+    pub(super) fn publish_will(&mut self, will: Option<Record>, context: &mut ListenerContext<'_>) {
+        if self.is_stopping {
+            return;
+        }
+        let Some(will) = will else { return };
+        let parts = will.parts();
+        let leaves_at_once = parts.is_relayed()
+            && self.dispatcher.waiting() == 0
+            && !self.dispatcher.connectors.is_taken(&parts);
+        let is_late = !leaves_at_once && !context.common.is_damaged && !context.worker.has_room();
+        if is_late {
+            self.late_will_bytes += WILL_BYTES + will.bytes().len();
+        }
+        if is_late && self.late_will_bytes > context.common.config.memory_bytes / 4 {
+            let topic = quoted(parts.topic);
+            let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
+            context.event(AlarmKind::ListenerMemory, &text);
+            context.common.status.dropped += 1;
+        } else if !context.common.is_damaged {
+            self.publish(will, context);
+        } else if self.dispatcher.relay(&will, &mut self.sessions, context) {
+            context.event(
+                AlarmKind::Qos0Dropped,
+                "a will does not reach the functions, because storage is damaged",
+            );
+            context.common.status.dropped += 1;
+        }
+    }
+}
+
+/// About the memory that a published will takes until its commit, apart from its record.
+const WILL_BYTES: usize = 256;
