@@ -1,11 +1,12 @@
 //! Reads a client's CONNECT.
 
 use smol_str::SmolStr;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::cursor::{CLIENT_ID_BYTES_MAX, Cursor, Header, Refusal, Version, code, is_name, refuse};
+use super::cursor::{Cursor, Header, Refusal, Version, code, is_name, refuse};
 use super::io::Login;
 use super::record::{Parts, Record};
-use super::runs::RunId;
+use super::stored::CLIENT_ID_BYTES_MAX;
 use super::will::Will;
 use crate::codec::RUN_ID_PROPERTY;
 use crate::codec::fields::{kind, property};
@@ -28,6 +29,10 @@ pub(super) struct Connect {
     pub(super) login: Option<Login>,
     pub(super) run_id: Option<RunId>,
 }
+
+/// The hash of the text by which a CONNECT names its run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RunId(u64);
 
 impl Connect {
     /// Reads the first packet of a connection, and returns it with its length; `None` if it is incomplete.
@@ -129,6 +134,12 @@ impl Connect {
             login: (!user.is_empty()).then(|| Login { user: user.to_owned(), password: password.to_vec() }),
             run_id,
         })
+    }
+}
+
+impl RunId {
+    fn of(text: &str) -> Self {
+        Self(xxh3_64(text.as_bytes()))
     }
 }
 

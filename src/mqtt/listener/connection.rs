@@ -15,14 +15,13 @@
 use std::net::SocketAddr;
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_core::state::epoch::Epoch;
 
 use super::config::{ListenerConfig, STALL_MIN, TLS_BYTES, silence_max};
-use super::connect::Connect;
 use super::context::ListenerContext;
 use super::cursor::{Refusal, code};
-use super::io::{Output, Reached};
+use super::handshakes::Arrival;
+use super::io::Output;
 use super::lateness::Lateness;
 use super::reader::{Packet, Publish, Reader};
 use super::topics::TopicHash;
@@ -76,26 +75,6 @@ enum Progress {
     /// One has gone on at this time, or the first has begun to wait.
     At(Instant),
     Stuck,
-}
-
-/// What a connection brings to its session.
-pub(super) struct Arrival {
-    pub(super) connection: ConnectionNumber,
-    pub(super) peer: SocketAddr,
-    pub(super) reached: Reached,
-    pub(super) connect: Connect,
-    /// The bytes behind the CONNECT.
-    pub(super) bytes: Vec<u8>,
-    pub(super) is_encrypted: bool,
-    pub(super) is_paused: bool,
-    pub(super) is_ended: bool,
-}
-
-impl Arrival {
-    /// Whether the client may have given this connection up before it got an answer.
-    pub(super) fn may_be_given_up(&self, now: Instant) -> bool {
-        self.is_ended || now >= self.reached.latest() + STALL_MIN
-    }
 }
 
 impl Connection {

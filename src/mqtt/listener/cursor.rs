@@ -208,5 +208,3 @@ impl Header {
 }
 
 pub(super) const TRUNCATED: Refusal = Refusal { code: code::MALFORMED, text: "a packet that ends too early" };
-/// The longest client id, in bytes. It is part of a key.
-pub const CLIENT_ID_BYTES_MAX: usize = 255;

@@ -25,16 +25,14 @@ use super::cursor::code;
 use super::delivery::Delivery;
 use super::filters::add_identifier;
 use super::missed::MissedResults;
-use super::reach::Reach;
+use super::reach::{is_received, reach_of};
 use super::record::{Parts, Record};
 use super::retained;
 use super::roster::Roster;
-use super::session::Session;
 use super::sessions::Sessions;
 use super::stored::{DISPATCHER, StoredDelivery, queued_key};
 use super::topics::{TopicHash, WaitingTopics};
 use super::tree::{Options, Tree};
-use crate::config::Qos;
 use crate::topic::check_topic_name;
 
 #[derive(Default)]
@@ -441,36 +439,6 @@ impl Waiting {
     fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.record.bytes().len()
     }
-}
-
-fn reach_of(result: &Parts<'_>, found: &[(u64, Options)], sessions: &Sessions, common: &Common) -> Reach {
-    let sends_to_sites = common.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
-    // A site that has subscribed already never asks for the retained value.
-    let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
-    let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
-    if must_arrive && !is_received(result.topic, found, sessions, common) {
-        Reach::Lost
-    } else if result.retain || is_heard(result.qos(), found) {
-        Reach::Heard
-    } else {
-        Reach::Unheard
-    }
-}
-
-/// Whether one of these subscribers may read the topic, and is connected or has a queue.
-fn is_received(topic: &str, found: &[(u64, Options)], sessions: &Sessions, common: &Common) -> bool {
-    found.iter().any(|(session_number, options)| {
-        sessions.get(*session_number).is_some_and(|session| {
-            let is_there = session.connection.is_some() || session.queue.stores(options.qos());
-            is_there && common.allows(session.identity(), Action::Read, topic)
-        })
-    })
-}
-
-/// Whether a result with this QoS reaches a subscriber. One with QoS 0 may only be watching, so it counts
-/// only for a result with QoS 0.
-pub(super) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
-    found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
 }
 
 /// Below this topic a Mosquitto that bridges says, unasked, whether it is connected. That is no trouble.

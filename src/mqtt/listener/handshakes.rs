@@ -15,9 +15,8 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::ConnectionNumber;
 use smol_str::SmolStr;
 
-use super::config::{ListenerConfig, TlsConfig};
+use super::config::{ListenerConfig, STALL_MIN, TlsConfig};
 use super::connect::{CONNECT_BYTES_MAX, Connect};
-use super::connection::Arrival;
 use super::context::{ListenerContext, quoted};
 use super::cursor::{Refusal, Version, code};
 use super::io::{Output, Reached};
@@ -41,6 +40,26 @@ enum Stage {
         held_until: Option<Instant>,
     },
     Replaced(Replaced),
+}
+
+/// What a connection brings to its session.
+pub(super) struct Arrival {
+    pub(super) connection: ConnectionNumber,
+    pub(super) peer: SocketAddr,
+    pub(super) reached: Reached,
+    pub(super) connect: Connect,
+    /// The bytes behind the CONNECT.
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_encrypted: bool,
+    pub(super) is_paused: bool,
+    pub(super) is_ended: bool,
+}
+
+impl Arrival {
+    /// Whether the client may have given this connection up before it got an answer.
+    pub(super) fn may_be_given_up(&self, now: Instant) -> bool {
+        self.is_ended || now >= self.reached.latest() + STALL_MIN
+    }
 }
 
 /// A connection that has lost its session, and whose socket stays open for a while.

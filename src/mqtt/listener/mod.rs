@@ -87,7 +87,6 @@ pub use config::{
 };
 use connectors::{SubscribedConnectors, mark_key};
 use context::{Common, ListenerContext};
-pub use cursor::CLIENT_ID_BYTES_MAX;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SessionStart};
@@ -104,6 +103,7 @@ use record::{POSTED_TYPES, Record};
 pub use restore::LostQueue;
 use server::Server;
 use session::Session;
+pub use stored::CLIENT_ID_BYTES_MAX;
 pub use tree::is_filter;
 
 impl ConnectorConfig for ListenerConfig {

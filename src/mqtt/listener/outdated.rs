@@ -20,8 +20,8 @@ use embassy_time::{Duration, Instant};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::connection::Arrival;
 use super::cursor::Header;
+use super::handshakes::Arrival;
 use super::io::Reached;
 use crate::codec::fields::kind;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cursor::CLIENT_ID_BYTES_MAX;
+use super::stored::CLIENT_ID_BYTES_MAX;
 use crate::config::Qos;
 use crate::topic::refused_character;
 

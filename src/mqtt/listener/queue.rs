@@ -25,7 +25,7 @@ use fogfun_core::state::value::to_cbor;
 use super::context::{LAZILY, ListenerContext, SOON};
 use super::cursor::{Version, code};
 use super::delivery::{Delivery, Repeat};
-use super::stored::{StoredDelivery, number_of, queued_key, session_prefix};
+use super::stored::{PAGE_BYTES, StoredDelivery, number_of, queued_key, session_prefix};
 use super::topics::WaitingTopics;
 use super::unnumbered::Unnumbered;
 use super::writer::{Answer, WINDOW_MAX, Writer};
@@ -581,8 +581,6 @@ const PACKET_IDS: u64 = 65_534;
 /// The packet id that no record has.
 pub(super) const UNUSED_ID: u16 = u16::MAX;
 const _: () = assert!(PACKET_IDS < UNUSED_ID as u64);
-/// The bytes that are read from storage at a time (chosen: two writes to a socket).
-pub(super) const PAGE_BYTES: usize = 32 * 1024;
 /// Beyond this many bytes in memory, a stored record is read back when its turn comes.
 const COPIES_BYTES_MAX: usize = 256 * 1024;
 /// The stored records that one call drops, which bounds its part of a frame.

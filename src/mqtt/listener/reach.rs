@@ -5,7 +5,13 @@
 
 use fogfun_core::admin::{AlarmKind, LostResult};
 
-use super::context::{ListenerContext, quoted};
+use super::access::Action;
+use super::context::{Common, ListenerContext, quoted};
+use super::record::Parts;
+use super::session::Session;
+use super::sessions::Sessions;
+use super::tree::Options;
+use crate::config::Qos;
 
 /// How far a result has come that no ingress takes. The worst comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +40,46 @@ impl Reach {
             context.worker.event(AlarmKind::ResultsUnheard, &text);
         }
     }
+}
+
+pub(super) fn reach_of(
+    result: &Parts<'_>,
+    found: &[(u64, Options)],
+    sessions: &Sessions,
+    common: &Common,
+) -> Reach {
+    let sends_to_sites = common.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
+    // A site that has subscribed already never asks for the retained value.
+    let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
+    let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
+    if must_arrive && !is_received(result.topic, found, sessions, common) {
+        Reach::Lost
+    } else if result.retain || is_heard(result.qos(), found) {
+        Reach::Heard
+    } else {
+        Reach::Unheard
+    }
+}
+
+/// Whether one of these subscribers may read the topic, and is connected or has a queue.
+pub(super) fn is_received(
+    topic: &str,
+    found: &[(u64, Options)],
+    sessions: &Sessions,
+    common: &Common,
+) -> bool {
+    found.iter().any(|(session_number, options)| {
+        sessions.get(*session_number).is_some_and(|session| {
+            let is_there = session.connection.is_some() || session.queue.stores(options.qos());
+            is_there && common.allows(session.identity(), Action::Read, topic)
+        })
+    })
+}
+
+/// Whether a result with this QoS reaches a subscriber. One with QoS 0 may only be watching, so it counts
+/// only for a result with QoS 0.
+pub(super) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
+    found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
 }
 
 /// Chosen: more than `status` names, so that the mend of one topic shows the next.

@@ -18,10 +18,9 @@ use std::rc::Rc;
 use fogfun_core::admin::AlarmKind;
 
 use super::context::{LAZILY, ListenerContext, quoted};
-use super::queue::PAGE_BYTES;
 use super::record::{Parts, Record};
 use super::shared::Shared;
-use super::stored::{retained_key, retained_prefix};
+use super::stored::{PAGE_BYTES, retained_key, retained_prefix};
 use super::topics::TopicHash;
 use super::tree::matches;
 use super::unwritten::{RECORD_BYTES, Values, memory_bytes};

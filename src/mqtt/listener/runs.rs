@@ -5,15 +5,11 @@
 
 use std::net::IpAddr;
 
-use xxhash_rust::xxh3::xxh3_64;
+use super::connect::RunId;
 
 /// The newest comes last.
 #[derive(Default)]
 pub(super) struct Runs(Vec<(Option<RunId>, IpAddr)>);
-
-/// The hash of the text by which a CONNECT names its run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct RunId(u64);
 
 /// How a run relates to those that have had the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,12 +44,6 @@ impl Runs {
             None if later.is_empty() => Succession::Continues,
             None => Succession::Unknown,
         }
-    }
-}
-
-impl RunId {
-    pub(super) fn of(text: &str) -> Self {
-        Self(xxh3_64(text.as_bytes()))
     }
 }
 

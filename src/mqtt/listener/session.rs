@@ -17,10 +17,11 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::Identity;
-use super::connection::{Arrival, Connection};
+use super::connection::Connection;
 use super::context::{LAZILY, ListenerContext, quoted};
 use super::cursor::{Refusal, code};
 use super::filters::Filters;
+use super::handshakes::Arrival;
 use super::notes::Notes;
 use super::pattern::DeclaredSession;
 use super::queue::Queue;

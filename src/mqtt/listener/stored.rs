@@ -177,3 +177,7 @@ pub(super) fn number_of(bytes: &[u8]) -> u64 {
 
 const TOPIC_BYTES_IN_KEY: usize = 480;
 const _: () = assert!(PREFIX_BYTES + TOPIC_BYTES_IN_KEY + 16 <= fogfun_core::limits::BASE_KEY_BYTES_MAX);
+/// The longest client id, in bytes. It is part of a key.
+pub const CLIENT_ID_BYTES_MAX: usize = 255;
+/// The bytes that are read from storage at a time (chosen: two writes to a socket).
+pub(super) const PAGE_BYTES: usize = 32 * 1024;

@@ -13,9 +13,9 @@ use smol_str::SmolStr;
 
 use super::Hub;
 use crate::listener::config::ListenerConfig;
-use crate::listener::connection::Arrival;
 use crate::listener::context::{ListenerContext, quoted};
 use crate::listener::cursor::code;
+use crate::listener::handshakes::Arrival;
 use crate::listener::runs::Succession;
 use crate::listener::session::Session;
 use crate::listener::sessions::Sessions;

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use embassy_time::Instant;
 use fogfun_core::admin::{RivalStatus, SiteReport};
 
-use crate::listener::runs::{RunId, Runs, Succession};
+use crate::listener::connect::RunId;
+use crate::listener::runs::{Runs, Succession};
 
 #[derive(Default)]
 pub(super) struct Site {

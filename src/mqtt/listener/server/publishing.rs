@@ -9,8 +9,8 @@ use fogfun_core::connector::io::{ConnectorIndex, Notice};
 use super::Server;
 use crate::listener::context::{ListenerContext, quoted};
 use crate::listener::cursor::code;
-use crate::listener::dispatcher::is_heard;
 use crate::listener::hub;
+use crate::listener::reach::is_heard;
 use crate::listener::reader::Publish;
 use crate::listener::record::{Purpose, Record};
 
