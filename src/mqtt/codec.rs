@@ -13,6 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::config::{Protocol, Qos};
 
+pub(crate) mod cursor;
 pub(crate) mod fields;
 mod publish;
 mod translate;

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use fogfun_core::value::text::decode;
 
 use super::config::ListenerConfig;
-use super::tree::{is_filter, matches, matches_by};
+use super::filter_tree::{is_filter, matches, matches_by};
 
 #[derive(Debug, Default, PartialEq)]
 pub struct AccessList {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fogfun_core::value::TypeName;
 
-use super::pattern::{DeclaredSession, SitePattern};
+use super::declarations::{DeclaredSession, SitePattern};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenerConfig {

@@ -13,12 +13,12 @@ use fogfun_core::watch::Outcomes;
 use smol_str::SmolStr;
 
 use super::access::{AccessList, Action, Identity};
+use super::client_faults::Notes;
 use super::config::ListenerConfig;
-use super::held::HeldRecords;
 use super::io::Output;
-use super::notes::Notes;
-use super::shared::Pool;
-use super::unwritten::Retained;
+use super::records::pool::Pool;
+use super::records::publish_order::HeldRecords;
+use super::records::retained_in_memory::Retained;
 
 pub(super) struct ListenerContext<'a> {
     pub(super) now: Instant,

@@ -8,21 +8,18 @@
 //! sync serve all of them, and records have one order. The ingresses and egresses at the listener stay on
 //! the workers that own their names, and exchange records with it as messages.
 //!
-//! | files | have |
+//! | module | has |
 //! |---|---|
-//! | `cursor`, `connect`, `reader`, `writer` | the strict codec, built on `codec::fields` |
-//! | `handshakes`, `outdated`, `connection` | a connection before, at and after its admission |
-//! | `waiting`, `held` | the records that wait in one connection, and their order among all |
-//! | `session`, `filters`, `unreleased`, `interrupted`, `will`, `inherited` | one session |
-//! | `queue`, `unnumbered`, `topics`, `delivery` | the records that wait for one session |
-//! | `dispatcher`, `tree`, `connectors`, `access`, `reach` | the way of a record to all that take it |
-//! | `retained`, `unwritten` | the retained values |
-//! | `record`, `shared`, `stored`, `cleanup` | a record in memory, and what is stored |
-//! | `catch_up` | the clients for which timers wait after a start |
-//! | `roster`, `missed` | the subscribers that are expected back, and the results that wait for them |
-//! | `pattern`, `notes`, `runs` | what module.yaml declares of a session, and what is known of its client |
+//! | `server` | the wiring of all parts below |
 //! | `hub` | the sites, and the other clients with declared sessions |
-//! | `server`, `sessions`, `context`, `status` | the wiring, and its description |
+//! | `routing` | the way of a record to all that receive it |
+//! | `sessions` | each client's connection, filters and queue |
+//! | `wire` | the packets, and a connection until it has a session |
+//! | `records` | the records in memory |
+//!
+//! Each of these uses only those below it. The files beside them have the settings (`config`, `declarations`,
+//! `access`), what is stored (`storage_format`, `retained`, `lost_queues`), and what all parts use during a
+//! call (`context`).
 //!
 //! Invariant: an answer or a record leaves only when what it claims is committed. A client's record with
 //! QoS 0 claims nothing, so it leaves at once.
@@ -31,51 +28,23 @@
 //! reasons.
 
 mod access;
-mod catch_up;
-mod cleanup;
+mod client_faults;
 mod config;
-mod connect;
-mod connection;
-mod connectors;
 mod context;
-mod cursor;
-mod delivery;
-mod dispatcher;
-mod filters;
-mod handshakes;
-mod held;
+mod declarations;
+mod filter_tree;
 mod hub;
-mod inherited;
-mod interrupted;
 pub mod io;
-mod lateness;
-mod missed;
-mod notes;
-mod outdated;
-mod pattern;
-mod queue;
-mod reach;
-mod reader;
-pub(super) mod record;
-mod restore;
+mod lost_queues;
+mod records;
 mod retained;
-mod roster;
-mod runs;
+mod routing;
 mod server;
-mod session;
 mod sessions;
-mod shared;
 mod small_map;
 mod status;
-mod stored;
-mod topics;
-mod tree;
-mod unnumbered;
-mod unreleased;
-mod unwritten;
-mod waiting;
-mod will;
-mod writer;
+mod storage_format;
+mod wire;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -85,9 +54,10 @@ pub use access::{AccessError, AccessList};
 pub use config::{
     DECLARED_SESSIONS_MAX, HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig, WebSocketConfig,
 };
-use connectors::{SubscribedConnectors, mark_key};
 use context::{Common, ListenerContext};
+pub use declarations::{DeclaredSession, SitePattern};
 use embassy_time::{Duration, Instant};
+pub use filter_tree::is_filter;
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LISTENER_NAME, ListenerStatus, WorkerStatus};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SessionStart};
 use fogfun_core::connector::{
@@ -98,13 +68,13 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypeName;
 use io::{Input, Output};
-pub use pattern::{DeclaredSession, SitePattern};
-use record::{POSTED_TYPES, Record};
-pub use restore::LostQueue;
+pub use lost_queues::LostQueue;
+pub(super) use records::record;
+use records::record::{POSTED_TYPES, Record};
+use routing::connectors::{SubscribedConnectors, mark_key};
 use server::Server;
-use session::Session;
-pub use stored::CLIENT_ID_BYTES_MAX;
-pub use tree::is_filter;
+use sessions::session::Session;
+pub use storage_format::CLIENT_ID_BYTES_MAX;
 
 impl ConnectorConfig for ListenerConfig {
     fn name(&self) -> &TypeName {

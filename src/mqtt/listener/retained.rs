@@ -18,12 +18,12 @@ use std::rc::Rc;
 use fogfun_core::admin::AlarmKind;
 
 use super::context::{LAZILY, ListenerContext, quoted};
-use super::record::{Parts, Record};
-use super::shared::Shared;
-use super::stored::{PAGE_BYTES, retained_key, retained_prefix};
-use super::topics::TopicHash;
-use super::tree::matches;
-use super::unwritten::{RECORD_BYTES, Values, memory_bytes};
+use super::filter_tree::matches;
+use super::records::pool::Shared;
+use super::records::record::{Parts, Record};
+use super::records::retained_in_memory::{RECORD_BYTES, Values, memory_bytes};
+use super::records::topic_hash::TopicHash;
+use super::storage_format::{PAGE_BYTES, retained_key, retained_prefix};
 
 /// Some of the values that match a filter.
 pub(super) struct Page {

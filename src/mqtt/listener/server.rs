@@ -7,13 +7,13 @@
 //! | [`admission`] | the session that a new connection gets |
 //! | [`declared`] | the sessions that the [`hub`] declares |
 //! | [`publishing`] | the way of records, results and wills to the dispatcher |
-//! | [`returns`] | the results for subscribers that return after a downtime |
+//! | [`returning_clients`] | the results for subscribers that return after a downtime |
 
 mod admission;
 mod declared;
 mod publishing;
 mod recovery;
-mod returns;
+mod returning_clients;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -21,24 +21,24 @@ use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Kind;
 
-use super::catch_up::CatchUp;
-use super::cleanup::Cleanup;
-use super::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
-use super::connectors::SubscribedConnectors;
 use super::context::{ListenerContext, advance};
-use super::cursor::{Refusal, code};
-use super::dispatcher::Dispatcher;
-use super::handshakes::{CONNECT_TIME_MAX, Handshakes};
 use super::hub::{self, Hub};
-use super::inherited::InheritedWills;
 use super::io::Input;
-use super::outdated::EndedSessions;
-use super::record::Record;
+use super::records::record::Record;
 use super::retained;
-use super::session::{Allowance, Session, Step};
-use super::sessions::Sessions;
-use super::stored::client_key;
-use super::waiting::WaitingBounds;
+use super::routing::connectors::SubscribedConnectors;
+use super::routing::dispatcher::Dispatcher;
+use super::sessions::catch_up::CatchUp;
+use super::sessions::cleanup::Cleanup;
+use super::sessions::connection::{SMALL_BYTES_MAX, STUCK_BYTES_MAX};
+use super::sessions::inherited_wills::InheritedWills;
+use super::sessions::session::{Allowance, Session, Step};
+use super::sessions::table::Sessions;
+use super::sessions::waiting_publishes::WaitingBounds;
+use super::storage_format::client_key;
+use super::wire::handshakes::{CONNECT_TIME_MAX, Handshakes};
+use super::wire::outdated_connections::EndedSessions;
+use crate::codec::cursor::{Refusal, code};
 
 #[derive(Default)]
 pub(super) struct Server {

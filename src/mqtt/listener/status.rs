@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use embassy_time::Instant;
 use fogfun_core::admin::{ListenerStatus, QueueStatus};
 
-use super::connection::Connection;
 use super::context::{Common, quoted};
 use super::server::Server;
-use super::session::Session;
+use super::sessions::connection::Connection;
+use super::sessions::session::Session;
 
 /// Leaves out what depends on the listener's phase.
 pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {

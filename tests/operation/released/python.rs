@@ -148,7 +148,8 @@ fn node_of(commit: &str, folder: &str, files: &[&str]) -> Node {
 }
 
 /// The program of each archive was ended by SIGKILL. Twenty results and a point wait for HTTP egresses, and a
-/// window is open. A test in `src/mqtt/listener/will.rs` reads its will, which is due only after a minute.
+/// window is open. A test in `src/mqtt/listener/records/will.rs` reads its will, which is due only after
+/// a minute.
 #[test]
 fn waiting_requests_and_an_open_window_are_whole() {
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };

@@ -12,13 +12,13 @@ use fogfun_core::admin::AlarmKind;
 use smol_str::SmolStr;
 
 use super::Hub;
+use super::runs::Succession;
+use crate::codec::cursor::code;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, quoted};
-use crate::listener::cursor::code;
-use crate::listener::handshakes::Arrival;
-use crate::listener::runs::Succession;
-use crate::listener::session::Session;
-use crate::listener::sessions::Sessions;
+use crate::listener::sessions::session::Session;
+use crate::listener::sessions::table::Sessions;
+use crate::listener::wire::handshakes::Arrival;
 
 impl Hub {
     /// Returns the reason code with which to refuse a connection. One that is not refused may lose its client

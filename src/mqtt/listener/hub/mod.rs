@@ -25,6 +25,7 @@ mod connect;
 pub(super) mod operator;
 pub(super) mod probe;
 mod publish;
+mod runs;
 mod site;
 mod status;
 pub(super) mod users;
@@ -36,9 +37,9 @@ use smol_str::SmolStr;
 
 pub(super) use self::publish::note_unrouted;
 use self::site::Site;
+use super::client_faults::Notes;
 use super::context::ListenerContext;
-use super::notes::Notes;
-use super::session::Session;
+use super::sessions::session::Session;
 
 #[derive(Default)]
 pub(super) struct Hub {

@@ -2,8 +2,8 @@
 //! lost.
 
 use crate::listener::context::{ListenerContext, quoted};
-use crate::listener::session::Session;
-use crate::listener::sessions::Sessions;
+use crate::listener::sessions::session::Session;
+use crate::listener::sessions::table::Sessions;
 
 /// The stored sessions of the site with this name, and the one with this client id.
 pub(crate) fn named<'a>(name: &str, sessions: &'a Sessions) -> impl Iterator<Item = &'a Session> {

@@ -21,16 +21,16 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 
 use super::Hub;
+use crate::codec::cursor::code;
 use crate::codec::fields::kind;
 use crate::config::Qos;
-use crate::listener::connection::Connection;
 use crate::listener::context::ListenerContext;
-use crate::listener::cursor::code;
-use crate::listener::handshakes::{Arrival, Handshakes, Replaced, client_name};
-use crate::listener::queue::UNUSED_ID;
-use crate::listener::session::Session;
-use crate::listener::sessions::Sessions;
-use crate::listener::writer::{Answer, turn_away};
+use crate::listener::sessions::connection::Connection;
+use crate::listener::sessions::queue::UNUSED_ID;
+use crate::listener::sessions::session::Session;
+use crate::listener::sessions::table::Sessions;
+use crate::listener::wire::handshakes::{Arrival, Handshakes, Replaced, client_name};
+use crate::listener::wire::writer::{Answer, turn_away};
 
 /// Probes the site that has the client id of `arrival`, if it is connected. Returns until when `arrival` must
 /// wait for the answer.

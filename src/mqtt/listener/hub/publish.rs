@@ -8,9 +8,9 @@ use fogfun_core::admin::{AlarmKind, SiteReport};
 use super::Hub;
 use crate::codec::REPORT_TOPIC;
 use crate::listener::context::ListenerContext;
-use crate::listener::dispatcher::Dispatcher;
-use crate::listener::record::Record;
-use crate::listener::sessions::Sessions;
+use crate::listener::records::record::Record;
+use crate::listener::routing::dispatcher::Dispatcher;
+use crate::listener::sessions::table::Sessions;
 
 impl Hub {
     /// Returns false unless the record is a site's report, which then goes no further.

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use embassy_time::Instant;
 use fogfun_core::admin::{RivalStatus, SiteReport};
 
-use crate::listener::connect::RunId;
-use crate::listener::runs::{Runs, Succession};
+use super::runs::{Runs, Succession};
+use crate::listener::wire::connect::RunId;
 
 #[derive(Default)]
 pub(super) struct Site {

@@ -8,10 +8,10 @@ use super::Hub;
 use super::site::{LastReport, Site};
 use crate::listener::access::Action;
 use crate::listener::context::Common;
-use crate::listener::dispatcher::Dispatcher;
-use crate::listener::pattern::DeclaredSession;
-use crate::listener::session::Session;
-use crate::listener::sessions::Sessions;
+use crate::listener::declarations::DeclaredSession;
+use crate::listener::routing::dispatcher::Dispatcher;
+use crate::listener::sessions::session::Session;
+use crate::listener::sessions::table::Sessions;
 
 impl Hub {
     /// Adds the declared sessions, and the sessions of sites that lack a declaration.

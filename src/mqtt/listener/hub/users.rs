@@ -22,10 +22,10 @@ use embassy_time::Instant;
 use super::Hub;
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, quoted};
-use crate::listener::pattern::{DeclaredSession, SitePattern};
-use crate::listener::session::Session;
-use crate::listener::sessions::Sessions;
-use crate::listener::stored::StoredSession;
+use crate::listener::declarations::{DeclaredSession, SitePattern};
+use crate::listener::sessions::session::Session;
+use crate::listener::sessions::table::Sessions;
+use crate::listener::storage_format::StoredSession;
 
 /// What the hub needs from the server, which creates and ends all sessions.
 pub(crate) trait SessionOwner {

@@ -12,17 +12,17 @@ use smol_str::SmolStr;
 
 use super::declared::begin_anew;
 use super::{Server, is_live};
-use crate::listener::connect::Connect;
+use crate::codec::cursor::code;
 use crate::listener::context::{ListenerContext, advance, quoted};
-use crate::listener::cursor::code;
-use crate::listener::handshakes::{Arrival, BRAKE};
 use crate::listener::hub::probe;
 use crate::listener::io::Output;
-use crate::listener::outdated::{CLOSE_AWAITED, Order, only_qos_0};
-use crate::listener::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Session, granted_expiry_s};
-use crate::listener::stored::StoredSession;
-use crate::listener::will::Will;
-use crate::listener::writer::turn_away;
+use crate::listener::records::will::Will;
+use crate::listener::sessions::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Session, granted_expiry_s};
+use crate::listener::storage_format::StoredSession;
+use crate::listener::wire::connect::Connect;
+use crate::listener::wire::handshakes::{Arrival, BRAKE};
+use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, Order, only_qos_0};
+use crate::listener::wire::writer::turn_away;
 
 impl Server {
     /// Decides about a connection, or holds it: if it may turn out to be outdated, if the hub probes its

@@ -17,14 +17,14 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::state::epoch::Epoch;
 
 use super::Server;
+use crate::codec::cursor::code;
 use crate::listener::context::ListenerContext;
-use crate::listener::cursor::code;
+use crate::listener::declarations::DeclaredSession;
 use crate::listener::hub::users::SessionOwner;
 use crate::listener::hub::{self, Hub};
-use crate::listener::pattern::DeclaredSession;
-use crate::listener::session::{NEVER_EXPIRES, SESSION_BYTES, Session};
-use crate::listener::sessions::Sessions;
-use crate::listener::stored::StoredSession;
+use crate::listener::sessions::session::{NEVER_EXPIRES, SESSION_BYTES, Session};
+use crate::listener::sessions::table::Sessions;
+use crate::listener::storage_format::StoredSession;
 
 impl SessionOwner for Server {
     fn hub(&mut self) -> &mut Hub {

@@ -7,12 +7,12 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectorIndex, Notice};
 
 use super::Server;
+use crate::codec::cursor::code;
 use crate::listener::context::{ListenerContext, quoted};
-use crate::listener::cursor::code;
 use crate::listener::hub;
-use crate::listener::reach::is_heard;
-use crate::listener::reader::Publish;
-use crate::listener::record::{Purpose, Record};
+use crate::listener::records::record::{Purpose, Record};
+use crate::listener::routing::reception::is_heard;
+use crate::listener::wire::reader::Publish;
 
 impl Server {
     /// Takes a client's record while the intake is open, and answers it.

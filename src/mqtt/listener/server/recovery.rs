@@ -10,8 +10,8 @@ use super::{SESSION_KINDS, Server};
 use crate::listener::context::ListenerContext;
 use crate::listener::hub::users::RecoveredDeclarations;
 use crate::listener::retained;
-use crate::listener::session::{NEVER_EXPIRES, Session, granted_expiry_s};
-use crate::listener::stored::{DISPATCHER, StoredLoss, StoredSession, number_of, session_number_of};
+use crate::listener::sessions::session::{NEVER_EXPIRES, Session, granted_expiry_s};
+use crate::listener::storage_format::{DISPATCHER, StoredLoss, StoredSession, number_of, session_number_of};
 
 impl Server {
     /// Reads the stored sessions, and measures their queues. If storage has lost epochs, all sessions end,

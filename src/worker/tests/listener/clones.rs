@@ -1,5 +1,5 @@
-//! Two boards that run as one site. The heads of the listener's `probe.rs` and `interrupted.rs` list these
-//! schedules.
+//! Two boards that run as one site. The heads of the listener's `hub/probe.rs` and
+//! `sessions/interrupted_records.rs` list these schedules.
 
 use fogfun_core::state::key::Kind;
 use fogfun_mqtt::codec::message_id_of;

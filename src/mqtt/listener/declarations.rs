@@ -1,0 +1,85 @@
+//! The settings of declared sessions, and the pattern that makes those of a site from its user's name.
+
+use std::time::Duration;
+
+use super::storage_format::CLIENT_ID_BYTES_MAX;
+use crate::config::Qos;
+use crate::topic::refused_character;
+
+/// A persistent session that exists from the start, and never expires.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeclaredSession {
+    pub client_id: String,
+    /// `None` if the listener checks no logins.
+    pub user: Option<String>,
+    /// Valid topic filters.
+    pub topics: Vec<String>,
+    /// The highest QoS with which the client gets a record: 1 or 2.
+    pub qos_max: Qos,
+    pub queue_bytes_max: u64,
+    /// Whether the pattern of the sites gives this client id to this user.
+    pub is_site: bool,
+}
+
+/// Says which users are sites, and which sessions each has.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SitePattern {
+    /// Names of users. One `*` in a name stands for any text.
+    pub users: Vec<String>,
+    /// The users who are no sites although `users` has them, in the same form.
+    pub except: Vec<String>,
+    /// These have no user, and [`USER`](Self::USER) in their client ids and perhaps in their topics.
+    pub sessions: Vec<DeclaredSession>,
+    /// How long a site may be away before it needs the operator.
+    pub away_max: Duration,
+}
+
+impl SitePattern {
+    pub const USER: &str = "%u";
+
+    pub fn includes(&self, user: &str) -> bool {
+        let fits = |name: &String| Self::fits(name, user);
+        self.users.iter().any(fits) && !self.except.iter().any(fits)
+    }
+
+    /// The filters of all sessions. There are none if the sites only send.
+    pub fn topics(&self) -> impl Iterator<Item = &String> {
+        self.sessions.iter().flat_map(|session| &session.topics)
+    }
+
+    /// Whether a name under `users` or `except` stands for this user.
+    pub fn fits(name: &str, user: &str) -> bool {
+        match name.split_once('*') {
+            Some((start, end)) => user.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+            None => name == user,
+        }
+    }
+
+    /// Returns the session with this client id, if the user is a site and has one.
+    pub fn session(&self, client_id: &str, user: &str) -> Option<DeclaredSession> {
+        if !self.includes(user) {
+            return None;
+        }
+        self.sessions_of(user).ok()?.into_iter().find(|session| session.client_id == client_id)
+    }
+
+    /// The error says why a user with this name cannot be a site.
+    pub(super) fn sessions_of(&self, user: &str) -> Result<Vec<DeclaredSession>, &'static str> {
+        // Such a name would widen a filter to the topics of others.
+        if user.contains(['/', '+', '#']) || user.starts_with('$') || refused_character(user).is_some() {
+            return Err("its name cannot be a level of a topic, so choose one without `/`, `+`, `#` and `$`");
+        }
+        let session = |pattern: &DeclaredSession| DeclaredSession {
+            client_id: pattern.client_id.replace(Self::USER, user),
+            user: Some(user.to_owned()),
+            topics: pattern.topics.iter().map(|topic| topic.replace(Self::USER, user)).collect(),
+            is_site: true,
+            ..*pattern
+        };
+        let sessions: Vec<_> = self.sessions.iter().map(session).collect();
+        if sessions.iter().any(|session| session.client_id.len() > CLIENT_ID_BYTES_MAX) {
+            return Err("its client id would be too long, so choose a shorter name");
+        }
+        Ok(sessions)
+    }
+}

@@ -1,0 +1,43 @@
+//! Finds the records that a restore takes from the queues of declared sessions.
+
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
+use fogfun_core::state::value::to_cbor;
+
+use super::sessions::queue::is_release;
+use super::storage_format::{StoredLoss, StoredSession, client_key, session_prefix};
+
+pub struct LostQueue {
+    pub client_id: String,
+    pub records: u64,
+}
+
+impl LostQueue {
+    /// Reads a base whose sessions have not been ended yet.
+    pub fn find_all(reader: &impl BaseRead) -> Result<Vec<Self>, BaseError> {
+        let mut declared = Vec::new();
+        reader.visit_prefix(&listener_key(Kind::Client, &[]), &mut |key, value| {
+            if let Ok(StoredSession { session_number, declaration: Some(declaration), .. }) =
+                minicbor::decode(value)
+            {
+                let client_id = String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned();
+                let records = declaration.lost_in_restore.unwrap_or(0);
+                declared.push((session_number, Self { client_id, records }));
+            }
+        })?;
+        let mut queues = Vec::new();
+        for (session_number, mut queue) in declared {
+            let prefix = session_prefix(Kind::Queued, session_number);
+            reader.visit_prefix(&prefix, &mut |_, value| queue.records += u64::from(!is_release(value)))?;
+            if queue.records > 0 {
+                queues.push(queue);
+            }
+        }
+        Ok(queues)
+    }
+
+    /// The key and the value that end the session, and that the listener reports until the loss is accepted.
+    pub fn entry(&self) -> (Vec<u8>, Vec<u8>) {
+        (client_key(&self.client_id), to_cbor(&StoredLoss { records: self.records }))
+    }
+}

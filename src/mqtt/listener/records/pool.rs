@@ -1,0 +1,146 @@
+//! The records that the listener holds in memory, in queues, in sockets or as retained values.
+//!
+//! Invariants:
+//! - A record counts once towards the listener's memory, for as long as anything refers to it.
+//! - A large record is in memory once, however many sessions read it from storage.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+
+use bytes::Bytes;
+use embassy_time::Instant;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::record::{Parts, Record, SHARED_BYTES_MIN};
+use super::topic_hash::TopicHash;
+
+/// Makes [`Shared`] records, and adds up their memory. Its clones are the same pool.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pool(Rc<Totals>);
+
+#[derive(Debug, Default)]
+struct Totals {
+    bytes: Cell<usize>,
+    /// The large records that were read from storage, by the hash of their bytes.
+    loaded: RefCell<BTreeMap<u128, Weak<Shared>>>,
+}
+
+/// A record with the places of its parts, so that it is decoded once and not for each subscriber.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    record: Record,
+    topic: Range<usize>,
+    properties: Range<usize>,
+    payload: Range<usize>,
+    pub(crate) topic_hash: TopicHash,
+    /// In milliseconds of runtime time.
+    pub(crate) expires_at_ms: Option<u64>,
+    /// The record's key in [`Totals::loaded`], if it is there.
+    loaded_as: Option<u128>,
+    pool: Pool,
+}
+
+impl Pool {
+    /// `parts` must be those of `record`.
+    pub(crate) fn share(&self, record: &Record, parts: &Parts<'_>) -> Rc<Shared> {
+        self.add(record, parts, None)
+    }
+
+    /// Returns the record that a stored value encodes, or `None` if the value is no record.
+    pub(crate) fn load(&self, value: &[u8]) -> Option<Rc<Shared>> {
+        let hash = (value.len() >= SHARED_BYTES_MIN).then(|| xxh3_128(value));
+        let known = hash.and_then(|hash| self.0.loaded.borrow().get(&hash)?.upgrade());
+        if let Some(known) = known.filter(|known| known.record.bytes() == value) {
+            return Some(known);
+        }
+        let record = Record::decode(value)?;
+        let shared = self.add(&record, &record.parts(), hash);
+        if let Some(hash) = hash {
+            self.0.loaded.borrow_mut().insert(hash, Rc::downgrade(&shared));
+        }
+        Some(shared)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.bytes.get()
+    }
+
+    fn add(&self, record: &Record, parts: &Parts<'_>, loaded_as: Option<u128>) -> Rc<Shared> {
+        let shared = Shared {
+            record: record.clone(),
+            topic: range_in(record.bytes(), parts.topic.as_bytes()),
+            properties: range_in(record.bytes(), parts.properties),
+            payload: range_in(record.bytes(), parts.payload),
+            topic_hash: TopicHash::of(parts.topic),
+            expires_at_ms: parts.expires_at_ms,
+            loaded_as,
+            pool: self.clone(),
+        };
+        self.0.bytes.update(|bytes| bytes + shared.memory_bytes());
+        Rc::new(shared)
+    }
+}
+
+impl Shared {
+    pub(crate) fn record(&self) -> &Record {
+        &self.record
+    }
+
+    pub(crate) fn parts(&self) -> Parts<'_> {
+        self.record.parts()
+    }
+
+    /// The whole record, as it is stored.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.record.bytes()
+    }
+
+    pub(crate) fn topic(&self) -> &[u8] {
+        &self.bytes()[self.topic.clone()]
+    }
+
+    pub(crate) fn properties(&self) -> &[u8] {
+        &self.bytes()[self.properties.clone()]
+    }
+
+    pub(crate) fn payload(&self) -> &[u8] {
+        &self.bytes()[self.payload.clone()]
+    }
+
+    /// Returns one of the record's parts. A large one is not copied.
+    pub(crate) fn slice(&self, part: &[u8]) -> Bytes {
+        self.record.slice(part)
+    }
+
+    pub(crate) fn is_expired(&self, now: Instant) -> bool {
+        self.expires_at_ms.is_some_and(|at_ms| at_ms <= now.as_millis())
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + ALLOCATIONS_BYTES + self.bytes().len()
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        let totals = &self.pool.0;
+        totals.bytes.update(|bytes| bytes - self.memory_bytes());
+        if let Some(hash) = self.loaded_as {
+            totals.loaded.borrow_mut().remove(&hash);
+        }
+    }
+}
+
+/// Returns where `part` lies in `whole`. An empty part may lie anywhere.
+fn range_in(whole: &[u8], part: &[u8]) -> Range<usize> {
+    if part.is_empty() {
+        return 0..0;
+    }
+    let start = part.as_ptr().addr() - whole.as_ptr().addr();
+    start..start + part.len()
+}
+
+/// About the overhead of a record's allocations.
+const ALLOCATIONS_BYTES: usize = 64;

@@ -1,0 +1,83 @@
+//! The order of the PUBLISHes that wait in different connections.
+//!
+//! Records of one topic from several clients reach their subscribers in any order if all of them have QoS 1
+//! or 2, because none is acknowledged yet. One with QoS 0 keeps its place among the others.
+//!
+//! Invariant: a record only waits for earlier ones, so the earliest can always go on.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::topic_hash::TopicHash;
+use crate::config::Qos;
+
+/// The PUBLISHes that have outlasted their client's turn, and that no subscriber has got.
+#[derive(Debug, Default)]
+pub(crate) struct HeldRecords(Rc<All>);
+
+#[derive(Debug, Default)]
+struct All {
+    keys: RefCell<BTreeSet<Key>>,
+    next: Cell<u64>,
+    /// How many of the keys have QoS 0.
+    with_qos_0: Cell<usize>,
+    /// Whether one of these may have lost the record for which it waits.
+    has_freed: Cell<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    topic: TopicHash,
+    is_qos_0: bool,
+    position: u64,
+}
+
+/// A record's place among the [`HeldRecords`]. Dropping it gives that up.
+#[derive(Debug)]
+pub(crate) struct Place {
+    key: Key,
+    all: Rc<All>,
+}
+
+impl HeldRecords {
+    pub(crate) fn insert(&self, topic: TopicHash, qos: Qos) -> Box<Place> {
+        let position = self.0.next.replace(self.0.next.get() + 1);
+        let key = Key { topic, is_qos_0: qos == Qos::AtMostOnce, position };
+        self.0.keys.borrow_mut().insert(key);
+        self.0.with_qos_0.update(|count| count + usize::from(key.is_qos_0));
+        Box::new(Place { key, all: Rc::clone(&self.0) })
+    }
+
+    /// Whether a record with QoS 0 may have become free since the last call.
+    pub(crate) fn take_freed(&self) -> bool {
+        self.0.has_freed.take()
+    }
+
+    /// Whether a record must wait for an earlier one of its topic. One without a place is the latest.
+    pub(crate) fn delay(&self, topic: TopicHash, qos: Qos, place: Option<&Place>) -> bool {
+        let keys = self.0.keys.borrow();
+        if keys.is_empty() {
+            return false;
+        }
+        let position = place.map_or(u64::MAX, |place| place.key.position);
+        let has_earlier = |is_qos_0| {
+            let first = Key { topic, is_qos_0, position: 0 };
+            keys.range(first..Key { position, ..first }).next().is_some()
+        };
+        has_earlier(true) || qos == Qos::AtMostOnce && has_earlier(false)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.all.keys.borrow_mut().remove(&self.key);
+        self.all.with_qos_0.update(|count| count - usize::from(self.key.is_qos_0));
+        if self.all.with_qos_0.get() > 0 {
+            self.all.has_freed.set(true);
+        }
+    }
+}
+
+/// About the memory of a record's place.
+pub(crate) const PLACE_BYTES: usize = size_of::<Place>() + size_of::<Key>();

@@ -1,0 +1,251 @@
+//! A record at the listener. It has one encoding in memory, between workers and on storage, so passing it on
+//! copies nothing.
+
+use bytes::Bytes;
+use embassy_time::Instant;
+use fogfun_core::connector::MessageId;
+use fogfun_core::connector::io::ConnectorIndex;
+use fogfun_core::state::value::{Envelope, encode};
+use fogfun_core::value::TypedValue;
+use fogfun_core::value::payload::Payload;
+use minicbor::{Decode, Encode};
+
+use crate::codec::MESSAGE_ID_PROPERTY;
+use crate::codec::cursor::{Cursor, Property};
+use crate::codec::fields::{property, put_binary};
+use crate::config::Qos;
+use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC, ReceivedPublish};
+
+/// Encoded [`Parts`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record(Payload);
+
+#[derive(Encode, Decode, Default, Clone, Copy)]
+pub(crate) struct Parts<'a> {
+    #[b(0)]
+    pub(crate) topic: &'a str,
+    #[cbor(b(1), with = "minicbor::bytes")]
+    pub(crate) payload: &'a [u8],
+    #[n(2)]
+    pub(in crate::listener) qos: u8,
+    #[n(3)]
+    pub(in crate::listener) retain: bool,
+    /// The MQTT 5 properties that are passed on unchanged, as on the wire.
+    #[cbor(b(4), with = "minicbor::bytes")]
+    pub(in crate::listener) properties: &'a [u8],
+    /// The hash of the publisher's client id; `None` for an egress.
+    #[n(5)]
+    pub(crate) origin: Option<u64>,
+    /// In milliseconds of runtime time.
+    #[n(6)]
+    pub(in crate::listener) expires_at_ms: Option<u64>,
+    /// The size of the packet, if it was too large and its payload was skipped.
+    #[n(7)]
+    pub(in crate::listener) skipped_bytes: Option<u32>,
+    /// `Some(true)` if the client may have queued the record while the node was away.
+    #[n(8)]
+    pub(in crate::listener) is_queued: Option<bool>,
+    /// Identifies the overlapping filter of an ingress that gets this retained value because it is new.
+    #[n(9)]
+    pub(in crate::listener) subscription_id: Option<u32>,
+    /// `Some(true)` if the publisher is a site of this hub.
+    #[n(10)]
+    pub(crate) is_of_site: Option<bool>,
+}
+
+/// Why a record is sent to another connector.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    Published,
+    /// The record is a retained value, for a filter that is new.
+    Retained,
+    /// The record is a result of an egress that has just moved from a broker.
+    Moved,
+    /// An egress holds the results that waited for the broker, until this topic has a subscriber with at
+    /// least this QoS. The origin is the index of the egress.
+    Awaited,
+}
+
+impl Record {
+    pub(in crate::listener) fn new(parts: &Parts<'_>) -> Self {
+        let mut bytes = Vec::with_capacity(encoded_bytes_max(parts));
+        encode(parts, &mut bytes);
+        Self(bytes.into())
+    }
+
+    pub(crate) fn of_egress(record: &OutboxRecord) -> Self {
+        let mut properties = Vec::new();
+        let mut add = |id, texts: &[&[u8]]| {
+            properties.reserve(64);
+            properties.push(id);
+            texts.iter().for_each(|text| put_binary(&mut properties, text));
+        };
+        if record.message_id != MessageId::NONE {
+            add(property::USER, &[MESSAGE_ID_PROPERTY.as_bytes(), record.message_id.as_bytes()]);
+        }
+        for (at, (name, value)) in record.properties.iter().enumerate() {
+            let is_first = || record.properties[..at].iter().all(|(earlier, _)| earlier != name);
+            match name.as_str() {
+                RESPONSE_TOPIC | CORRELATION_DATA if !is_first() => {}
+                RESPONSE_TOPIC => add(property::RESPONSE_TOPIC, &[value.as_bytes()]),
+                CORRELATION_DATA => add(property::CORRELATION_DATA, &[value.as_bytes()]),
+                _ => add(property::USER, &[name.as_bytes(), value.as_bytes()]),
+            }
+        }
+        let OutboxRecord { topic, payload, qos, retain, .. } = record;
+        let qos = *qos as u8;
+        let retain = *retain;
+        let properties = &properties[..];
+        Self::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() })
+    }
+
+    /// A subscriber with QoS 0 may only be watching, so it does not do for a result that it would use up.
+    pub(crate) fn awaiting(result: &OutboxRecord, egress: ConnectorIndex) -> Self {
+        let qos = u8::from(result.qos != Qos::AtMostOnce && !result.retain);
+        Self::new(&Parts { topic: &result.topic, qos, origin: Some(egress.0 as u64), ..Parts::default() })
+    }
+
+    pub(in crate::listener) fn to_queued(&self) -> Self {
+        Self::new(&Parts { is_queued: Some(true), ..self.parts() })
+    }
+
+    pub(in crate::listener) fn for_subscription(&self, subscription_id: Option<u32>) -> Self {
+        if subscription_id.is_some() {
+            Self::new(&Parts { subscription_id, ..self.parts() })
+        } else {
+            self.clone()
+        }
+    }
+
+    /// Returns `None` if the stored bytes are no record.
+    pub(in crate::listener) fn decode(bytes: &[u8]) -> Option<Self> {
+        Parts::decode(bytes).map(|_| Self(Payload::copy_from(bytes)))
+    }
+
+    /// Returns the record that another connector has posted. A function's value is none.
+    pub(crate) fn of_message(envelope: &Envelope) -> Option<(Self, Purpose)> {
+        let purpose = match envelope.value.typename.as_str() {
+            _ if envelope.caller.is_some() => return None,
+            PUBLISHED => Purpose::Published,
+            RETAINED => Purpose::Retained,
+            MOVED => Purpose::Moved,
+            AWAITED => Purpose::Awaited,
+            _ => return None,
+        };
+        Some((Self(envelope.value.value.clone()?), purpose))
+    }
+
+    pub(crate) fn into_message(self, purpose: Purpose) -> TypedValue {
+        let name = match purpose {
+            Purpose::Published => PUBLISHED,
+            Purpose::Retained => RETAINED,
+            Purpose::Moved => MOVED,
+            Purpose::Awaited => AWAITED,
+        };
+        TypedValue::new(smol_str::SmolStr::new_static(name), self.0)
+    }
+
+    /// A damaged message has the empty topic, which the dispatcher and each ingress refuse.
+    pub(crate) fn parts(&self) -> Parts<'_> {
+        Parts::decode(&self.0).unwrap_or_default()
+    }
+
+    pub(in crate::listener) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Returns a part of this record. A large one is shared instead of copied.
+    pub(in crate::listener) fn slice(&self, part: &[u8]) -> Bytes {
+        if part.len() < SHARED_BYTES_MIN {
+            Bytes::copy_from_slice(part)
+        } else {
+            self.0.to_bytes().slice_ref(part)
+        }
+    }
+
+    /// Returns these parts of this record as an ingress receives them.
+    pub(crate) fn received(&self, parts: &Parts<'_>, purpose: Purpose) -> ReceivedPublish {
+        let mut publish = ReceivedPublish {
+            topic: parts.topic.into(),
+            payload: self.slice(parts.payload),
+            qos: parts.qos(),
+            retain: purpose == Purpose::Retained,
+            is_queued: purpose == Purpose::Published && parts.is_queued == Some(true),
+            user_properties: Vec::new(),
+            response_topic: None,
+            correlation_data: None,
+            subscription_ids: parts.subscription_id.into_iter().collect(),
+        };
+        let mut properties = Cursor(parts.properties);
+        while let Ok(one) = properties.property() {
+            match one.id {
+                property::USER => publish.user_properties.push((one.name.to_owned(), one.text.to_owned())),
+                property::RESPONSE_TOPIC => publish.response_topic = Some(one.text.to_owned()),
+                property::CORRELATION_DATA => {
+                    publish.correlation_data = Some(Bytes::copy_from_slice(one.bytes))
+                }
+                _ => {}
+            }
+        }
+        publish
+    }
+}
+
+impl<'a> Parts<'a> {
+    pub(in crate::listener) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        minicbor::decode(bytes).ok()
+    }
+
+    pub(in crate::listener) fn qos(&self) -> Qos {
+        Qos::from_number(self.qos).unwrap_or(Qos::ExactlyOnce)
+    }
+
+    /// Whether a client has published the record with QoS 0. Such a record claims nothing, so it waits for
+    /// no commit.
+    pub(in crate::listener) fn is_relayed(&self) -> bool {
+        self.origin.is_some() && self.qos() == Qos::AtMostOnce
+    }
+
+    pub(in crate::listener) fn response_topic(&self) -> Option<&'a str> {
+        self.text_of(|one| one.id == property::RESPONSE_TOPIC)
+    }
+
+    pub(in crate::listener) fn message_id(&self) -> Option<&'a str> {
+        self.text_of(|one| one.name == MESSAGE_ID_PROPERTY)
+    }
+
+    /// Returns the text of the first property that is wanted.
+    fn text_of(&self, is_wanted: fn(&Property<'a>) -> bool) -> Option<&'a str> {
+        let mut properties = Cursor(self.properties);
+        let mut all = std::iter::from_fn(|| properties.property().ok());
+        all.find(is_wanted).map(|one| one.text)
+    }
+
+    pub(in crate::listener) fn is_expired(&self, now: Instant) -> bool {
+        self.expires_at_ms.is_some_and(|at_ms| at_ms <= now.as_millis())
+    }
+
+    /// About the size of the PUBLISH that brought the record.
+    pub(crate) fn packet_bytes(&self) -> usize {
+        let kept = 6 + self.topic.len() + self.properties.len() + self.payload.len();
+        self.skipped_bytes.map_or(kept, |bytes| bytes as usize)
+    }
+}
+
+/// When a record with this Message Expiry Interval expires. An interval of 0 must outlast the commit.
+pub(in crate::listener) fn expiry_ms(now: Instant, seconds: u32) -> u64 {
+    now.as_millis() + 1_000 * u64::from(seconds.max(1))
+}
+
+fn encoded_bytes_max(parts: &Parts<'_>) -> usize {
+    44 + parts.topic.len() + parts.payload.len() + parts.properties.len()
+}
+
+/// The type names of records between connectors.
+const PUBLISHED: &str = "fogfun.types/published";
+const RETAINED: &str = "fogfun.types/retained";
+const MOVED: &str = "fogfun.types/moved";
+const AWAITED: &str = "fogfun.types/awaited";
+pub(crate) const POSTED_TYPES: [&str; 4] = [PUBLISHED, RETAINED, MOVED, AWAITED];
+/// A shorter payload is cheaper to copy than to share (chosen).
+pub(in crate::listener) const SHARED_BYTES_MIN: usize = 4 * 1024;

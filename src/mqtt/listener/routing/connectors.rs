@@ -1,0 +1,180 @@
+//! The connectors that take records from the dispatcher: ingresses, and egresses that wait for Home
+//! Assistant.
+//!
+//! A topic that is new to an ingress first gets the retained values, as from a broker. A key of kind Filter
+//! says how far it has read them, so they count once. The dispatcher takes no record meanwhile.
+
+use std::any::Any;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_core::connector::io::ConnectorIndex;
+use fogfun_core::state::key::Kind;
+use fogfun_core::state::value::to_cbor;
+
+use crate::config::{Retained, Role, SessionConfig, Subscription};
+use crate::home_assistant::{BIRTH, birth_topics};
+use crate::listener::context::ListenerContext;
+use crate::listener::records::record::{Parts, Purpose, Record};
+use crate::listener::retained;
+use crate::listener::storage_format::{DISPATCHER, StoredFilter, filter_key, roster_prefix, session_prefix};
+use crate::routes;
+
+#[derive(Default)]
+pub(crate) struct SubscribedConnectors {
+    ingresses: Vec<(ConnectorIndex, Arc<SessionConfig>)>,
+    /// The topics of Home Assistant's birth message, each with an egress that has entities.
+    births: Vec<(String, ConnectorIndex)>,
+    /// The ingresses on whose workers the intake is closed.
+    closed: Vec<ConnectorIndex>,
+    readings: Vec<Reading>,
+    has_egress: bool,
+}
+
+/// A filter of an ingress that still gets retained values.
+struct Reading {
+    ingress: ConnectorIndex,
+    key: Vec<u8>,
+    filter: String,
+    identifier: Option<u32>,
+    after: Vec<u8>,
+}
+
+impl SubscribedConnectors {
+    pub(crate) fn of(module: &[Arc<dyn ConnectorConfig>]) -> Self {
+        let mut connectors = Self::default();
+        for (index, config) in module.iter().enumerate() {
+            let config = (Arc::clone(config) as Arc<dyn Any + Send + Sync>).downcast::<SessionConfig>();
+            let Some(config) = config.ok().filter(|config| config.broker.is_listener()) else { continue };
+            match &config.role {
+                Role::Ingress { .. } => connectors.ingresses.push((ConnectorIndex(index), config)),
+                Role::Egress(egress) => {
+                    connectors.has_egress = true;
+                    connectors
+                        .births
+                        .extend(birth_topics(egress).into_iter().map(|it| (it, ConnectorIndex(index))));
+                }
+            }
+        }
+        connectors
+    }
+
+    /// Finds the filters that are new, and deletes those that the module no longer has. These writes go with
+    /// the first frame, so a node without records writes nothing.
+    pub(crate) fn recover(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
+        let mut stored = Vec::new();
+        context.scan(&session_prefix(Kind::Filter, DISPATCHER), &[], &mut |key, value| {
+            let value: StoredFilter<'_> = minicbor::decode(value).unwrap_or_default();
+            stored.push((key.to_vec(), value.retained_after.map(|after| after.to_vec())));
+            ControlFlow::Continue(())
+        })?;
+        let roster = roster_prefix();
+        stored.retain(|(key, _)| !key.starts_with(&roster));
+        self.readings.clear();
+        for (ingress, config) in &self.ingresses {
+            let filters = routes::filters(config.subscriptions());
+            for subscription in filters.iter().filter(|it| it.retained == Retained::Taken) {
+                let filter = subscription.pattern.filter.clone();
+                let key = filter_key(DISPATCHER, &format!("{}\0{filter}", config.name));
+                let known =
+                    stored.iter().position(|(other, _)| *other == key).map(|at| stored.swap_remove(at));
+                if let Some(after) = known.map_or(Some(Vec::new()), |(_, after)| after) {
+                    let identifier = subscription.identifier;
+                    self.readings.push(Reading { ingress: *ingress, key, filter, identifier, after });
+                }
+            }
+        }
+        if !stored.iter().any(|(key, _)| *key == mark_key()) {
+            context.worker.keys().write(mark_key(), Some(to_cbor(&StoredFilter::default())));
+        }
+        stored
+            .into_iter()
+            .filter(|(key, _)| *key != mark_key())
+            .for_each(|(key, _)| context.worker.keys().write(key, None));
+        Some(())
+    }
+
+    /// Passes retained values to new filters while the intake is open. Returns whether all have theirs.
+    pub(crate) fn read_retained(&mut self, context: &mut ListenerContext<'_>) -> bool {
+        while let Some(reading) = self.readings.last_mut() {
+            let is_open = self.closed.is_empty() && context.worker.is_intake_open();
+            let page = retained::read_page(&reading.filter, &reading.after, context);
+            let Some(page) = page.filter(|page| is_open || page.records.is_empty()) else { return false };
+            for value in page.records {
+                let record = value.record().for_subscription(reading.identifier);
+                context.worker.post(reading.ingress, record.into_message(Purpose::Retained));
+            }
+            let retained_after = page.after.as_deref().map(Into::into);
+            let value =
+                to_cbor(&StoredFilter { filter: &reading.filter, retained_after, ..StoredFilter::default() });
+            context.worker.keys().write(reading.key.clone(), Some(value));
+            if let Some(after) = page.after {
+                reading.after = after;
+                context.resume_soon();
+                return false;
+            }
+            self.readings.pop();
+        }
+        true
+    }
+
+    /// Passes a record to each connector that takes it. Returns whether there is one.
+    pub(crate) fn pass(&self, record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
+        let mut is_taken = false;
+        for to in self.matching(parts) {
+            context.worker.post(to, record.clone().into_message(Purpose::Published));
+            is_taken = true;
+        }
+        is_taken
+    }
+
+    pub(crate) fn is_taken(&self, parts: &Parts<'_>) -> bool {
+        self.matching(parts).next().is_some()
+    }
+
+    pub(crate) fn has_ingress_for(&self, topic: &str) -> bool {
+        let mut all = self.ingresses.iter().flat_map(|(_, config)| config.subscriptions());
+        all.any(|subscription| subscription.pattern.captures(topic).is_some())
+    }
+
+    pub(crate) fn on_intake(&mut self, ingress: ConnectorIndex, is_closed: bool) {
+        self.closed.retain(|other| *other != ingress);
+        self.closed.extend(is_closed.then_some(ingress));
+    }
+
+    pub(crate) fn has_egress(&self) -> bool {
+        self.has_egress
+    }
+
+    pub(super) fn are_open(&self) -> bool {
+        self.closed.is_empty()
+    }
+
+    /// The topic of an ingress that differs from this one in the fewest levels.
+    pub(crate) fn nearest(&self, topic: &str) -> Option<&str> {
+        let distance = |it: &&Subscription| {
+            let own = it.pattern.filter.split('/');
+            let other = topic.split('/');
+            let equal =
+                own.clone().zip(other.clone()).filter(|(own, other)| own == other || *own == "+").count();
+            own.count().max(other.count()) - equal
+        };
+        let all = self.ingresses.iter().flat_map(|(_, config)| config.subscriptions());
+        all.min_by_key(distance).map(|subscription| subscription.pattern.text.as_str())
+    }
+
+    fn matching(&self, parts: &Parts<'_>) -> impl Iterator<Item = ConnectorIndex> {
+        let takes = move |it: &Subscription| it.pattern.captures(parts.topic).is_some();
+        let ingresses =
+            self.ingresses.iter().filter(move |(_, config)| config.subscriptions().iter().any(takes));
+        let births = self.births.iter().filter(|(topic, _)| parts.payload == BIRTH && topic == parts.topic);
+        ingresses.map(|(index, _)| *index).chain(births.map(|(_, index)| *index))
+    }
+}
+
+/// The key that the listener writes with its first frame. So its presence shows that all boards read such
+/// keys.
+pub(crate) fn mark_key() -> Vec<u8> {
+    filter_key(DISPATCHER, "")
+}

@@ -1,0 +1,449 @@
+//! The dispatcher: every record passes through it, in one order, to all that take it.
+//!
+//! It serves the ingresses, the retained value and the queues in memory at once. Copies for persistent
+//! sessions may take several epochs, in the order of session numbers. The record is stored meanwhile, with
+//! the last session number that is served, and later records wait behind it.
+//!
+//! A client's record with QoS 0 is *relayed*: its subscribers get it at once, whatever storage and the
+//! intake do. Only its copy for the ingresses waits, in the client's connection.
+//!
+//! Invariants:
+//! - The frame that commits a record holds its copies, or the record itself.
+//! - No record is relayed while an earlier one of its topic waits here.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::state::epoch::Epoch;
+use fogfun_core::state::value::to_cbor;
+
+use super::connectors::SubscribedConnectors;
+use super::missed_results::MissedResults;
+use super::reception::{is_received, reach_of};
+use super::roster::Roster;
+use crate::codec::cursor::code;
+use crate::listener::access::Action;
+use crate::listener::context::{Common, ListenerContext, quoted};
+use crate::listener::filter_tree::{Options, Tree};
+use crate::listener::records::record::{Parts, Record};
+use crate::listener::records::topic_hash::{TopicHash, WaitingTopics};
+use crate::listener::retained;
+use crate::listener::sessions::delivery::Delivery;
+use crate::listener::sessions::filters::add_identifier;
+use crate::listener::sessions::table::Sessions;
+use crate::listener::storage_format::{DISPATCHER, StoredDelivery, queued_key};
+use crate::topic::check_topic_name;
+
+#[derive(Default)]
+pub(crate) struct Dispatcher {
+    pub(crate) tree: Tree,
+    pub(crate) connectors: SubscribedConnectors,
+    pub(crate) roster: Roster,
+    pub(crate) missed: MissedResults,
+    waiting: VecDeque<Waiting>,
+    waiting_bytes: usize,
+    waiting_topics: WaitingTopics,
+    /// The memory that queues have gained since the last commit.
+    fresh_bytes: usize,
+    /// The subscriptions that match a record. Kept to save an allocation.
+    found: Vec<(u64, Options)>,
+}
+
+/// A stored record that some sessions have not got yet.
+struct Waiting {
+    number: u64,
+    record: Record,
+    /// The last persistent session that has its copy; `None` if nothing is served.
+    served: Option<u64>,
+}
+
+/// Who takes a record.
+struct Found {
+    subscriptions: Vec<(u64, Options)>,
+    /// Whether an ingress or an egress does.
+    is_taken: bool,
+}
+
+enum Spread {
+    /// All have the record. This is the reason code for its publisher.
+    Done(u8),
+    /// There is no room for more copies. This is the last session that has one.
+    Until(u64),
+}
+
+impl Dispatcher {
+    pub(crate) fn new(connectors: SubscribedConnectors) -> Self {
+        Self { connectors, ..Self::default() }
+    }
+
+    /// Adds a record that a start has found, in ascending order.
+    pub(crate) fn recover(&mut self, number: u64, value: &[u8]) {
+        let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
+        let record = stored.record.and_then(|bytes| Record::decode(bytes));
+        // A value that cannot be decoded has the empty topic, and is dropped with an event.
+        let record = record.unwrap_or_else(|| Record::new(&Parts::default()));
+        self.push_waiting(Waiting { number, record, served: stored.served });
+    }
+
+    /// Takes a record, and returns the reason code for its publisher.
+    pub(crate) fn publish(
+        &mut self,
+        record: Record,
+        sessions: &mut Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> u8 {
+        let mut served = None;
+        if self.waiting.is_empty() {
+            match self.spread(&record, None, sessions, context) {
+                Spread::Done(reason) => return reason,
+                Spread::Until(last) => served = Some(last),
+            }
+        }
+        self.postpone(record, served, context);
+        code::SUCCESS
+    }
+
+    /// Stores a record for [`resume`](Self::resume). `served` is the last persistent session that has it.
+    pub(crate) fn postpone(
+        &mut self,
+        record: Record,
+        served: Option<u64>,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let waiting =
+            Waiting { number: self.waiting.back().map_or(0, |last| last.number + 1), record, served };
+        waiting.store(context);
+        self.push_waiting(waiting);
+    }
+
+    /// Whether a record of this topic must wait, because an earlier one does.
+    pub(crate) fn holds(&self, topic: TopicHash) -> bool {
+        self.waiting.front().is_some_and(|first| self.waiting_topics.contains(topic, first.number))
+    }
+
+    /// Whether an ingress takes this topic, or a subscriber that may read it and is connected or has a queue.
+    pub(crate) fn has_receiver(&self, topic: &str, sessions: &Sessions, common: &Common) -> bool {
+        if self.connectors.has_ingress_for(topic) {
+            return true;
+        }
+        let mut found = Vec::new();
+        self.tree.find(topic, &mut found);
+        is_received(topic, &found, sessions, common)
+    }
+
+    /// Whether a declared session gets the records of this topic.
+    pub(crate) fn is_collected(&self, topic: &str, sessions: &Sessions, common: &Common) -> bool {
+        let mut found = Vec::new();
+        self.tree.find(topic, &mut found);
+        found.retain(|(number, _)| sessions.get(*number).is_some_and(|session| session.declared.is_some()));
+        is_received(topic, &found, sessions, common)
+    }
+
+    /// Passes a client's record with QoS 0 to its subscribers. Returns whether a connector takes it too.
+    pub(crate) fn relay(
+        &mut self,
+        record: &Record,
+        sessions: &mut Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        let parts = record.parts();
+        if refusal_of(&parts, context).is_some() {
+            return false;
+        }
+        let is_taken = self.connectors.is_taken(&parts);
+        if keep(record, &parts, context) {
+            let found = Found { subscriptions: self.find(&parts), is_taken };
+            self.finish_spread(record, &parts, found, None, sessions, context);
+        }
+        is_taken
+    }
+
+    /// Passes one of the node's metrics to its subscribers. It is retained in memory only.
+    pub(crate) fn relay_metric(
+        &mut self,
+        topic: &str,
+        payload: &str,
+        sessions: &mut Sessions,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let payload = payload.as_bytes();
+        let record =
+            Record::new(&Parts { topic, payload, retain: true, origin: Some(0), ..Parts::default() });
+        let parts = record.parts();
+        retained::retain_metric(&record, &parts, context);
+        let found = Found { subscriptions: self.find(&parts), is_taken: false };
+        self.finish_spread(&record, &parts, found, None, sessions, context);
+    }
+
+    /// Goes on with the records that wait, while there is room.
+    pub(crate) fn resume(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
+        while let Some(mut waiting) = self.waiting.pop_front_if(|_| context.has_room()) {
+            if let Spread::Until(last) = self.spread(&waiting.record, waiting.served, sessions, context) {
+                waiting.served = Some(last);
+                waiting.store(context);
+                return self.waiting.push_front(waiting);
+            }
+            self.waiting_bytes -= waiting.memory_bytes();
+            context.write(queued_key(DISPATCHER, waiting.number), None);
+        }
+    }
+
+    /// Whether clients may publish. They wait for a commit before what waits for it fills a queue.
+    pub(crate) fn is_open(&self) -> bool {
+        self.waiting.is_empty() && !self.is_congested() && self.connectors.are_open()
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        self.fresh_bytes >= FRESH_BYTES_MAX
+    }
+
+    /// What is in the queues may leave now.
+    pub(crate) fn on_committed(&mut self) {
+        self.fresh_bytes = 0;
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(crate) fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    fn push_waiting(&mut self, waiting: Waiting) {
+        let front = self.waiting.front().map_or(waiting.number, |first| first.number);
+        if self.waiting.is_empty() {
+            self.waiting_topics.clear();
+        }
+        self.waiting_topics.insert(TopicHash::of(waiting.record.parts().topic), waiting.number, front);
+        self.waiting_bytes += waiting.memory_bytes();
+        self.waiting.push_back(waiting);
+    }
+
+    fn spread(
+        &mut self,
+        record: &Record,
+        served: Option<u64>,
+        sessions: &mut Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> Spread {
+        let parts = record.parts();
+        let mut is_taken = served.is_some();
+        if served.is_none() {
+            if let Some(reason) = refusal_of(&parts, context) {
+                return Spread::Done(reason);
+            }
+            is_taken = self.connectors.pass(record, &parts, context);
+            if !keep(record, &parts, context) {
+                return Spread::Done(code::SUCCESS);
+            }
+        }
+        let found = Found { subscriptions: self.find(&parts), is_taken };
+        self.finish_spread(record, &parts, found, served, sessions, context)
+    }
+
+    /// Returns the subscriptions that match a record, in the order of their sessions.
+    fn find(&mut self, parts: &Parts<'_>) -> Vec<(u64, Options)> {
+        let mut found = std::mem::take(&mut self.found);
+        self.tree.find(parts.topic, &mut found);
+        found.sort_unstable_by_key(|(session_number, _)| *session_number);
+        found
+    }
+
+    /// Copies a record to its subscribers, or counts that nothing has taken it.
+    fn finish_spread(
+        &mut self,
+        record: &Record,
+        parts: &Parts<'_>,
+        Found { mut subscriptions, is_taken }: Found,
+        served: Option<u64>,
+        sessions: &mut Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> Spread {
+        let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
+        if parts.origin.is_none() && !is_taken {
+            let reach = reach_of(parts, &subscriptions, sessions, context.common);
+            let is_deferred = is_kept && self.missed.defer_count(parts.topic, reach);
+            if !is_deferred {
+                reach.count(parts.topic, context);
+            }
+        }
+        let status = &mut context.common.status;
+        if parts.origin.is_some() && served.is_none() && !parts.topic.starts_with('$') {
+            status.without_ingress += u64::from(!is_taken);
+            status.relayed += u64::from(!subscriptions.is_empty());
+        }
+        let spread = if !subscriptions.is_empty() {
+            self.copy(record, parts, &subscriptions, served, sessions, context)
+        } else if is_taken || parts.retain {
+            Spread::Done(code::SUCCESS)
+        } else {
+            if parts.origin.is_some() {
+                context.common.count_unrouted(parts.topic);
+            }
+            Spread::Done(code::NO_SUBSCRIBERS)
+        };
+        subscriptions.clear();
+        self.found = subscriptions;
+        spread
+    }
+
+    /// Shows a new record to the missed results. Returns whether they take it.
+    fn keep_for_return(
+        &mut self,
+        record: &Record,
+        parts: &Parts<'_>,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        if parts.retain {
+            self.missed.on_retained(parts, context);
+        }
+        if !self.missed.takes(parts) {
+            return false;
+        }
+        let given_up = self.missed.push(record, parts, context);
+        if given_up > 0 && self.roster.expected() > 0 {
+            let text = format!("clients that have not returned yet may miss {given_up} results");
+            context.event(AlarmKind::ResultsNotKept, &format!("{text}, which exceed the memory for them"));
+        }
+        true
+    }
+
+    /// Gives each session one copy, with the highest QoS and all identifiers of its filters [3.3.4-2, -4].
+    fn copy(
+        &mut self,
+        record: &Record,
+        parts: &Parts<'_>,
+        found: &[(u64, Options)],
+        served: Option<u64>,
+        sessions: &mut Sessions,
+        context: &mut ListenerContext<'_>,
+    ) -> Spread {
+        let awaited = awaited_by_copies(parts, found, sessions, context);
+        let record = context.common.pool.share(record, parts);
+        let mut last = None;
+        let mut is_full = false;
+        if !context.is_committed(awaited) {
+            self.fresh_bytes += record.bytes().len() + found.len() * COPY_BYTES;
+        }
+        for filters in found.chunk_by(|one, other| one.0 == other.0) {
+            let session_number = filters[0].0;
+            let Some(slot) = sessions.touch_slot(session_number) else { continue };
+            let session = &mut slot.session;
+            if !context.common.allows(session.identity(), Action::Read, parts.topic) {
+                continue;
+            }
+            let mut qos = None;
+            let mut retain = false;
+            let mut identifiers = Vec::new();
+            let is_own = parts.origin == Some(session.origin);
+            for &(_, options) in filters.iter().filter(|(_, options)| !is_own || !options.is_no_local()) {
+                qos = qos.max(Some(parts.qos().min(options.qos())));
+                retain |= parts.retain && options.keeps_retain();
+                add_identifier(options, &mut identifiers);
+            }
+            let Some(qos) = qos else { continue };
+            let is_expected = || self.missed.takes(parts) && self.roster.is_owed(session);
+            if session.queue.stores(qos) {
+                // The first copy takes no more room than the record would if it waited.
+                is_full = is_full || last.is_some() && !context.has_room();
+                if is_full || served.is_some_and(|served| session_number <= served) {
+                    continue;
+                }
+                last = Some(session_number);
+            } else if served.is_some() || session.connection.is_none() && !is_expected() {
+                continue;
+            }
+            let delivery = Delivery { record: Rc::clone(&record), qos, retain, identifiers };
+            session.deliver(delivery, parts, awaited, context);
+            if slot.has_queue_grown() {
+                sessions.recount(session_number);
+            }
+        }
+        drop(record);
+        sessions.shed(context);
+        match last {
+            Some(last) if is_full => Spread::Until(last),
+            _ => Spread::Done(code::SUCCESS),
+        }
+    }
+}
+
+/// Returns the epoch after whose commit the copies of a record may leave.
+fn awaited_by_copies(
+    parts: &Parts<'_>,
+    found: &[(u64, Options)],
+    sessions: &Sessions,
+    context: &mut ListenerContext<'_>,
+) -> Epoch {
+    if parts.is_relayed() {
+        return Epoch::default();
+    }
+    let is_stored = |(session_number, options): &(u64, Options)| {
+        sessions.get(*session_number).is_some_and(|it| it.queue.stores(parts.qos().min(options.qos())))
+    };
+    if found.iter().any(is_stored) {
+        context.worker.commit();
+    }
+    context.awaited()
+}
+
+/// Counts a record whose topic the listener does not take, and returns the reason code for its publisher.
+fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
+    if parts.topic.starts_with(BRIDGE_STATE) {
+        context.common.status.discarded += 1;
+        return Some(code::NO_SUBSCRIBERS);
+    }
+    // Subscribers disconnect at a control character.
+    if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
+        let why = "begins with `$`, has a control character or too many levels";
+        context.refuse(
+            AlarmKind::TopicRefused,
+            1,
+            &format!("dropped a record: {} {why}", quoted(parts.topic)),
+        );
+        context.common.status.dropped += 1;
+        return Some(code::TOPIC_INVALID);
+    }
+    None
+}
+
+/// Retains a record that asks for it. Returns false if the record is dropped, because its payload was too
+/// large to be read.
+fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
+    // A skipped payload is empty, so it removes the older value.
+    if parts.retain {
+        retained::retain(record, parts, context);
+    }
+    if let Some(bytes) = parts.skipped_bytes {
+        let topic = quoted(parts.topic);
+        let bytes_max = context.common.config.packet_bytes_max;
+        let text =
+            format!("a record of {bytes} bytes on {topic} was dropped: `packetBytesMax` is {bytes_max}");
+        context.refuse(AlarmKind::PacketTooLarge, 1, &text);
+        context.common.status.dropped += 1;
+        return false;
+    }
+    true
+}
+
+impl Waiting {
+    fn store(&self, context: &mut ListenerContext<'_>) {
+        let record = Some(self.record.bytes().into());
+        let served = self.served;
+        let value = to_cbor(&StoredDelivery { record, served, ..StoredDelivery::default() });
+        context.write(queued_key(DISPATCHER, self.number), Some(value));
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.record.bytes().len()
+    }
+}
+
+/// Below this topic a Mosquitto that bridges says, unasked, whether it is connected. That is no trouble.
+const BRIDGE_STATE: &str = "$SYS/broker/connection/";
+/// The memory that queues may gain between two commits: half of what one of them holds.
+const FRESH_BYTES_MAX: usize = crate::listener::config::PACKET_BYTES_DEFAULT;
+/// About the memory of a record's entry in a queue.
+const COPY_BYTES: usize = 64;

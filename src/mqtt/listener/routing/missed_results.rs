@@ -1,0 +1,232 @@
+//! Keeps results for a minute, for the clients whose connections a downtime or the stop of a standby has
+//! ended. At a broker they would have stayed connected. The [roster](super::roster) names them, each with the
+//! number of the first result that it has missed.
+//!
+//! Such a client gets a result with the first of its filters that matches it. A persistent session still has
+//! its filters, so the dispatcher queues these results for it, even those with QoS 0.
+//!
+//! | the node ends | the client gets the result |
+//! |---|---|
+//! | by a crash before the result's commit | after the next start, which makes the result again |
+//! | by a stop that has closed the connections before the result | after the next start, which publishes it |
+//! | after the commit, and before the result has left | never |
+//! | after the result has left | not again |
+//!
+//! Invariants:
+//! - A client gets a result at most once, after its commit, and before any later record of its topic.
+//! - Dropping a result also drops the older ones of its topic.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use fogfun_core::state::epoch::Epoch;
+use smol_str::SmolStr;
+
+use super::reception::Reach;
+use crate::config::Qos;
+use crate::listener::access::Action;
+use crate::listener::config::PACKET_BYTES_DEFAULT;
+use crate::listener::context::ListenerContext;
+use crate::listener::filter_tree::matches;
+use crate::listener::records::pool::Shared;
+use crate::listener::records::record::{Parts, Record};
+use crate::listener::records::topic_hash::TopicHash;
+use crate::listener::sessions::delivery::Delivery;
+use crate::listener::sessions::filters::add_identifier;
+use crate::listener::sessions::session::Session;
+
+#[derive(Default)]
+pub(crate) struct MissedResults {
+    is_keeping: bool,
+    next_number: u64,
+    results: VecDeque<Kept>,
+    /// The number of results of each topic.
+    topics: BTreeMap<TopicHash, usize>,
+    bytes: usize,
+}
+
+struct Kept {
+    number: u64,
+    record: Rc<Shared>,
+    awaited: Epoch,
+    /// What the result counts as, unless a client still gets it.
+    reach: Reach,
+}
+
+/// Which of the kept results a client's queue lacks.
+#[derive(Clone, Copy)]
+pub(crate) enum Lack<'a> {
+    /// The results that match these new filters, and none that the client had before.
+    Filters(&'a [SmolStr]),
+    /// The results with QoS 0, which a persistent session has discarded with its connection.
+    Unstored,
+}
+
+impl MissedResults {
+    /// Keeps the results from now on. Returns the number that the next one gets.
+    pub(crate) fn begin(&mut self) -> u64 {
+        self.is_keeping = true;
+        self.next_number
+    }
+
+    /// Forgets the results before the number `first`. With `None` it forgets all, and keeps no new ones.
+    pub(crate) fn keep_from(&mut self, first: Option<u64>, context: &mut ListenerContext<'_>) {
+        self.is_keeping = first.is_some();
+        self.remove(context, |_, it| first.is_none_or(|first| it.number < first));
+    }
+
+    /// Whether a record that is published now is kept.
+    pub(crate) fn takes(&self, parts: &Parts<'_>) -> bool {
+        self.is_keeping && parts.origin.is_none() && !parts.retain
+    }
+
+    /// Keeps a result. Returns how many results are given up for lack of memory.
+    pub(crate) fn push(
+        &mut self,
+        record: &Record,
+        parts: &Parts<'_>,
+        context: &mut ListenerContext<'_>,
+    ) -> usize {
+        // A result that has waited on storage would be published again after a crash before this commit.
+        context.worker.commit();
+        let record = context.common.pool.share(record, parts);
+        let bytes_max = (context.common.config.memory_bytes / 16).min(BYTES_MAX);
+        let before = self.results.len();
+        if record.memory_bytes() > bytes_max / 2 {
+            self.remove_topic(record.topic_hash, context);
+        } else {
+            if self.bytes + record.memory_bytes() > bytes_max {
+                // Giving up some more makes the next pass rare.
+                self.shrink_to(bytes_max / 8 * 7 - record.memory_bytes(), context);
+            }
+            self.bytes += record.memory_bytes();
+            *self.topics.entry(record.topic_hash).or_default() += 1;
+            let number = self.next_number;
+            self.next_number += 1;
+            self.results.push_back(Kept { number, record, awaited: context.awaited(), reach: Reach::Heard });
+        }
+        before + 1 - self.results.len()
+    }
+
+    /// Notes how far the result which was just pushed has come yet. Returns false if it is not kept.
+    pub(super) fn defer_count(&mut self, topic: &str, reach: Reach) -> bool {
+        let Some(last) = self.results.back_mut().filter(|it| it.record.topic() == topic.as_bytes()) else {
+            return false;
+        };
+        last.reach = reach;
+        true
+    }
+
+    /// Counts the last result as unheard at once, if it has had no subscriber.
+    pub(crate) fn count_last(&mut self, context: &mut ListenerContext<'_>) {
+        if let Some(last) = self.results.back_mut() {
+            last.count_reach(context);
+        }
+    }
+
+    /// Forgets the results of a topic with a new retained value, which a subscriber would get before them.
+    pub(super) fn on_retained(&mut self, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
+        if !self.results.is_empty() && !parts.payload.is_empty() {
+            self.remove_topic(TopicHash::of(parts.topic), context);
+        }
+    }
+
+    /// Queues the results from the number `first` on that the client lacks.
+    pub(crate) fn deliver(
+        &mut self,
+        first: u64,
+        lack: Lack<'_>,
+        session: &mut Session,
+        context: &mut ListenerContext<'_>,
+    ) {
+        for kept in self.results.iter_mut().filter(|kept| kept.number >= first) {
+            if matches!(lack, Lack::Filters(added) if !kept.matches_any(added)) {
+                continue;
+            }
+            let parts = kept.record.parts();
+            let mut granted = None;
+            let mut identifiers = Vec::new();
+            let mut is_new = true;
+            for (filter, options) in session.filters.matching(parts.topic) {
+                is_new &= matches!(lack, Lack::Filters(added) if added.contains(filter));
+                granted = granted.max(Some(options.qos()));
+                add_identifier(*options, &mut identifiers);
+            }
+            let Some(granted) = granted else { continue };
+            let mut qos = parts.qos().min(granted);
+            let is_lacking = match lack {
+                Lack::Filters(_) => is_new,
+                // A stored record may be a later one of this topic.
+                Lack::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
+                Lack::Unstored => qos == Qos::AtMostOnce,
+            };
+            let is_allowed = context.common.allows(session.identity(), Action::Read, parts.topic);
+            if !is_lacking || !is_allowed {
+                continue;
+            }
+            // The result cannot wait for room on storage, because later records would pass it.
+            if session.queue.stores(qos) && !context.worker.has_room() {
+                qos = Qos::AtMostOnce;
+            }
+            let is_heard = granted >= parts.qos().min(Qos::AtLeastOnce);
+            kept.reach = kept.reach.max(if is_heard { Reach::Heard } else { Reach::Unheard });
+            let delivery = Delivery { record: Rc::clone(&kept.record), qos, retain: false, identifiers };
+            session.deliver(delivery, &parts, kept.awaited, context);
+        }
+    }
+
+    /// Returns the topic of a result that is lost unless a client still gets it.
+    pub(crate) fn awaited_topic(&self) -> Option<&str> {
+        self.results.iter().find(|kept| kept.reach == Reach::Lost).map(|kept| kept.record.parts().topic)
+    }
+
+    pub(crate) fn has_match(&self, filters: &[SmolStr]) -> bool {
+        self.results.iter().any(|kept| kept.matches_any(filters))
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.results.len()
+    }
+
+    /// Spares the last result of each topic if possible, so that a busy topic pushes out no other's command.
+    fn shrink_to(&mut self, bytes: usize, context: &mut ListenerContext<'_>) {
+        self.remove(context, |all, it| all.bytes > bytes && all.topics[&it.record.topic_hash] > 1);
+        self.remove(context, |all, _| all.bytes > bytes);
+    }
+
+    fn remove_topic(&mut self, topic: TopicHash, context: &mut ListenerContext<'_>) {
+        if self.topics.contains_key(&topic) {
+            self.remove(context, |_, it| it.record.topic_hash == topic);
+        }
+    }
+
+    /// Visits the results from the oldest on, and removes those that are `unwanted`.
+    fn remove(&mut self, context: &mut ListenerContext<'_>, unwanted: impl Fn(&Self, &Kept) -> bool) {
+        for mut kept in std::mem::take(&mut self.results) {
+            if unwanted(self, &kept) {
+                self.bytes -= kept.record.memory_bytes();
+                self.topics.entry(kept.record.topic_hash).and_modify(|count| *count -= 1);
+                kept.count_reach(context);
+            } else {
+                self.results.push_back(kept);
+            }
+        }
+        self.topics.retain(|_, count| *count > 0);
+    }
+}
+
+impl Kept {
+    fn matches_any(&self, filters: &[SmolStr]) -> bool {
+        let topic = str::from_utf8(self.record.topic()).unwrap_or_default();
+        filters.iter().any(|filter| matches(filter, topic))
+    }
+
+    /// Counts the result once, if it is unheard or lost.
+    fn count_reach(&mut self, context: &mut ListenerContext<'_>) {
+        self.reach.count(self.record.parts().topic, context);
+        self.reach = Reach::Heard;
+    }
+}
+
+/// The memory of all results, if the listener has plenty: half of what one queue holds.
+const BYTES_MAX: usize = PACKET_BYTES_DEFAULT;

@@ -1,0 +1,14 @@
+//! The way of a record to all that receive it: ingresses, the retained values and the queues of sessions.
+//!
+//! | file | has |
+//! |---|---|
+//! | [`dispatcher`] | the one order of all records, and their copies for the subscribers |
+//! | [`connectors`] | the ingresses and egresses that receive records |
+//! | [`roster`], [`missed_results`] | the subscribers that are expected back, and the results kept for them |
+//! | [`reception`] | the count of results that reach no subscriber |
+
+pub(super) mod connectors;
+pub(super) mod dispatcher;
+pub(super) mod missed_results;
+pub(super) mod reception;
+mod roster;

@@ -1,0 +1,86 @@
+//! Counts the results that miss their subscribers.
+//!
+//! To MQTT, a topic without a subscriber is no fault. But a hub promises that results wait for its sites, so
+//! one that reaches nothing there shows a wrong topic, a missing user or a missing right.
+
+use fogfun_core::admin::{AlarmKind, LostResult};
+
+use crate::config::Qos;
+use crate::listener::access::Action;
+use crate::listener::context::{Common, ListenerContext, quoted};
+use crate::listener::filter_tree::Options;
+use crate::listener::records::record::Parts;
+use crate::listener::sessions::session::Session;
+use crate::listener::sessions::table::Sessions;
+
+/// How far a result has come that no ingress takes. The worst comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    /// The result has QoS 1 or 2, and no client of a hub has got it.
+    Lost,
+    /// At most subscribers with QoS 0 have got it, which may only be watching.
+    Unheard,
+    /// A subscriber has got the result, or finds it retained.
+    Heard,
+}
+
+impl Reach {
+    pub(crate) fn count(self, topic: &str, context: &mut ListenerContext<'_>) {
+        if self == Self::Heard {
+            return;
+        }
+        context.common.status.unheard += 1;
+        topic.clone_into(&mut context.common.status.unheard_topic);
+        if self == Self::Lost {
+            let lost = &mut context.common.lost_results;
+            lost.retain(|earlier| earlier.topic != topic);
+            lost.truncate(LOST_TOPICS_MAX - 1);
+            lost.insert(0, LostResult { topic: topic.to_owned(), at_ms: context.now.as_millis() });
+            let text = format!("a result on {} is lost: it reached no site and no subscriber", quoted(topic));
+            context.worker.event(AlarmKind::ResultsUnheard, &text);
+        }
+    }
+}
+
+pub(super) fn reach_of(
+    result: &Parts<'_>,
+    found: &[(u64, Options)],
+    sessions: &Sessions,
+    common: &Common,
+) -> Reach {
+    let sends_to_sites = common.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
+    // A site that has subscribed already never asks for the retained value.
+    let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
+    let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
+    if must_arrive && !is_received(result.topic, found, sessions, common) {
+        Reach::Lost
+    } else if result.retain || is_heard(result.qos(), found) {
+        Reach::Heard
+    } else {
+        Reach::Unheard
+    }
+}
+
+/// Whether one of these subscribers may read the topic, and is connected or has a queue.
+pub(crate) fn is_received(
+    topic: &str,
+    found: &[(u64, Options)],
+    sessions: &Sessions,
+    common: &Common,
+) -> bool {
+    found.iter().any(|(session_number, options)| {
+        sessions.get(*session_number).is_some_and(|session| {
+            let is_there = session.connection.is_some() || session.queue.stores(options.qos());
+            is_there && common.allows(session.identity(), Action::Read, topic)
+        })
+    })
+}
+
+/// Whether a result with this QoS reaches a subscriber. One with QoS 0 may only be watching, so it counts
+/// only for a result with QoS 0.
+pub(crate) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
+    found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
+}
+
+/// Chosen: more than `status` names, so that the mend of one topic shows the next.
+const LOST_TOPICS_MAX: usize = 16;

@@ -1,0 +1,234 @@
+//! The stored list of the subscribers that are connected. It says which clients get the
+//! [results that they have missed](super::missed_results) because of a start, or because a standby has
+//! stopped.
+//!
+//! A change is written with the next commit that the listener sees coming, after 10 s, or at a stop. A client
+//! that comes and goes between two of these writes nothing.
+//!
+//! To older versions the keys are filters that no ingress has any more. They delete them at their start, so
+//! the list may be stored beside such boards, and is not outdated after one of them has led.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::state::value::to_cbor;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::listener::context::{LAZILY, ListenerContext, SOON};
+use crate::listener::sessions::session::Session;
+use crate::listener::storage_format::{StoredFilter, number_of, roster_key, roster_prefix};
+
+#[derive(Default)]
+pub(crate) struct Roster {
+    /// By the hash of client id and user.
+    clients: BTreeMap<u64, Presence>,
+    /// This is 0 if no egress publishes at the listener, or if storage is damaged.
+    clients_max: usize,
+    /// The clients that storage lacks, or has although they have left.
+    unwritten: BTreeSet<u64>,
+    write_at: Option<Instant>,
+    /// No gap ends before this time.
+    expire_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+enum Presence {
+    /// A downtime or a standby has ended the client's connection, and the client has not subscribed since.
+    Expected(Gap),
+    /// The client was expected, and its further subscriptions still get what they have missed.
+    Returned(Gap),
+    Connected,
+}
+
+/// The results that a client has missed.
+#[derive(Clone, Copy)]
+struct Gap {
+    /// The number of the first result.
+    first: u64,
+    /// The client gets none of them after this time.
+    until: Instant,
+}
+
+impl Roster {
+    /// Reads the stored list. From then on it takes new clients, up to `clients_max`.
+    pub(crate) fn recover(&mut self, clients_max: usize, context: &mut ListenerContext<'_>) -> Option<()> {
+        self.clients_max = clients_max;
+        context.scan(&roster_prefix(), &[], &mut |key, _| {
+            self.clients.insert(number_of(key), Presence::Expected(SINCE_START));
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Adds a client that is known from elsewhere to have been connected before the start.
+    pub(crate) fn inherit(&mut self, session: &Session) {
+        self.set(session, Presence::Expected(SINCE_START));
+    }
+
+    /// Begins the wait for the clients that were connected before the start.
+    pub(crate) fn begin_wait(&mut self, now: Instant) {
+        let until = now + RETURN_TIME;
+        for presence in self.clients.values_mut() {
+            *presence = Presence::Expected(Gap { until, ..SINCE_START });
+        }
+        self.expire_at = Some(until);
+    }
+
+    pub(crate) fn on_subscribed(&mut self, session: &Session) {
+        let presence = self.gap_of(session).map_or(Presence::Connected, Presence::Returned);
+        self.set(session, presence);
+    }
+
+    /// Gives a connected client no more of the results that it has missed.
+    pub(crate) fn owe_nothing(&mut self, session: &Session) {
+        self.set(session, Presence::Connected);
+    }
+
+    /// Begins the wait for a subscriber that misses the results from the number `first` on.
+    pub(crate) fn on_interrupted(&mut self, now: Instant, session: &Session, first: u64) {
+        let until = now + RETURN_TIME;
+        self.set(session, Presence::Expected(Gap { first, until }));
+        self.expire_at.get_or_insert(until);
+    }
+
+    pub(crate) fn on_left(&mut self, session: &Session) {
+        if self.is_subscribed(session) {
+            self.remove(hash_of(session));
+        }
+    }
+
+    /// Ends the gaps whose time is over, and forgets the clients that have stayed away. Returns false if
+    /// nothing was due.
+    pub(crate) fn expire(&mut self, now: Instant) -> bool {
+        if self.expire_at.is_none_or(|due| due > now) {
+            return false;
+        }
+        self.remove_all(|it| matches!(it, Presence::Expected(gap) if gap.until <= now));
+        for presence in self.clients.values_mut() {
+            if presence.gap().is_some_and(|gap| gap.until <= now) {
+                *presence = Presence::Connected;
+            }
+        }
+        self.expire_at = self.gaps().map(|gap| gap.until).min();
+        true
+    }
+
+    /// Writes the changes if it is time.
+    pub(crate) fn advance(&mut self, context: &mut ListenerContext<'_>) {
+        let due = self.write_at.unwrap_or(context.now + LAZILY);
+        while let Some(&hash) = self.unwritten.first()
+            && (due <= context.now || context.worker.uncommitted().is_some())
+            && context.worker.has_room()
+        {
+            self.write(hash, due.saturating_duration_since(context.now), context);
+        }
+        let next = if due <= context.now { context.now + SOON } else { due };
+        self.write_at = (!self.unwritten.is_empty()).then_some(next);
+    }
+
+    /// Writes all changes now, for a stop.
+    pub(crate) fn write_all(&mut self, context: &mut ListenerContext<'_>) {
+        while let Some(&hash) = self.unwritten.first() {
+            self.write(hash, Duration::MIN, context);
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.write_at.into_iter().chain(self.expire_at).min()
+    }
+
+    /// Whether the client gets the results that it has missed.
+    pub(crate) fn is_owed(&self, session: &Session) -> bool {
+        self.gap_of(session).is_some()
+    }
+
+    /// The number of the first result that the client has missed, if it still gets them.
+    pub(crate) fn first_owed_to(&self, session: &Session) -> Option<u64> {
+        self.gap_of(session).map(|gap| gap.first)
+    }
+
+    /// The number of the first result that any client may still get.
+    pub(crate) fn first_owed(&self) -> Option<u64> {
+        self.gaps().map(|gap| gap.first).min()
+    }
+
+    /// The number of clients that have not returned yet.
+    pub(crate) fn expected(&self) -> usize {
+        self.clients.values().filter(|it| matches!(it, Presence::Expected(_))).count()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.clients.is_empty()
+    }
+
+    pub(crate) fn is_subscribed(&self, session: &Session) -> bool {
+        matches!(self.clients.get(&hash_of(session)), Some(Presence::Returned(_) | Presence::Connected))
+    }
+
+    fn gap_of(&self, session: &Session) -> Option<Gap> {
+        self.clients.get(&hash_of(session))?.gap()
+    }
+
+    fn gaps(&self) -> impl Iterator<Item = Gap> {
+        self.clients.values().filter_map(|presence| presence.gap())
+    }
+
+    fn set(&mut self, session: &Session, presence: Presence) {
+        let hash = hash_of(session);
+        if let Some(listed) = self.clients.get_mut(&hash) {
+            *listed = presence;
+            return;
+        }
+        // Starts in quick succession may have filled the list with client ids that never return.
+        if self.clients.len() >= self.clients_max {
+            let is_absent = |it: &Presence| matches!(it, Presence::Expected(_));
+            let Some((&absent, _)) = self.clients.iter().find(|(_, it)| is_absent(it)) else { return };
+            self.remove(absent);
+        }
+        self.clients.insert(hash, presence);
+        self.note_change(hash);
+    }
+
+    fn remove_all(&mut self, is_gone: impl Fn(Presence) -> bool) {
+        let removed: Vec<_> = self.clients.extract_if(.., |_, it| is_gone(*it)).collect();
+        for (hash, _) in removed {
+            self.note_change(hash);
+        }
+    }
+
+    fn remove(&mut self, hash: u64) {
+        self.clients.remove(&hash);
+        self.note_change(hash);
+    }
+
+    /// Notes that a client was added or removed. A second change undoes the first.
+    fn note_change(&mut self, hash: u64) {
+        if !self.unwritten.remove(&hash) {
+            self.unwritten.insert(hash);
+        }
+    }
+
+    fn write(&mut self, hash: u64, delay: Duration, context: &mut ListenerContext<'_>) {
+        self.unwritten.remove(&hash);
+        let value = self.clients.contains_key(&hash).then(|| to_cbor(&StoredFilter::default()));
+        context.write_lazily(roster_key(hash), value, delay);
+    }
+}
+
+impl Presence {
+    fn gap(self) -> Option<Gap> {
+        match self {
+            Self::Expected(gap) | Self::Returned(gap) => Some(gap),
+            Self::Connected => None,
+        }
+    }
+}
+
+fn hash_of(session: &Session) -> u64 {
+    xxh3_64_with_seed(session.user.as_deref().unwrap_or_default().as_bytes(), session.origin)
+}
+
+/// How long a client may take to return (chosen: devices try again within ten seconds, and then slow down).
+const RETURN_TIME: Duration = Duration::from_secs(60);
+/// The gap of a client of before the start. Its time runs only once the listener serves.
+const SINCE_START: Gap = Gap { first: 0, until: Instant::MAX };

@@ -1,0 +1,47 @@
+//! A record on its way to one session.
+
+use std::rc::Rc;
+
+use crate::config::Qos;
+use crate::listener::context::ListenerContext;
+use crate::listener::records::pool::Shared;
+use crate::listener::wire::writer::{Sending, Writer};
+
+/// A record as one session gets it.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    pub(crate) record: Rc<Shared>,
+    pub(crate) qos: Qos,
+    pub(crate) retain: bool,
+    /// The subscription identifiers, as properties on the wire.
+    pub(crate) identifiers: Vec<u8>,
+}
+
+/// Whether the client may have got a record before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Repeat {
+    First,
+    Again,
+}
+
+impl Delivery {
+    /// The memory of the record and its identifiers.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.record.bytes().len() + self.identifiers.len()
+    }
+
+    /// Returns false if the record is too large for the client.
+    pub(crate) fn send(
+        &self,
+        id: Option<u16>,
+        repeat: Repeat,
+        writer: &mut Writer,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        let flags = u8::from(repeat == Repeat::Again) << 3 | (self.qos as u8) << 1 | u8::from(self.retain);
+        let is_sent =
+            writer.publish(&self.record, &Sending { flags, id, identifiers: &self.identifiers }, context);
+        context.common.status.sent += u64::from(is_sent);
+        is_sent
+    }
+}

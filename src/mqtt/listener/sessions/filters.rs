@@ -1,0 +1,341 @@
+//! The filters of one session, and how far each has read the retained values.
+//!
+//! Invariant: a retained value never follows a newer record of its topic. If such a record comes while a
+//! filter is still reading, the value is sent ahead of it, and the reading skips that topic later.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use fogfun_core::limits::Limit;
+use fogfun_core::state::epoch::Epoch;
+use fogfun_core::state::value::to_cbor;
+use smol_str::SmolStr;
+
+use super::delivery::Delivery;
+use super::queue::Queue;
+use crate::codec::cursor::code;
+use crate::codec::fields::{property, put_variable};
+use crate::listener::access::{Action, Identity};
+use crate::listener::context::ListenerContext;
+use crate::listener::filter_tree::{Options, Tree, filter_bytes, is_filter, matches};
+use crate::listener::records::pool::Shared;
+use crate::listener::records::topic_hash::TopicHash;
+use crate::listener::retained::{self, COST_MAX};
+use crate::listener::small_map::SmallMap;
+use crate::listener::storage_format::{StoredFilter, filter_key, retained_key};
+
+#[derive(Debug, Default)]
+pub(crate) struct Filters {
+    session_number: u64,
+    is_persistent: bool,
+    all: SmallMap<SmolStr, Options>,
+    /// The filters that still get retained values.
+    readings: VecDeque<Reading>,
+    /// The new filters whose SUBACK waits for the commit of `unconfirmed_until`.
+    unconfirmed: Vec<SmolStr>,
+    unconfirmed_until: Epoch,
+    memory_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Reading {
+    filter: SmolStr,
+    /// The key behind which the unread values begin.
+    after: Vec<u8>,
+    /// The hashes of the topics behind that key whose values were sent ahead of their turn.
+    sent_ahead: Vec<u64>,
+}
+
+/// The session for which retained values are read.
+pub(crate) struct Subscriber<'a> {
+    pub(crate) identity: Identity<'a>,
+    /// The hash of the client id.
+    pub(crate) origin: u64,
+    pub(super) is_connected: bool,
+    pub(crate) queue: &'a mut Queue,
+}
+
+/// Why a reading of retained values has paused.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Pause {
+    /// The queue is long, or no value is left.
+    Done,
+    /// The turn has arranged a retry.
+    Retry,
+}
+
+impl Filters {
+    pub(crate) fn new(session_number: u64, stored_as: Option<u64>) -> Self {
+        Self { session_number, is_persistent: stored_as.is_some(), ..Self::default() }
+    }
+
+    pub(crate) fn recover(&mut self, stored: StoredFilter<'_>, tree: &mut Tree) {
+        let filter = SmolStr::from(stored.filter);
+        self.add(filter.clone(), Options { bits: stored.options, identifier: stored.identifier }, tree);
+        if let Some(after) = stored.retained_after {
+            let sent_ahead = stored.sent_ahead.unwrap_or_default();
+            self.memory_bytes += size_of_val(sent_ahead.as_slice());
+            self.readings.push_back(Reading { filter, after: after.to_vec(), sent_ahead });
+        }
+    }
+
+    /// Adds or replaces a filter, and returns its reason code. `room` is the memory left for new ones.
+    pub(super) fn subscribe(
+        &mut self,
+        (filter, options): (SmolStr, Options),
+        room: &mut usize,
+        tree: &mut Tree,
+        context: &mut ListenerContext<'_>,
+    ) -> u8 {
+        let is_new = self.all.get(&filter).is_none();
+        if filter.starts_with("$share/") {
+            return code::SHARED_UNSUPPORTED;
+        } else if !is_filter(&filter) {
+            return code::FILTER_INVALID;
+        } else if is_new {
+            let Some(left) = room.checked_sub(filter_bytes(&filter)) else { return code::QUOTA_EXCEEDED };
+            *room = left;
+        }
+        if options.wants_retained(is_new) {
+            if !is_new {
+                self.end_reading_of(&filter);
+            }
+            self.readings.push_back(Reading {
+                filter: filter.clone(),
+                after: Vec::new(),
+                sent_ahead: Vec::new(),
+            });
+        }
+        self.add(filter.clone(), options, tree);
+        self.store(&filter, self.readings.iter().rev().find(|reading| reading.filter == filter), context);
+        if is_new && self.is_persistent {
+            self.forget_confirmed(context);
+            self.unconfirmed.push(filter);
+            self.unconfirmed_until = context.awaited();
+        }
+        options.qos() as u8
+    }
+
+    /// Adds a filter of a declared session. One that the client has set keeps its options.
+    pub(crate) fn declare(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) {
+        let known = self.all.get(filter).copied();
+        let options = known.map_or(Options::OF_DECLARED, Options::queueing);
+        if known != Some(options) {
+            self.add(filter.into(), options, tree);
+            self.store(filter, self.readings.iter().find(|reading| reading.filter == filter), context);
+        }
+    }
+
+    /// Removes a filter, and returns its reason code.
+    pub(crate) fn unsubscribe(
+        &mut self,
+        filter: &str,
+        tree: &mut Tree,
+        context: &mut ListenerContext<'_>,
+    ) -> u8 {
+        if self.all.remove(filter).is_none() {
+            return code::NO_SUBSCRIPTION;
+        }
+        self.memory_bytes -= filter_bytes(filter);
+        self.end_reading_of(filter);
+        self.unconfirmed.retain(|other| other != filter);
+        tree.remove(filter, self.session_number);
+        if self.is_persistent {
+            context.write(filter_key(self.session_number, filter), None);
+        }
+        code::SUCCESS
+    }
+
+    pub(crate) fn remove_all(&self, tree: &mut Tree) {
+        self.all.keys().for_each(|filter| tree.remove(filter, self.session_number));
+    }
+
+    /// The epoch for which a record of this topic must wait, so that it follows the SUBACK of its filter.
+    pub(crate) fn awaited(&mut self, topic: &str, context: &ListenerContext<'_>) -> Epoch {
+        self.forget_confirmed(context);
+        let is_unconfirmed = self.unconfirmed.iter().any(|filter| matches(filter, topic));
+        if is_unconfirmed { self.unconfirmed_until } else { Epoch::default() }
+    }
+
+    /// Adds retained values to the queue while that is short.
+    pub(crate) fn read_retained(
+        &mut self,
+        subscriber: &mut Subscriber<'_>,
+        context: &mut ListenerContext<'_>,
+    ) -> Pause {
+        let mut cost = 0;
+        while let Some(reading) = self.readings.front()
+            && subscriber.queue.is_short()
+        {
+            if cost >= COST_MAX {
+                context.resume_soon();
+                return Pause::Retry;
+            } else if self.is_persistent && !context.has_room() || !context.may_read_page() {
+                return Pause::Retry;
+            }
+            let Some(page) = retained::read_page(&reading.filter, &reading.after, context) else {
+                return Pause::Retry;
+            };
+            cost += page.cost;
+            let is_unsent = |record: &Rc<Shared>| !reading.sent_ahead.contains(&record.topic_hash.0);
+            let mut records: Vec<_> = page.records.into_iter().filter(is_unsent).collect();
+            // A value that waits for its commit would hold up those behind it.
+            records.sort_by_key(|record| context.common.retained.awaited(record));
+            let filter = reading.filter.clone();
+            match page.after {
+                Some(after) => {
+                    self.readings[0].after = after;
+                    self.store(&filter, self.readings.front(), context);
+                }
+                None => self.end_reading(0, context),
+            }
+            for record in records {
+                self.queue_value(&filter, record, subscriber, context);
+            }
+        }
+        if self.readings.is_empty() {
+            self.readings.shrink_to_fit();
+        }
+        Pause::Done
+    }
+
+    /// Queues the retained value of a topic now, for each filter that has not read it yet. Returns whether a
+    /// filter has given up its other values instead, because this has happened too often.
+    pub(super) fn send_ahead(
+        &mut self,
+        topic: &str,
+        subscriber: &mut Subscriber<'_>,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        let value = match retained::read_page(topic, &[], context) {
+            Some(page) if page.records.is_empty() => return false,
+            // A value that cannot be read now is skipped, because it would come too late.
+            page => page.and_then(|mut page| page.records.pop()),
+        };
+        let key = retained_key(topic);
+        let TopicHash(hash) = TopicHash::of(topic);
+        let mut has_given_up = false;
+        for at in (0..self.readings.len()).rev() {
+            let reading = &mut self.readings[at];
+            if key <= reading.after || !matches(&reading.filter, topic) || reading.sent_ahead.contains(&hash)
+            {
+                continue;
+            }
+            let filter = reading.filter.clone();
+            if reading.sent_ahead.len() >= SENT_AHEAD_MAX.get() {
+                has_given_up = true;
+                self.end_reading(at, context);
+            } else {
+                reading.sent_ahead.push(hash);
+                self.memory_bytes += size_of_val(&hash);
+                self.store(&filter, self.readings.get(at), context);
+            }
+            if let Some(value) = &value {
+                self.queue_value(&filter, Rc::clone(value), subscriber, context);
+            }
+        }
+        has_given_up
+    }
+
+    pub(crate) fn matching(&self, topic: &str) -> impl Iterator<Item = (&SmolStr, &Options)> {
+        self.all.iter().filter(move |(filter, _)| matches(filter, topic))
+    }
+
+    pub(crate) fn contains(&self, filter: &str) -> bool {
+        self.all.get(filter).is_some()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn is_reading(&self) -> bool {
+        !self.readings.is_empty()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    fn queue_value(
+        &self,
+        filter: &str,
+        record: Rc<Shared>,
+        subscriber: &mut Subscriber<'_>,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let options = self.all.get(filter).copied().unwrap_or_default();
+        let parts = record.parts();
+        let is_unwanted = options.is_no_local() && parts.origin == Some(subscriber.origin);
+        if is_unwanted || !context.common.allows(subscriber.identity, Action::Read, parts.topic) {
+            return;
+        }
+        let qos = parts.qos().min(options.qos());
+        // The SUBACK of a persistent session waits for a commit, and so does its progress.
+        let awaited =
+            if self.is_persistent { context.awaited() } else { context.common.retained.awaited(&record) };
+        let mut identifiers = Vec::new();
+        add_identifier(options, &mut identifiers);
+        let delivery = Delivery { record, qos, retain: true, identifiers };
+        subscriber.queue.push(delivery, subscriber.is_connected.then_some(awaited), context);
+    }
+
+    fn add(&mut self, filter: SmolStr, options: Options, tree: &mut Tree) {
+        let bytes = filter_bytes(&filter);
+        tree.insert(&filter, self.session_number, options);
+        if self.all.insert(filter, options).is_none() {
+            self.memory_bytes += bytes;
+        }
+    }
+
+    fn forget_confirmed(&mut self, context: &ListenerContext<'_>) {
+        if !self.unconfirmed.is_empty() && context.is_committed(self.unconfirmed_until) {
+            self.unconfirmed = Vec::new();
+        }
+    }
+
+    /// Ends a reading, and stores that.
+    fn end_reading(&mut self, at: usize, context: &mut ListenerContext<'_>) {
+        if let Some(reading) = self.remove_reading(at) {
+            self.store(&reading.filter, None, context);
+        }
+    }
+
+    fn end_reading_of(&mut self, filter: &str) {
+        if let Some(at) = self.readings.iter().position(|reading| reading.filter == filter) {
+            self.remove_reading(at);
+        }
+    }
+
+    fn remove_reading(&mut self, at: usize) -> Option<Reading> {
+        let reading = self.readings.remove(at)?;
+        self.memory_bytes -= size_of_val(reading.sent_ahead.as_slice());
+        Some(reading)
+    }
+
+    fn store(&self, filter: &str, reading: Option<&Reading>, context: &mut ListenerContext<'_>) {
+        if !self.is_persistent {
+            return;
+        }
+        let options = self.all.get(filter).copied().unwrap_or_default();
+        let stored = StoredFilter {
+            filter,
+            options: options.bits,
+            identifier: options.identifier,
+            retained_after: reading.map(|reading| reading.after.as_slice().into()),
+            sent_ahead: reading.map(|reading| reading.sent_ahead.clone()).filter(|all| !all.is_empty()),
+        };
+        context.write(filter_key(self.session_number, filter), Some(to_cbor(&stored)));
+    }
+}
+
+/// Appends the subscription's identifier as a property, if it has one [3.3.4-3].
+pub(crate) fn add_identifier(options: Options, properties: &mut Vec<u8>) {
+    if options.identifier != 0 {
+        properties.push(property::SUBSCRIPTION_ID);
+        put_variable(properties, options.identifier as usize);
+    }
+}
+
+/// The values that one reading sends ahead of their turn. They add 9 KiB to the stored filter (chosen).
+const SENT_AHEAD_MAX: Limit<usize> = Limit { real: 1_024, tiny: 8 };

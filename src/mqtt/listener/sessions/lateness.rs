@@ -1,0 +1,45 @@
+//! Measures how late the records for a connected client are. An absent client is not late, and neither is
+//! one that has vanished while its keep-alive runs out.
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::{QueueKind, QueueStatus};
+use fogfun_core::watch::{Arrivals, Trend};
+
+use super::queue::Queue;
+use crate::listener::context::quoted;
+
+/// Belongs to one connection, so the records of an absence count from the client's return.
+#[derive(Debug, Default)]
+pub(crate) struct Lateness {
+    arrivals: Arrivals,
+    trend: Trend,
+}
+
+impl Lateness {
+    #[inline]
+    pub(crate) fn observe(&mut self, now: Instant, queue: &Queue) {
+        let numbers = queue.unfinished();
+        self.arrivals.observe(now, numbers.end, numbers.is_empty());
+        self.trend.observe(now, numbers.end.saturating_sub(numbers.start) + queue.unnumbered().len() as u64);
+    }
+
+    /// Returns `None` if no record waits. `alive_at` is when the client is last known to have been there.
+    pub(crate) fn status(
+        &self,
+        now: Instant,
+        client_id: &str,
+        queue: &Queue,
+        alive_at: Instant,
+    ) -> Option<QueueStatus> {
+        let numbered = self.arrivals.time_of(queue.unfinished().start);
+        let oldest = numbered.into_iter().chain(queue.unnumbered().oldest_since()).min()?;
+        let name = quoted(client_id);
+        let mut status =
+            self.trend.status(now, (QueueKind::Subscriber, &name), queue.records(), Some(oldest));
+        status.is_behind &= alive_at > oldest + UNDER_WAY_MAX;
+        Some(status)
+    }
+}
+
+/// A packet within this time may have left the client before the record came (chosen).
+const UNDER_WAY_MAX: Duration = Duration::from_secs(10);

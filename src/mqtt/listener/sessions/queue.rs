@@ -1,0 +1,590 @@
+//! The records for one session, and their handshakes.
+//!
+//! ```text
+//! number   settled ……… in flight ……… unsent ……… on storage, some also in memory ……… next
+//! ```
+//! Each record with QoS 1 or 2 has a number, and the packet id 1 + number mod 65,534. A persistent session
+//! stores it until its handshake ends, and reads it back by pages. All other records are only in memory.
+//!
+//! A record with QoS 0 is [unnumbered](super::unnumbered_records), and passes the numbered ones if they wait
+//! for a commit or for the window. Only if one of these has its topic does it get a number, and wait behind
+//! it.
+//!
+//! Invariants:
+//! - A record leaves once the epoch that it awaits is committed, and after the earlier ones of its topic.
+//! - PUBREL leaves once the stored record is emptied. So no crash sends a PUBLISH behind its PUBREL.
+//! - A packet id is used again only when its earlier record is gone from storage.
+//! - A full queue drops its oldest records, but none that is known to be in flight.
+
+use std::collections::VecDeque;
+use std::ops::{ControlFlow, Range};
+
+use fogfun_core::state::epoch::Epoch;
+use fogfun_core::state::key::Kind;
+use fogfun_core::state::value::to_cbor;
+
+use super::delivery::{Delivery, Repeat};
+use super::unnumbered_records::Unnumbered;
+use crate::codec::cursor::{Version, code};
+use crate::codec::fields::kind;
+use crate::config::Qos;
+use crate::listener::context::{LAZILY, ListenerContext, SOON};
+use crate::listener::records::topic_hash::WaitingTopics;
+use crate::listener::storage_format::{PAGE_BYTES, StoredDelivery, number_of, queued_key, session_prefix};
+use crate::listener::wire::writer::{Answer, WINDOW_MAX, Writer};
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// The session's number, if it is persistent.
+    stored_as: Option<u64>,
+    entries: VecDeque<Entry>,
+    /// The memory of the entries, with their records.
+    entry_bytes: usize,
+    /// The topics of the unsent records that have a number, on storage too.
+    topics: WaitingTopics,
+    unnumbered: Unnumbered,
+    flights: VecDeque<Flight>,
+    next: u64,
+    /// The lowest number that the current connection has not sent.
+    unsent: u64,
+    /// Records below this number may have been sent before.
+    dup_below: u64,
+    /// Records below this number are in flight, or were when a connection ended.
+    droppable: u64,
+    /// The highest number that the client has acknowledged.
+    acknowledged: u64,
+    /// The stored records from this number on are committed with `stored_in`, and the others already.
+    uncommitted: u64,
+    stored_in: Epoch,
+    /// Records below this number are finished, as of the commit of `settled_in`.
+    settled: u64,
+    settled_in: Epoch,
+    stored_records: u64,
+    /// The stored entries whose record is gone, and of which only PUBREL is left.
+    stored_releases: u64,
+    stored_bytes: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    number: u64,
+    awaited: Epoch,
+    /// `None` if only PUBREL is left to send.
+    delivery: Option<Delivery>,
+    /// 0 unless the entry is a copy of a stored one.
+    stored_bytes: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Flight {
+    number: u64,
+    /// The kind of packet that the client is to send.
+    expects: u8,
+    stored_bytes: u32,
+}
+
+impl Queue {
+    /// `first` is the number of the first record, unless a start finds stored ones.
+    pub(crate) fn new(stored_as: Option<u64>, first: u64) -> Self {
+        Self { stored_as, next: first, unsent: first, settled: first, ..Self::default() }
+    }
+
+    /// Counts a stored record at a start, in ascending order. Any of them may have been sent.
+    pub(crate) fn recover(&mut self, number: u64, value: &[u8]) {
+        if self.stored_records == 0 {
+            self.unsent = number;
+            self.settled = number;
+        }
+        self.next = number + 1;
+        self.dup_below = number + 1;
+        self.topics.forget_below(self.next);
+        self.stored_records += 1;
+        self.stored_releases += u64::from(is_release(value));
+        self.stored_bytes += u64::from(stored_bytes_of(value));
+    }
+
+    pub(crate) fn next_number(&self) -> u64 {
+        self.next
+    }
+
+    pub(crate) fn stores(&self, qos: Qos) -> bool {
+        self.stored_as.is_some() && qos != Qos::AtMostOnce
+    }
+
+    /// Adds a record that leaves after `awaited`, which is `None` if the client is absent.
+    pub(crate) fn push(
+        &mut self,
+        delivery: Delivery,
+        awaited: Option<Epoch>,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let topic = delivery.record.topic_hash;
+        let front = self.first_unsent();
+        if delivery.qos == Qos::AtMostOnce {
+            let Some(awaited) = awaited else { return };
+            if front == self.next || !self.topics.contains(topic, front) {
+                return self.unnumbered.push(delivery, self.next, awaited, context);
+            }
+        }
+        let number = self.next;
+        self.next += 1;
+        let stored_bytes = self.store(number, &delivery, context);
+        let Some(awaited) = awaited else { return self.topics.forget_below(self.next) };
+        self.topics.insert(topic, number, front);
+        if stored_bytes == 0 || self.entry_bytes < COPIES_BYTES_MAX {
+            let entry = Entry { number, awaited, delivery: Some(delivery), stored_bytes };
+            self.entry_bytes += entry.memory_bytes();
+            self.entries.push_back(entry);
+        }
+    }
+
+    /// Sends what may leave, while the socket has room. Returns how many records had expired or were too
+    /// large for the client.
+    pub(crate) fn send(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
+        let mut discarded = 0;
+        while writer.has_room() {
+            // This may find that the first unsent records were dropped, so it comes before the comparison.
+            let is_ready = self.is_ready(writer, context);
+            let precedes = self.unnumbered.first_precedes(context.common.committed);
+            let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
+            let is_sent = if !is_unnumbered_first
+                && is_ready
+                && let Some(entry) = self.entries.pop_front()
+            {
+                self.entry_bytes -= entry.memory_bytes();
+                self.send_entry(&entry, writer, context)
+            } else if let Some(delivery) = self.unnumbered.pop(context.common.committed) {
+                !delivery.record.is_expired(context.now)
+                    && delivery.send(None, Repeat::First, writer, context)
+            } else {
+                break;
+            };
+            discarded += u64::from(!is_sent);
+        }
+        self.unnumbered.shrink();
+        if self.entries.is_empty() {
+            self.entries.shrink_to(4);
+        }
+        if self.first_unsent() == self.next {
+            self.topics.clear();
+        }
+        if self.flights.is_empty() {
+            self.flights.shrink_to(4);
+        }
+        discarded
+    }
+
+    /// Gives up the records whose acknowledgement the client has skipped, once their packet ids or their
+    /// places in the window are needed. Some devices never acknowledge a record that exceeds their buffer.
+    /// Returns how many.
+    pub(super) fn give_up_skipped(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
+        let acknowledged = self.acknowledged;
+        let needed = self.first_unsent() + WINDOW_MAX as u64;
+        // The window of MQTT 5 is the client's own, and must not be exceeded.
+        let needs_window = writer.version != Version::V5 && self.flights.len() >= writer.window;
+        let is_in_the_way = |flight: &mut Flight| {
+            let holds_id = flight.number < acknowledged && needed >= flight.number + PACKET_IDS;
+            let is_long_skipped =
+                flight.expects == kind::PUBACK && acknowledged >= flight.number + LATER_ACKS_MIN;
+            holds_id || needs_window && is_long_skipped
+        };
+        let mut count = 0;
+        while let Some(mut flight) = self.flights.pop_front_if(is_in_the_way) {
+            count += u64::from(flight.expects != kind::PUBCOMP);
+            if flight.expects == kind::PUBREC {
+                flight = self.release(flight, writer, context);
+            }
+            self.delete(flight.number, flight.stored_bytes, context);
+        }
+        count
+    }
+
+    /// Handles PUBACK, PUBREC or PUBCOMP.
+    pub(super) fn on_ack(
+        &mut self,
+        ack: u8,
+        id: u16,
+        reason: u8,
+        writer: &mut Writer,
+        context: &mut ListenerContext<'_>,
+    ) {
+        let first = self.flights.front().map_or(0, |flight| flight.number);
+        let number = first + (u64::from(id) - 1 + PACKET_IDS - first % PACKET_IDS) % PACKET_IDS;
+        let at = self.flights.binary_search_by_key(&number, |flight| flight.number).ok();
+        let at = if id == id_of(number) { at } else { None };
+        let is_received = ack == kind::PUBREC && reason < code::FAILURE;
+        match at.map(|at| (at, self.flights[at])) {
+            Some((at, flight)) if is_received && flight.expects != kind::PUBACK => {
+                self.flights[at] = self.release(flight, writer, context);
+            }
+            Some((at, flight)) if flight.expects == ack => {
+                self.flights.remove(at);
+                self.acknowledged = self.acknowledged.max(flight.number);
+                self.delete(flight.number, flight.stored_bytes, context);
+            }
+            // A PUBREL would free the id of a record that is still to be sent again.
+            None if is_received && self.unsent >= self.dup_below => {
+                writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id, code::ID_NOT_FOUND), context);
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets what is only in memory. The next connection begins with the records in flight [4.4.0-1].
+    pub(super) fn on_disconnected(&mut self) {
+        self.unsent = self.flights.front().map_or(self.unsent, |flight| flight.number);
+        self.entries = VecDeque::new();
+        self.flights = VecDeque::new();
+        self.unnumbered = Unnumbered::default();
+        self.topics.forget_below(self.next);
+        self.entry_bytes = 0;
+    }
+
+    /// Notes that the absent client has lost its state. It gets each stored record as a new one, and no
+    /// PUBREL for those that it had taken.
+    pub(crate) fn forget_handshakes(&mut self) {
+        self.dup_below = 0;
+        self.droppable = 0;
+    }
+
+    /// Drops the oldest records in memory until the rest takes `bytes_max`. Returns how many are lost.
+    pub(super) fn drop_from_memory(&mut self, bytes_max: usize) -> u64 {
+        self.forget_copies();
+        let mut dropped = 0;
+        while self.entry_bytes() > bytes_max {
+            let precedes = self.unnumbered.first_precedes(ANY_EPOCH);
+            let is_oldest = |entry: &mut Entry| precedes.is_none_or(|number| entry.number < number);
+            match self.entries.pop_front_if(is_oldest) {
+                Some(entry) => self.entry_bytes -= entry.memory_bytes(),
+                None => drop(self.unnumbered.pop(ANY_EPOCH)),
+            }
+            dropped += 1;
+        }
+        self.unnumbered.shrink();
+        self.entries.shrink_to(self.entries.len() + self.entries.len() / 4);
+        dropped
+    }
+
+    /// Drops the oldest stored records until the rest takes `bytes_max`, or a slice of them. Returns how
+    /// many.
+    pub(super) fn drop_from_storage(&mut self, bytes_max: u64, context: &mut ListenerContext<'_>) -> u64 {
+        let mut excess = self.stored_bytes.saturating_sub(bytes_max);
+        let mut oldest = Vec::new();
+        self.scan(self.droppable.max(self.unsent), context, &mut |number, value| {
+            if excess == 0 || oldest.len() >= DROPPED_AT_ONCE {
+                return ControlFlow::Break(());
+            }
+            if let Ok(StoredDelivery { record: Some(_), qos, .. }) = minicbor::decode(value) {
+                excess = excess.saturating_sub(stored_bytes_of(value).into());
+                oldest.push((number, stored_bytes_of(value), qos == Qos::ExactlyOnce as u8));
+            }
+            ControlFlow::Continue(())
+        });
+        for &(number, stored_bytes, has_release) in &oldest {
+            // The client may hold the packet id since before the start, and would take a later record for it.
+            if has_release && number < self.dup_below {
+                self.empty(number, stored_bytes, context);
+            } else {
+                self.delete(number, stored_bytes, context);
+            }
+            self.droppable = number + 1;
+        }
+        self.forget_copies();
+        oldest.len() as u64
+    }
+
+    /// Whether the next record waits for a commit.
+    pub(crate) fn awaits_commit(&self, context: &ListenerContext<'_>) -> bool {
+        let waits = |entry: &Entry| !context.is_committed(entry.awaited.max(self.settled_in));
+        self.entries.front().is_some_and(waits) || self.unnumbered.awaits_commit(context)
+    }
+
+    /// Whether the next record is on storage, and could not be read.
+    pub(super) fn is_unread(&self) -> bool {
+        self.stored_as.is_some() && self.unsent < self.entries.front().map_or(self.next, |entry| entry.number)
+    }
+
+    /// Whether so little waits that a page of retained values may follow.
+    pub(crate) fn is_short(&self) -> bool {
+        self.entry_bytes() < PAGE_BYTES
+            && self.stored_records <= (self.flights.len() + self.entries.len()) as u64
+    }
+
+    /// The records that are unsent or in flight.
+    pub(crate) fn records(&self) -> u64 {
+        let unstored = self.entries.iter().filter(|entry| entry.stored_bytes == 0).count();
+        let flights = if self.stored_as.is_some() { 0 } else { self.flights.len() };
+        self.stored_records.saturating_sub(self.stored_releases)
+            + (unstored + flights + self.unnumbered.len()) as u64
+    }
+
+    /// The numbers from the oldest record that the client has yet to acknowledge, up to the next record. A
+    /// record whose acknowledgement it has skipped holds up nothing, and does not count.
+    pub(super) fn unfinished(&self) -> Range<u64> {
+        let skipped = self.flights.partition_point(|flight| flight.number < self.acknowledged);
+        self.flights.get(skipped).map_or_else(|| self.first_unsent(), |flight| flight.number)..self.next
+    }
+
+    pub(crate) fn unnumbered(&self) -> &Unnumbered {
+        &self.unnumbered
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+            && self.flights.is_empty()
+            && self.stored_records == 0
+            && self.unnumbered.len() == 0
+    }
+
+    /// The memory of the entries, with their records.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.entry_bytes + self.unnumbered.entry_bytes()
+    }
+
+    /// The memory of the queue without its records, which are shared.
+    pub(super) fn own_bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<Entry>()
+            + self.flights.capacity() * size_of::<Flight>()
+            + self.topics.memory_bytes()
+            + self.unnumbered.own_bytes()
+    }
+
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    /// The number of the first numbered record that may still have to leave, or else of the next one.
+    fn first_unsent(&self) -> u64 {
+        if self.is_unread() {
+            self.unsent
+        } else {
+            self.entries.front().map_or(self.next, |entry| entry.number)
+        }
+    }
+
+    /// Stores a record, unless it is only to be in memory. Returns its stored bytes.
+    fn store(&mut self, number: u64, delivery: &Delivery, context: &mut ListenerContext<'_>) -> u32 {
+        if delivery.qos == Qos::AtMostOnce {
+            return 0;
+        }
+        let Some(session_number) = self.stored_as else {
+            return 0;
+        };
+        let value = to_cbor(&StoredDelivery {
+            record: Some(delivery.record.bytes().into()),
+            qos: delivery.qos as u8,
+            retain: delivery.retain,
+            identifiers: &delivery.identifiers,
+            served: None,
+        });
+        let stored_bytes = stored_bytes_of(&value);
+        self.stored_records += 1;
+        self.stored_bytes += u64::from(stored_bytes);
+        context.write(queued_key(session_number, number), Some(value));
+        if context.is_committed(self.stored_in) {
+            self.uncommitted = number;
+        }
+        self.stored_in = context.awaited();
+        stored_bytes
+    }
+
+    fn is_ready(&mut self, writer: &Writer, context: &mut ListenerContext<'_>) -> bool {
+        if self.is_unread() && (!context.may_read_page() || self.read_page(context).is_none()) {
+            return false;
+        }
+        let Some(entry) = self.entries.front().filter(|entry| context.is_committed(entry.awaited)) else {
+            return false;
+        };
+        if entry.delivery.as_ref().is_some_and(|delivery| delivery.qos == Qos::AtMostOnce) {
+            return true;
+        }
+        let oldest = self.flights.front().map_or(entry.number, |flight| flight.number);
+        if self.flights.len() >= writer.window || entry.number >= oldest + PACKET_IDS {
+            return false;
+        }
+        if self.stored_as.is_some() && entry.number >= self.settled + PACKET_IDS {
+            context.worker.commit();
+            self.settled = oldest;
+            self.settled_in = context.awaited();
+        }
+        context.is_committed(self.settled_in)
+    }
+
+    /// Returns false if the record is discarded instead.
+    fn send_entry(&mut self, entry: &Entry, writer: &mut Writer, context: &mut ListenerContext<'_>) -> bool {
+        let Entry { number, stored_bytes, .. } = *entry;
+        let Some(delivery) = &entry.delivery else {
+            // This client has never had the record.
+            if number >= self.dup_below {
+                self.delete(number, stored_bytes, context);
+                self.pass(number, None);
+                return true;
+            }
+            writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id_of(number), code::SUCCESS), context);
+            self.pass(number, Some(Flight { number, expects: kind::PUBCOMP, stored_bytes }));
+            return true;
+        };
+        let id = (delivery.qos != Qos::AtMostOnce).then(|| id_of(number));
+        let is_dup = id.is_some() && number < self.dup_below;
+        let was_in_flight = id.is_some() && number < self.droppable;
+        let repeat = if is_dup { Repeat::Again } else { Repeat::First };
+        let is_sent = (was_in_flight || !delivery.record.is_expired(context.now))
+            && delivery.send(id, repeat, writer, context);
+        let expects = if delivery.qos == Qos::ExactlyOnce { kind::PUBREC } else { kind::PUBACK };
+        let flight = Flight { number, expects, stored_bytes };
+        let flight = match id {
+            None => None,
+            Some(_) if is_sent => Some(flight),
+            Some(_) if is_dup && expects == kind::PUBREC => Some(self.release(flight, writer, context)),
+            Some(_) => {
+                self.delete(number, stored_bytes, context);
+                None
+            }
+        };
+        self.pass(number, flight);
+        is_sent
+    }
+
+    /// Notes that the connection is past this record.
+    fn pass(&mut self, number: u64, flight: Option<Flight>) {
+        self.flights.extend(flight);
+        self.unsent = number + 1;
+        self.dup_below = self.dup_below.max(self.unsent);
+        self.droppable = self.droppable.max(self.unsent);
+    }
+
+    /// Sends PUBREL, and returns the flight that waits for PUBCOMP.
+    fn release(
+        &mut self,
+        mut flight: Flight,
+        writer: &mut Writer,
+        context: &mut ListenerContext<'_>,
+    ) -> Flight {
+        if flight.expects == kind::PUBREC {
+            flight.stored_bytes = self.empty(flight.number, flight.stored_bytes, context);
+        }
+        let awaited = self.stored_as.map_or(Epoch::default(), |_| context.awaited());
+        writer.answer(awaited, Answer::new(kind::PUBREL, id_of(flight.number), code::SUCCESS), context);
+        Flight { expects: kind::PUBCOMP, ..flight }
+    }
+
+    /// Removes the record from its stored entry. Returns the entry's new size.
+    fn empty(&mut self, number: u64, stored_bytes: u32, context: &mut ListenerContext<'_>) -> u32 {
+        let Some(session_number) = self.stored_as else { return 0 };
+        let value = to_cbor(&StoredDelivery::default());
+        let left = stored_bytes_of(&value);
+        self.stored_releases += u64::from(stored_bytes != RELEASE_BYTES);
+        self.stored_bytes = self.stored_bytes.saturating_sub(stored_bytes.into()) + u64::from(left);
+        context.write(queued_key(session_number, number), Some(value));
+        left
+    }
+
+    fn delete(&mut self, number: u64, stored_bytes: u32, context: &mut ListenerContext<'_>) {
+        let Some(session_number) = self.stored_as else { return };
+        // Damaged storage may return other records than were counted.
+        self.stored_records = self.stored_records.saturating_sub(1);
+        self.stored_releases = self.stored_releases.saturating_sub((stored_bytes == RELEASE_BYTES).into());
+        self.stored_bytes = self.stored_bytes.saturating_sub(stored_bytes.into());
+        // A release that a crash brings back only repeats a PUBREL.
+        let delay = if stored_bytes == RELEASE_BYTES { LAZILY } else { SOON };
+        context.write_lazily(queued_key(session_number, number), None, delay);
+    }
+
+    /// Removes the entries that can be read again.
+    fn forget_copies(&mut self) {
+        self.entries.retain(|entry| entry.stored_bytes == 0);
+        self.entry_bytes = self.entries.iter().map(Entry::memory_bytes).sum();
+    }
+
+    /// Reads the stored records that precede the entries in memory, or a page of them.
+    fn read_page(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
+        let end = self.entries.front().map_or(self.next, |entry| entry.number);
+        let pool = context.common.pool.clone();
+        let all_so_far = context.awaited();
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        self.scan(self.unsent, context, &mut |number, value| {
+            if number >= end || bytes >= PAGE_BYTES {
+                return ControlFlow::Break(());
+            }
+            bytes += value.len() + size_of::<Entry>();
+            // A value that cannot be decoded leaves as a PUBREL, which ends its handshake.
+            let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
+            let delivery = stored.record.and_then(|bytes| pool.load(bytes)).map(|record| Delivery {
+                record,
+                qos: if stored.qos == Qos::AtLeastOnce as u8 { Qos::AtLeastOnce } else { Qos::ExactlyOnce },
+                retain: stored.retain,
+                identifiers: stored.identifiers.to_vec(),
+            });
+            let awaited = match delivery {
+                None => all_so_far,
+                Some(_) if number < self.uncommitted => Epoch::default(),
+                Some(_) => self.stored_in,
+            };
+            page.push(Entry { number, awaited, delivery, stored_bytes: stored_bytes_of(value) });
+            ControlFlow::Continue(())
+        })?;
+        self.unsent = page.first().map_or(end, |entry| entry.number);
+        // If the page is the whole queue, its topics are known again.
+        if end == self.next && bytes < PAGE_BYTES {
+            self.topics.clear();
+        }
+        for entry in page.into_iter().rev() {
+            if let Some(delivery) = &entry.delivery {
+                self.topics.insert(delivery.record.topic_hash, entry.number, self.unsent);
+            }
+            self.entry_bytes += entry.memory_bytes();
+            self.entries.push_front(entry);
+        }
+        Some(())
+    }
+
+    fn scan(
+        &self,
+        from: u64,
+        context: &mut ListenerContext<'_>,
+        visit: &mut dyn FnMut(u64, &[u8]) -> ControlFlow<()>,
+    ) -> Option<()> {
+        let session_number = self.stored_as?;
+        let after = from.checked_sub(1).map(|before| queued_key(session_number, before)).unwrap_or_default();
+        context.scan(&session_prefix(Kind::Queued, session_number), &after, &mut |key, value| {
+            visit(number_of(key), value)
+        })
+    }
+}
+
+impl Entry {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.delivery.as_ref().map_or(0, Delivery::memory_bytes)
+    }
+}
+
+fn id_of(number: u64) -> u16 {
+    u16::try_from(1 + number % PACKET_IDS).unwrap_or(u16::MAX)
+}
+
+/// Whether a stored entry has lost its record, so that only PUBREL is left.
+pub(crate) fn is_release(value: &[u8]) -> bool {
+    stored_bytes_of(value) == RELEASE_BYTES
+}
+
+/// The bytes of a value and its key.
+fn stored_bytes_of(value: &[u8]) -> u32 {
+    u32::try_from(19 + value.len()).unwrap_or(u32::MAX)
+}
+
+/// A record that is dropped need not be committed.
+const ANY_EPOCH: Epoch = Epoch(u64::MAX);
+/// The bytes of a stored entry without its record.
+const RELEASE_BYTES: u32 = 24;
+/// Some clients cannot take the packet id 65,535.
+const PACKET_IDS: u64 = 65_534;
+/// The packet id that no record has.
+pub(crate) const UNUSED_ID: u16 = u16::MAX;
+const _: () = assert!(PACKET_IDS < UNUSED_ID as u64);
+/// Beyond this many bytes in memory, a stored record is read back when its turn comes.
+const COPIES_BYTES_MAX: usize = 256 * 1024;
+/// The stored records that one call drops, which bounds its part of a frame.
+const DROPPED_AT_ONCE: usize = 1_024;
+/// The later records that a client must have acknowledged, before an earlier one counts as skipped (chosen).
+const LATER_ACKS_MIN: u64 = 100;

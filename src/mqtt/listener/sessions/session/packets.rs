@@ -1,0 +1,274 @@
+//! Handles the packets of a session's client. An answer waits for the commit of what it claims:
+//!
+//! | answer | waits |
+//! |---|---|
+//! | PUBACK, PUBREC | for the record's effects, its copies for persistent sessions, and its retained value |
+//! | PUBCOMP, PUBREL, SUBACK, UNSUBACK | if the session is persistent |
+//! | CONNACK | if a stored session with its client id has ended, or a declared one begins anew |
+//! | PINGRESP | never |
+
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::state::epoch::Epoch;
+use smol_str::SmolStr;
+
+use super::{Allowance, SMALL_SESSION_BYTES, Session, Step};
+use crate::codec::cursor::{Refusal, Version, code, refuse};
+use crate::codec::fields::kind;
+use crate::config::Qos;
+use crate::listener::access::Action;
+use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::filter_tree::{Options, Tree};
+use crate::listener::records::record::Record;
+use crate::listener::sessions::interrupted_records::Fingerprint;
+use crate::listener::sessions::queue::UNUSED_ID;
+use crate::listener::wire::reader::{Packet, Publish};
+use crate::listener::wire::writer::Answer;
+
+impl Session {
+    /// Handles one packet, or lets one PUBLISH that waits go on.
+    pub(in crate::listener) fn step(
+        &mut self,
+        allowance: Allowance,
+        tree: &mut Tree,
+        context: &mut ListenerContext<'_>,
+    ) -> Result<Step, Refusal> {
+        let Some(connection) = self.connection.as_deref_mut() else { return Ok(Step::Done) };
+        let has_quota = connection.writer.unanswered() < context.common.config.receive_maximum.into();
+        if connection.has_waiting()
+            && allowance.may_publish
+            && has_quota
+            && context.worker.is_intake_open()
+            && let Some(publish) = connection.pop_waiting(context)
+        {
+            return self.on_publish(publish, context);
+        }
+        let dropped = connection.unblock(allowance.waiting, context);
+        if dropped > 0 {
+            self.note_unpassed(dropped, "the node accepts no records", context);
+            return Ok(Step::Again);
+        }
+        if connection.is_throttled {
+            match context.common.retained.congested_until(context.now) {
+                Some(until) => context.retry_at(until),
+                None => connection.is_throttled = false,
+            }
+        }
+        match connection.next(context.now, allowance.waiting)? {
+            None if connection.is_over(context.now, allowance.waiting) => return Ok(Step::Left),
+            None => return Ok(Step::Done),
+            Some(Packet::Publish(publish)) => {
+                if publish.qos == Qos::AtMostOnce {
+                    connection.uses_qos_0 = true;
+                    if !connection.holds(publish.topic) {
+                        return Ok(Step::Relay(publish));
+                    }
+                }
+                // Some devices repeat a record each second, on the same connection. One PUBACK answers all.
+                if !publish.is_dup || !connection.has_copy_of(&publish) {
+                    connection.push_waiting(context.now, publish);
+                } else {
+                    context.common.status.repeats += 1;
+                }
+            }
+            // The damaged storage may hold the id, so the client must release it again after the repair.
+            Some(Packet::Ack { kind: kind::PUBREL, .. }) if context.common.is_damaged => {}
+            Some(Packet::Ack { kind: kind::PUBREL, id, .. }) => {
+                let held = self.unreleased.release(id, context);
+                if held.is_some() {
+                    connection.forget_waiting(id);
+                }
+                let waits = self.is_persistent || held.is_some_and(|held| held.is_repeated);
+                let answer =
+                    Answer::new(kind::PUBCOMP, id, held.map_or(code::ID_NOT_FOUND, |_| code::SUCCESS));
+                connection.writer.answer(
+                    if waits { context.awaited() } else { Epoch::default() },
+                    answer,
+                    context,
+                );
+            }
+            Some(Packet::Ack { kind: kind::PUBCOMP, id: UNUSED_ID, .. }) => return Ok(Step::Alive),
+            Some(Packet::Ack { kind, id, reason }) => {
+                self.queue.on_ack(kind, id, reason, &mut connection.writer, context)
+            }
+            Some(Packet::Subscribe { id, filters }) => {
+                return Ok(Step::Subscribed(self.subscribe(id, filters, allowance.room, tree, context)));
+            }
+            Some(Packet::Unsubscribe { id, filters }) => {
+                let named = filters.iter().map(|(filter, _)| filter);
+                let is_removed = |filter: &&SmolStr| self.filters.contains(filter) && !self.declares(filter);
+                let removed = named.filter(is_removed).cloned().collect();
+                let reasons =
+                    filters.iter().map(|(filter, _)| self.unsubscribe(filter, tree, context)).collect();
+                self.answer_filters(Answer { reasons, ..Answer::new(kind::UNSUBACK, id, 0) }, context);
+                return Ok(Step::Unsubscribed(removed));
+            }
+            Some(Packet::Ping) => {
+                connection.writer.answer(Epoch::default(), Answer::new(kind::PINGRESP, 0, 0), context)
+            }
+            Some(Packet::Disconnect { reason, expiry_s }) => {
+                if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
+                    return refuse(code::PROTOCOL_ERROR, "a session expiry at the end of a clean session");
+                }
+                self.expiry_s =
+                    expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
+                self.will.take_if(|_| reason == code::SUCCESS);
+                return Ok(Step::Left);
+            }
+        }
+        Ok(Step::Again)
+    }
+
+    /// Checks that the client may write the record's topic, and also its response topic, on which another
+    /// client would answer for it. Counts the record otherwise.
+    pub(in crate::listener) fn may_publish(
+        &self,
+        record: &Record,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        if context.common.access.is_none() {
+            return true;
+        }
+        let parts = record.parts();
+        // The dispatcher refuses these topics to all clients.
+        if parts.topic.starts_with('$') {
+            return true;
+        }
+        let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
+        let Some(topic) = topics.find(|topic| !context.common.allows(self.identity(), Action::Write, topic))
+        else {
+            return true;
+        };
+        let login = self
+            .user
+            .as_deref()
+            .map_or_else(|| "no login".to_owned(), |user| format!("the user {}", quoted(user)));
+        let text = format!(
+            "{}, with {login}, may not write {}, so its record is dropped",
+            self.name(),
+            quoted(topic)
+        );
+        context.refuse(AlarmKind::RecordForbidden, 1, &text);
+        context.common.status.forbidden += 1;
+        if let Some(notes) = context.common.notes.get_mut(&self.id) {
+            notes.forbidden_topic = Some(topic.to_owned());
+        }
+        false
+    }
+
+    /// Answers a PUBLISH, once all that has happened so far is committed.
+    pub(in crate::listener) fn acknowledge(
+        &mut self,
+        publish: &Publish,
+        reason: u8,
+        context: &mut ListenerContext<'_>,
+    ) {
+        if publish.qos == Qos::AtMostOnce {
+            return;
+        }
+        let Some(connection) = &mut self.connection else {
+            return;
+        };
+        let kind = if publish.qos == Qos::AtLeastOnce { kind::PUBACK } else { kind::PUBREC };
+        // A failure ends the handshake [4.3.3-9].
+        if kind == kind::PUBREC && reason >= code::FAILURE && connection.writer.version == Version::V5 {
+            self.unreleased.release(publish.id, context);
+        }
+        connection.writer.answer(
+            context.awaited(),
+            Answer { hash: publish.hash, ..Answer::new(kind, publish.id, reason) },
+            context,
+        );
+    }
+
+    fn on_publish(&mut self, publish: Publish, context: &mut ListenerContext<'_>) -> Result<Step, Refusal> {
+        if publish.qos != Qos::ExactlyOnce {
+            return Ok(Step::Publish(publish));
+        }
+        self.uses_qos_2 = true;
+        let fingerprint = if self.declared.is_some() { Fingerprint::of(&publish) } else { None };
+        if !self.unreleased.hold(&publish, fingerprint, context) {
+            context.common.status.repeats += 1;
+            context.common.status.repeats_without_dup += u64::from(!publish.is_dup);
+            self.acknowledge(&publish, code::SUCCESS, context);
+            return Ok(Step::Again);
+        }
+        // A resumed session may bring more than it is allowed, and would return with the same for ever.
+        let knows_maximum =
+            self.connection.as_ref().is_some_and(|it| it.writer.version == Version::V5 && !it.is_resumed);
+        if knows_maximum && self.unreleased.count() > usize::from(context.common.config.receive_maximum) {
+            self.unreleased.release(publish.id, context);
+            return refuse(
+                code::RECEIVE_MAXIMUM_EXCEEDED,
+                "more unreleased records than the Receive Maximum",
+            );
+        }
+        Ok(Step::Publish(publish))
+    }
+
+    /// Returns the filters that are new.
+    fn subscribe(
+        &mut self,
+        id: u16,
+        filters: Vec<(SmolStr, Options)>,
+        mut room: usize,
+        tree: &mut Tree,
+        context: &mut ListenerContext<'_>,
+    ) -> Vec<SmolStr> {
+        let of_bridge = if self.connection.as_ref().is_some_and(|connection| connection.is_bridge) {
+            Options::OF_BRIDGE
+        } else {
+            0
+        };
+        // A device needs few filters, and gets them even if others have filled the memory.
+        room = room.max(SMALL_SESSION_BYTES.saturating_sub(self.filters.memory_bytes()));
+        let mut reasons = Vec::with_capacity(filters.len());
+        let mut added = Vec::new();
+        for (filter, options) in filters {
+            let is_new = !self.filters.contains(&filter);
+            let options = Options { bits: options.bits | of_bridge, ..options };
+            let options = if self.declares(&filter) { options.queueing() } else { options };
+            let options = self.declared.as_ref().map_or(options, |it| options.at_most(it.qos_max));
+            let reason = self.filters.subscribe((filter.clone(), options), &mut room, tree, context);
+            if reason >= code::FAILURE && reasons.last() != Some(&reason) {
+                let text = format!("{} cannot subscribe to {}", self.name(), quoted(&filter));
+                match reason {
+                    code::QUOTA_EXCEEDED => {
+                        context.event(AlarmKind::ListenerMemory, &format!("{text}: memory is full"))
+                    }
+                    _ => context
+                        .event(AlarmKind::FilterRefused, &format!("{text}, which is invalid or shared")),
+                }
+            }
+            reasons.push(reason);
+            if is_new && reason < code::FAILURE {
+                added.push(filter);
+            }
+        }
+        self.answer_filters(Answer { reasons: reasons.into(), ..Answer::new(kind::SUBACK, id, 0) }, context);
+        // The retained values precede what the client's next packets cause.
+        self.read_retained(context);
+        added
+    }
+
+    fn unsubscribe(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) -> u8 {
+        if self.declares(filter) {
+            code::NOT_AUTHORIZED
+        } else {
+            self.filters.unsubscribe(filter, tree, context)
+        }
+    }
+
+    fn declares(&self, filter: &str) -> bool {
+        self.declared.as_ref().is_some_and(|declared| declared.topics.iter().any(|topic| topic == filter))
+    }
+
+    fn answer_filters(&mut self, answer: Answer, context: &mut ListenerContext<'_>) {
+        if let Some(connection) = &mut self.connection {
+            connection.writer.answer(
+                if self.is_persistent { context.awaited() } else { Epoch::default() },
+                answer,
+                context,
+            );
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! All client sessions, the lists of those that need a turn, and the sums of what they take.
+//!
+//! Invariant: a session that has changed is *touched*, and gets a turn before the listener's call ends. So no
+//! packet and no commit visits a session that it does not concern.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use fogfun_core::connector::io::ConnectionNumber;
+use smol_str::SmolStr;
+
+use super::connection::Connection;
+use super::session::Session;
+use crate::listener::config::STALL_MIN;
+use crate::listener::context::ListenerContext;
+
+#[derive(Default)]
+pub(crate) struct Sessions {
+    /// By session number.
+    all: BTreeMap<u64, Box<Slot>>,
+    by_id: BTreeMap<SmolStr, u64>,
+    by_connection: BTreeMap<ConnectionNumber, u64>,
+    touched: VecDeque<u64>,
+    /// The sessions that wait for a commit.
+    awaiting: Vec<u64>,
+    /// The sessions that are [blocked](Client::is_blocked).
+    blocked: Vec<u64>,
+    usage: Usage,
+    persistent: usize,
+}
+
+pub(crate) struct Slot {
+    pub(crate) session: Session,
+    /// The session's part of the sums.
+    usage: Usage,
+    is_touched: bool,
+    is_awaiting: bool,
+    is_blocked: bool,
+}
+
+/// What sessions take, in bytes.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Usage {
+    /// The memory of sessions, filters and connections.
+    pub(crate) sessions: usize,
+    /// The memory of queues, without the shared records.
+    pub(crate) queues: usize,
+    /// What the shell buffers for sockets that are full.
+    pub(super) sockets: usize,
+    /// The memory of large packets that are incomplete, or wait for the intake.
+    pub(crate) large: usize,
+    pub(crate) stored: u64,
+}
+
+impl Sessions {
+    pub(crate) fn insert(&mut self, session: Session) {
+        let session_number = session.session_number;
+        let usage = Usage::default();
+        self.persistent += usize::from(session.is_persistent);
+        self.by_id.insert(session.id.clone(), session_number);
+        let slot = Slot { session, usage, is_touched: false, is_awaiting: false, is_blocked: false };
+        self.all.insert(session_number, Box::new(slot));
+        self.recount(session_number);
+    }
+
+    pub(crate) fn remove(&mut self, session_number: u64) -> Option<Session> {
+        let slot = self.all.remove(&session_number)?;
+        self.persistent -= usize::from(slot.session.is_persistent);
+        self.by_id.remove(&slot.session.id);
+        self.usage.replace(slot.usage, Usage::default());
+        Some(slot.session)
+    }
+
+    /// Notes whose connection this is. `None` if it has ended.
+    pub(crate) fn assign(&mut self, connection: ConnectionNumber, session_number: Option<u64>) {
+        match session_number {
+            Some(session_number) => self.by_connection.insert(connection, session_number),
+            None => self.by_connection.remove(&connection),
+        };
+    }
+
+    pub(crate) fn get(&self, session_number: u64) -> Option<&Session> {
+        self.all.get(&session_number).map(|slot| &slot.session)
+    }
+
+    pub(crate) fn with_id(&self, id: &str) -> Option<&Session> {
+        self.get(*self.by_id.get(id)?)
+    }
+
+    /// Returns a session during its own turn.
+    pub(crate) fn get_mut(&mut self, session_number: u64) -> Option<&mut Session> {
+        self.all.get_mut(&session_number).map(|slot| &mut slot.session)
+    }
+
+    /// Returns a session's connection during its own turn.
+    pub(crate) fn connection_mut(&mut self, session_number: u64) -> Option<&mut Connection> {
+        self.get_mut(session_number)?.connection.as_deref_mut()
+    }
+
+    /// Returns a session in order to change it.
+    pub(crate) fn touch(&mut self, session_number: u64) -> Option<&mut Session> {
+        self.touch_slot(session_number).map(|slot| &mut slot.session)
+    }
+
+    pub(crate) fn touch_slot(&mut self, session_number: u64) -> Option<&mut Slot> {
+        let slot = self.all.get_mut(&session_number)?;
+        if !std::mem::replace(&mut slot.is_touched, true) {
+            self.touched.push_back(session_number);
+        }
+        Some(slot)
+    }
+
+    pub(crate) fn touch_connected(&mut self, connection: ConnectionNumber) -> Option<&mut Session> {
+        self.touch(*self.by_connection.get(&connection)?)
+    }
+
+    pub(crate) fn touch_awaiting(&mut self) {
+        for session_number in std::mem::take(&mut self.awaiting) {
+            if let Some(slot) = self.all.get_mut(&session_number) {
+                slot.is_awaiting = false;
+            }
+            self.touch(session_number);
+        }
+    }
+
+    pub(crate) fn touch_blocked(&mut self) {
+        for session_number in std::mem::take(&mut self.blocked) {
+            if let Some(slot) = self.all.get_mut(&session_number) {
+                slot.is_blocked = false;
+            }
+            self.touch(session_number);
+        }
+    }
+
+    pub(crate) fn has_blocked(&self) -> bool {
+        !self.blocked.is_empty()
+    }
+
+    /// Returns the next session that needs a turn. [`end_turn`](Self::end_turn) must follow.
+    pub(crate) fn pop_touched(&mut self) -> Option<u64> {
+        self.touched.pop_front()
+    }
+
+    /// Enters a session in the lists of what it waits for.
+    pub(crate) fn end_turn(&mut self, session_number: u64, context: &ListenerContext<'_>) {
+        let Some(slot) = self.all.get_mut(&session_number) else { return };
+        slot.is_touched = false;
+        if slot.session.awaits_commit(context) && !std::mem::replace(&mut slot.is_awaiting, true) {
+            self.awaiting.push(session_number);
+        }
+        if slot.session.is_blocked() && !std::mem::replace(&mut slot.is_blocked, true) {
+            self.blocked.push(session_number);
+        }
+        self.recount(session_number);
+    }
+
+    /// Brings the sums up to date with one session.
+    pub(crate) fn recount(&mut self, session_number: u64) {
+        let Some(slot) = self.all.get_mut(&session_number) else { return };
+        let session = &slot.session;
+        let connection = slot.session.connection.as_deref();
+        let usage = Usage {
+            sessions: session.memory_bytes(),
+            queues: session.queue.own_bytes(),
+            sockets: connection.map_or(0, |connection| connection.writer.buffered_bytes()),
+            large: connection.map_or(0, |connection| connection.large_memory_bytes()),
+            stored: session.queue.stored_bytes(),
+        };
+        self.usage.replace(std::mem::replace(&mut slot.usage, usage), usage);
+    }
+
+    /// Takes from the clients that hold the most, until all fit into memory and storage.
+    pub(crate) fn shed(&mut self, context: &mut ListenerContext<'_>) {
+        self.shed_from_memory(context);
+        if self.usage.stored > context.common.config.stored_bytes_max
+            && let Some(session) = self.touch_longest(|session| session.queue.stored_bytes())
+        {
+            let bytes_max = session.queue.stored_bytes() / 16 * 15;
+            let session_number = session.session_number;
+            let dropped = session.queue.drop_from_storage(bytes_max, context);
+            session.note_dropped(dropped, "is the longest, and queues fill their part of the base", context);
+            self.recount(session_number);
+        }
+    }
+
+    pub(crate) fn shed_from_memory(&mut self, context: &mut ListenerContext<'_>) {
+        while self.memory_bytes(context.common.pool.bytes()) > context.common.config.memory_bytes
+            && let Some(session_number) = self.shed_one(context)
+        {
+            self.recount(session_number);
+        }
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
+    }
+
+    pub(crate) fn memory_bytes(&self, shared_bytes: usize) -> usize {
+        self.usage.sessions + self.usage.queues + self.usage.sockets + self.usage.large + shared_bytes
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.by_connection.len()
+    }
+
+    pub(crate) fn persistent(&self) -> usize {
+        self.persistent
+    }
+
+    /// The persistent session that has been absent the longest, among those that hold nothing but filters.
+    pub(crate) fn longest_abandoned(&self) -> Option<&Session> {
+        self.iter()
+            .filter_map(|session| Some((session.abandoned_since()?, session)))
+            .min_by_key(|(since, _)| *since)
+            .map(|(_, session)| session)
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Session> {
+        self.all.values_mut().map(|slot| &mut slot.session)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Session> {
+        self.all.values().map(|slot| &slot.session)
+    }
+
+    /// Frees memory of one session, and returns it. A client that has stopped reading a large record goes
+    /// first, so that it costs no other client a record.
+    fn shed_one(&mut self, context: &mut ListenerContext<'_>) -> Option<u64> {
+        let in_sockets = self.iter().filter_map(|session| {
+            let writer = &session.connection.as_ref().filter(|it| it.writer.holds_large_packet())?.writer;
+            Some((writer.draining_since().unwrap_or(context.now), session.session_number))
+        });
+        let slowest = in_sockets.min();
+        if slowest.is_none_or(|(since, _)| context.now < since + STALL_MIN)
+            && let Some(session) = self.touch_longest(|session| session.queue.entry_bytes() as u64)
+        {
+            let dropped = session.queue.drop_from_memory(session.queue.entry_bytes() / 2);
+            session.note_dropped(dropped, "is the longest, and the listener's memory is full", context);
+            return Some(session.session_number);
+        }
+        let (_, session_number) = slowest?;
+        self.touch(session_number)?.cut_off(context);
+        Some(session_number)
+    }
+
+    fn touch_longest(&mut self, length: fn(&Session) -> u64) -> Option<&mut Session> {
+        let longest =
+            self.iter().max_by_key(|session| length(session)).filter(|session| length(session) > 0)?;
+        self.touch(longest.session_number)
+    }
+}
+
+impl Slot {
+    /// Whether the sums lack what the queue takes now. Most records fit into memory that is counted already.
+    pub(crate) fn has_queue_grown(&self) -> bool {
+        let queue = &self.session.queue;
+        self.usage.queues != queue.own_bytes() || self.usage.stored != queue.stored_bytes()
+    }
+}
+
+impl Usage {
+    fn replace(&mut self, old: Self, new: Self) {
+        self.sessions = self.sessions - old.sessions + new.sessions;
+        self.queues = self.queues - old.queues + new.queues;
+        self.sockets = self.sockets - old.sockets + new.sockets;
+        self.large = self.large - old.large + new.large;
+        self.stored = self.stored - old.stored + new.stored;
+    }
+}

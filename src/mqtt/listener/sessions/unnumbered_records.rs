@@ -1,0 +1,124 @@
+//! The records with QoS 0 in the queue of one session. They need no packet id, so no window holds them up.
+//!
+//! ```text
+//! record ─┬─ committed, or a client's own QoS 0 ─▶ at once ──────┬─▶ socket
+//!         └─ uncommitted, or behind such a one ──▶ after commit ─┘
+//! ```
+//! Invariant: a record never overtakes an earlier one of its topic.
+
+use std::collections::VecDeque;
+
+use embassy_time::Instant;
+use fogfun_core::state::epoch::Epoch;
+
+use super::delivery::Delivery;
+use crate::listener::context::ListenerContext;
+use crate::listener::records::topic_hash::WaitingTopics;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unnumbered {
+    at_once: VecDeque<Entry>,
+    after_commit: VecDeque<Entry>,
+    /// The topics in `after_commit`.
+    topics: WaitingTopics,
+    /// The position of the next record.
+    next: u64,
+    entry_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Entry {
+    position: u64,
+    /// The number of the first numbered record that came after this one.
+    precedes: u64,
+    awaited: Epoch,
+    since: Instant,
+    delivery: Delivery,
+}
+
+impl Unnumbered {
+    /// Adds a record that leaves after `awaited`, and that came before the record with the number `precedes`.
+    pub(crate) fn push(
+        &mut self,
+        delivery: Delivery,
+        precedes: u64,
+        awaited: Epoch,
+        context: &ListenerContext<'_>,
+    ) {
+        let topic = delivery.record.topic_hash;
+        let entry = Entry { position: self.next, precedes, awaited, since: context.now, delivery };
+        let front = self.after_commit.front().map(|front| front.position);
+        self.next += 1;
+        self.entry_bytes += entry.memory_bytes();
+        if context.is_committed(awaited) && !front.is_some_and(|front| self.topics.contains(topic, front)) {
+            self.at_once.push_back(entry);
+        } else {
+            self.topics.insert(topic, entry.position, front.unwrap_or(entry.position));
+            self.after_commit.push_back(entry);
+        }
+    }
+
+    /// Returns the number that the oldest record precedes, among those that wait for no epoch above
+    /// `committed`.
+    pub(super) fn first_precedes(&self, committed: Epoch) -> Option<u64> {
+        let lane = if self.is_first_after_commit(committed) { &self.after_commit } else { &self.at_once };
+        lane.front().map(|entry| entry.precedes)
+    }
+
+    /// Removes the oldest record that waits for no epoch above `committed`.
+    pub(crate) fn pop(&mut self, committed: Epoch) -> Option<Delivery> {
+        let is_after_commit = self.is_first_after_commit(committed);
+        let lane = if is_after_commit { &mut self.after_commit } else { &mut self.at_once };
+        let entry = lane.pop_front()?;
+        self.entry_bytes -= entry.memory_bytes();
+        Some(entry.delivery)
+    }
+
+    /// Gives back the memory that the records which have left took.
+    pub(super) fn shrink(&mut self) {
+        for lane in [&mut self.at_once, &mut self.after_commit] {
+            if lane.len() <= lane.capacity() / 2 {
+                lane.shrink_to(lane.len() + lane.len() / 4 + 1);
+            }
+        }
+        if self.after_commit.is_empty() {
+            self.topics.clear();
+        }
+    }
+
+    pub(crate) fn awaits_commit(&self, context: &ListenerContext<'_>) -> bool {
+        self.after_commit.front().is_some_and(|entry| !context.is_committed(entry.awaited))
+    }
+
+    pub(super) fn oldest_since(&self) -> Option<Instant> {
+        self.at_once.front().into_iter().chain(self.after_commit.front()).map(|entry| entry.since).min()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.at_once.len() + self.after_commit.len()
+    }
+
+    /// The memory of the entries, with their records.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.entry_bytes
+    }
+
+    /// The memory without the records, which are shared.
+    pub(super) fn own_bytes(&self) -> usize {
+        let entries = self.at_once.capacity() + self.after_commit.capacity();
+        entries * size_of::<Entry>() + self.topics.memory_bytes()
+    }
+
+    fn is_first_after_commit(&self, committed: Epoch) -> bool {
+        let Some(entry) = self.after_commit.front().filter(|entry| entry.awaited <= committed) else {
+            return false;
+        };
+        self.at_once.front().is_none_or(|other| entry.position < other.position)
+    }
+}
+
+impl Entry {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.delivery.memory_bytes()
+    }
+}

@@ -1,0 +1,329 @@
+//! The connections that have no session yet: their CONNECT is incomplete, or waits to be admitted. A
+//! connection that has lost its session may wait here too, until its socket is closed.
+//!
+//! The listener refuses only a wrong login, a foreign web page and what it cannot understand. Otherwise a
+//! CONNECT waits, since some clients give up for good when they are refused.
+//!
+//! Any web page can open a WebSocket to its reader's network, even to the loopback address. The browser names
+//! the page's origin, and the page knows no password. So an origin that is not listed needs a checked login.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::admin::AlarmKind;
+use fogfun_core::connector::io::ConnectionNumber;
+use smol_str::SmolStr;
+
+use super::connect::{CONNECT_BYTES_MAX, Connect};
+use super::writer::turn_away;
+use crate::codec::cursor::{Refusal, Version, code};
+use crate::listener::config::{ListenerConfig, STALL_MIN, TlsConfig};
+use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::io::{Output, Reached};
+
+#[derive(Default)]
+pub(crate) struct Handshakes(BTreeMap<ConnectionNumber, Stage>);
+
+enum Stage {
+    Incomplete {
+        peer: SocketAddr,
+        reached: Reached,
+        is_encrypted: bool,
+        foreign_origin: Option<String>,
+        bytes: Vec<u8>,
+        since: Instant,
+    },
+    /// The shell checks the login and the leadership. With `held_until` it has done so.
+    Complete {
+        arrival: Box<Arrival>,
+        held_until: Option<Instant>,
+    },
+    Replaced(Replaced),
+}
+
+/// What a connection brings to its session.
+pub(crate) struct Arrival {
+    pub(crate) connection: ConnectionNumber,
+    pub(crate) peer: SocketAddr,
+    pub(crate) reached: Reached,
+    pub(crate) connect: Connect,
+    /// The bytes behind the CONNECT.
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) is_encrypted: bool,
+    pub(crate) is_paused: bool,
+    pub(crate) is_ended: bool,
+}
+
+impl Arrival {
+    /// Whether the client may have given this connection up before it got an answer.
+    pub(crate) fn may_be_given_up(&self, now: Instant) -> bool {
+        self.is_ended || now >= self.reached.latest() + STALL_MIN
+    }
+}
+
+/// A connection that has lost its session, and whose socket stays open for a while.
+pub(crate) struct Replaced {
+    pub(crate) client_id: SmolStr,
+    pub(crate) address: IpAddr,
+    /// The address of the client that has got the session.
+    pub(crate) successor: IpAddr,
+    pub(crate) closes_at: Instant,
+}
+
+impl Handshakes {
+    pub(crate) fn on_opened(
+        &mut self,
+        now: Instant,
+        connection: ConnectionNumber,
+        peer: SocketAddr,
+        reached: Reached,
+    ) {
+        let stage = Stage::Incomplete {
+            peer,
+            reached,
+            is_encrypted: false,
+            foreign_origin: None,
+            bytes: Vec::new(),
+            since: now,
+        };
+        self.0.insert(connection, stage);
+    }
+
+    pub(crate) fn on_encrypted(&mut self, connection: ConnectionNumber) {
+        if let Some(Stage::Incomplete { is_encrypted, .. }) = self.0.get_mut(&connection) {
+            *is_encrypted = true;
+        }
+    }
+
+    pub(crate) fn on_foreign_origin(&mut self, connection: ConnectionNumber, origin: &str) {
+        if let Some(Stage::Incomplete { foreign_origin, .. }) = self.0.get_mut(&connection) {
+            *foreign_origin = Some(quoted(origin));
+        }
+    }
+
+    pub(crate) fn on_received(
+        &mut self,
+        connection: ConnectionNumber,
+        received: &[u8],
+        context: &mut ListenerContext<'_>,
+    ) {
+        let (peer, reached, is_encrypted, foreign_origin, bytes) = match self.0.get_mut(&connection) {
+            None | Some(Stage::Replaced(_)) => return,
+            Some(Stage::Incomplete { peer, reached, is_encrypted, foreign_origin, bytes, .. }) => {
+                (*peer, *reached, *is_encrypted, foreign_origin, bytes)
+            }
+            Some(Stage::Complete { arrival, .. }) => {
+                arrival.bytes.extend_from_slice(received);
+                if arrival.bytes.len() > CONNECT_BYTES_MAX && !std::mem::replace(&mut arrival.is_paused, true)
+                {
+                    context.common.wire.push(Output::Read { connection, is_wanted: false });
+                }
+                return;
+            }
+        };
+        bytes.extend_from_slice(received);
+        let mut version = Version::V311;
+        let (mut connect, length) = match Connect::read(bytes, &mut version) {
+            Ok(None) => return,
+            Ok(Some(read)) => read,
+            Err(Refusal { code, text }) => {
+                self.0.remove(&connection);
+                context
+                    .event(AlarmKind::ClientRefused, &format!("a client at {} has sent {text}", peer.ip()));
+                return turn_away(connection, version, code, &mut context.common.wire);
+            }
+        };
+        let config = &context.common.config;
+        // Some devices send a default login, which an open listener must not refuse.
+        connect.login.take_if(|_| config.users_file.is_none());
+        if connect.login.is_none()
+            && let Some(lack) = lack_without_login(config, foreign_origin.as_deref())
+        {
+            self.0.remove(&connection);
+            let text = format!("{} at {} {lack}", client_name(&connect.client_id), peer.ip());
+            context.note_refused_login(&connect.client_id, text);
+            return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.common.wire);
+        }
+        context.common.wire.push(Output::Admit { connection, login: connect.login.clone() });
+        let bytes = bytes[length..].to_vec();
+        let arrival = Arrival {
+            connection,
+            peer,
+            reached,
+            connect,
+            bytes,
+            is_encrypted,
+            is_paused: false,
+            is_ended: false,
+        };
+        self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: None });
+    }
+
+    /// A client may send its records behind CONNECT and close at once [3.1.4-6]. They count, unless that
+    /// would cost a check of its password.
+    pub(crate) fn on_closed(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
+        if let Some(Stage::Complete { arrival, held_until }) = self.0.get_mut(&connection)
+            && !arrival.bytes.is_empty()
+        {
+            if arrival.connect.login.is_none() || held_until.is_some() {
+                arrival.is_ended = true;
+                return;
+            }
+            let id = client_name(&arrival.connect.client_id);
+            let address = arrival.peer.ip();
+            let text = format!("{id} at {address} has not waited for CONNACK: its packets are dropped");
+            context.event(AlarmKind::LoginRefused, &text);
+        }
+        self.0.remove(&connection);
+    }
+
+    /// Returns the connection if it may have a session.
+    pub(crate) fn on_admitted(
+        &mut self,
+        connection: ConnectionNumber,
+        is_login_right: bool,
+        context: &mut ListenerContext<'_>,
+    ) -> Option<Arrival> {
+        let Stage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
+        if is_login_right {
+            return Some(*arrival);
+        }
+        let Connect { client_id, login, version, .. } = &arrival.connect;
+        let id = client_name(client_id);
+        let user = quoted(login.as_ref().map_or("", |login| &login.user));
+        let address = arrival.peer.ip();
+        let text = format!("{id} at {address} has a wrong password for {user}, or that user is unknown");
+        context.note_refused_login(client_id, text);
+        turn_away(connection, *version, code::WRONG_LOGIN, &mut context.common.wire);
+        None
+    }
+
+    /// Makes an admitted connection wait, so that two devices with one client id take turns slowly.
+    pub(crate) fn brake(&mut self, now: Instant, arrival: Arrival) {
+        self.hold(now + BRAKE, arrival);
+    }
+
+    /// Makes an admitted connection wait. [`handle_timeout`](Self::handle_timeout) returns it.
+    pub(crate) fn hold(&mut self, until: Instant, arrival: Arrival) {
+        let connection = arrival.connection;
+        self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: Some(until) });
+    }
+
+    pub(crate) fn keep_replaced(&mut self, connection: ConnectionNumber, replaced: Replaced) {
+        self.0.insert(connection, Stage::Replaced(replaced));
+    }
+
+    pub(crate) fn replaced(&self, connection: ConnectionNumber) -> Option<&Replaced> {
+        match self.0.get(&connection)? {
+            Stage::Replaced(replaced) => Some(replaced),
+            Stage::Incomplete { .. } | Stage::Complete { .. } => None,
+        }
+    }
+
+    /// Removes a connection with this client id that is [held](Self::hold).
+    pub(crate) fn take_held(&mut self, client_id: &str) -> Option<Arrival> {
+        let connection = self.0.values().find_map(|stage| match stage {
+            Stage::Complete { arrival, held_until: Some(_) } if arrival.connect.client_id == client_id => {
+                Some(arrival.connection)
+            }
+            _ => None,
+        })?;
+        let Stage::Complete { arrival, .. } = self.0.remove(&connection)? else { return None };
+        Some(*arrival)
+    }
+
+    /// Closes the oldest incomplete connections if they take too much memory, or the last free places.
+    pub(crate) fn enforce_bound(&mut self, other_connections: usize, context: &mut ListenerContext<'_>) {
+        while self.0.len() > INCOMPLETE_MAX {
+            let is_full = other_connections + self.0.len() >= context.common.config.connections_max;
+            let counts = |stage: &Stage| matches!(stage, Stage::Incomplete { bytes, .. } if is_full || !bytes.is_empty());
+            let mut counted = self.0.iter().filter(|(_, stage)| counts(stage));
+            let Some((&oldest, _)) = counted.next() else { return };
+            if counted.count() < INCOMPLETE_MAX {
+                return;
+            }
+            self.give_up(oldest, context);
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.0.values().filter_map(Stage::due).min()
+    }
+
+    /// Closes the connections whose CONNECT is late, and returns the next one that is held no longer.
+    pub(crate) fn handle_timeout(&mut self, context: &mut ListenerContext<'_>) -> Option<Arrival> {
+        loop {
+            let is_due = |stage: &Stage| stage.due().is_some_and(|due| due <= context.now);
+            match self.0.iter().find(|(_, stage)| is_due(stage))? {
+                (&connection, Stage::Incomplete { .. } | Stage::Replaced(_)) => {
+                    self.give_up(connection, context)
+                }
+                (&connection, Stage::Complete { .. }) => return self.on_admitted(connection, true, context),
+            }
+        }
+    }
+
+    /// Gives each client its time again, because the node was suspended.
+    pub(crate) fn excuse(&mut self, now: Instant) {
+        for stage in self.0.values_mut() {
+            if let Stage::Incomplete { since, .. } = stage {
+                *since = now;
+            }
+        }
+    }
+
+    pub(crate) fn close_all(&mut self, context: &mut ListenerContext<'_>) {
+        for connection in std::mem::take(&mut self.0).into_keys() {
+            context.common.wire.push(Output::Close { connection });
+        }
+    }
+
+    pub(crate) fn give_up(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
+        if let Some(Stage::Incomplete { peer, is_encrypted, .. }) = self.0.remove(&connection) {
+            let what = if is_encrypted { "TLS handshake and CONNECT" } else { "CONNECT" };
+            context.event(
+                AlarmKind::ConnectLate,
+                &format!("a client at {} has sent no complete {what}", peer.ip()),
+            );
+        }
+        context.common.wire.push(Output::Close { connection });
+    }
+}
+
+/// Says why a client without a checked login is refused; `None` if it gets in.
+fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> Option<String> {
+    if config.users_file.is_some() && !config.is_login_optional {
+        return Some("has no login".to_owned());
+    }
+    let origin = foreign_origin?;
+    // A page that was opened as a file has the origin `null`, and any other page can have it too.
+    let remedy = if origin.contains("://") {
+        "if that is your own page or client, list it under `origins` in the listener's `webSocket`"
+    } else {
+        "if that is your own page, let it log in as a user of `usersFile`, or load it from a web server"
+    };
+    Some(format!("has the origin {origin} and no checked login; {remedy}"))
+}
+
+/// The client in words, for the log.
+pub(crate) fn client_name(id: &str) -> String {
+    if id.is_empty() { "a client without an id".to_owned() } else { format!("the client {}", quoted(id)) }
+}
+
+impl Stage {
+    fn due(&self) -> Option<Instant> {
+        match self {
+            Self::Incomplete { since, is_encrypted: true, .. } => Some(*since + TlsConfig::CONNECT_TIME_MAX),
+            Self::Incomplete { since, .. } => Some(*since + CONNECT_TIME_MAX),
+            Self::Complete { held_until, .. } => *held_until,
+            Self::Replaced(replaced) => Some(replaced.closes_at),
+        }
+    }
+}
+
+/// The connections without a complete CONNECT. Each may take 16 KiB.
+const INCOMPLETE_MAX: usize = 64;
+pub(crate) const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+/// Tasmota waits 4 s for its CONNACK.
+pub(crate) const BRAKE: Duration = Duration::from_secs(2);

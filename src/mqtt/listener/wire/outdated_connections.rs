@@ -1,0 +1,106 @@
+//! Recognises a connection that its client has given up, so that it cannot take over the living session.
+//!
+//! ```text
+//! client ── CONNECT, PUBLISH 1 ─▶ a frozen standby ················▶ leader: outdated
+//!        ── CONNECT, PUBLISH 1, PUBREL 1 ─────────▶ leader: counts
+//! ```
+//! A connection may wait for any time: in the kernel of a frozen board, at a standby without a leader, or for
+//! its password. It is *outdated* if its client id has had a connection that reached a board later. So each
+//! session knows when its last connection did, and a persistent session stores that for the next leader.
+//!
+//! An outdated connection gets no answer, and touches no session and no will. Its client repeats the records
+//! with QoS 1 and 2, since they were never acknowledged. Those with QoS 0 come only once, so they count.
+//!
+//! The times cannot always decide: an older standby reports none, and the kernel measures coarsely. Then the
+//! connection is outdated if its client has closed it.
+
+use std::collections::VecDeque;
+
+use embassy_time::{Duration, Instant};
+use smol_str::SmolStr;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::handshakes::Arrival;
+use crate::codec::cursor::Header;
+use crate::codec::fields::kind;
+use crate::listener::io::Reached;
+
+/// How a connection relates to the last one that its client id has had.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Order {
+    Newer,
+    Older,
+    Unknown,
+}
+
+impl Order {
+    /// `last` is when the client id's last connection reached a board. It is `None` for a session that an
+    /// older version has stored.
+    pub(crate) fn of(reached: Reached, last: Option<Instant>, now: Instant) -> Self {
+        let time = reached.latest();
+        let has_waited = now > time + ERROR_MAX;
+        if last.is_some_and(|last| last > time + ERROR_MAX) {
+            Self::Older
+        } else if matches!(reached, Reached::Before(_))
+            || has_waited && last.is_none_or(|last| time < last + ERROR_MAX)
+        {
+            Self::Unknown
+        } else {
+            Self::Newer
+        }
+    }
+}
+
+/// When the last connections of ended sessions reached a board, by the hash of their client ids.
+#[derive(Default)]
+pub(crate) struct EndedSessions(VecDeque<(u64, Instant)>);
+
+impl EndedSessions {
+    pub(crate) fn insert(&mut self, origin: u64, reached_at: Instant) {
+        if self.0.len() >= ENDED_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back((origin, reached_at));
+    }
+
+    pub(crate) fn reached_at(&self, client_id: &str) -> Option<Instant> {
+        let wanted = xxh3_64(client_id.as_bytes());
+        self.0.iter().rev().find(|(origin, _)| *origin == wanted).map(|(_, reached_at)| *reached_at)
+    }
+}
+
+/// Turns an outdated connection into a closed one of an unnamed client, which has only the records with
+/// QoS 0. Returns `None` if there are none.
+pub(crate) fn only_qos_0(mut arrival: Arrival, order: Order) -> Option<Arrival> {
+    let mut records = Vec::new();
+    let mut rest = &arrival.bytes[..];
+    while let Ok(Some(header)) = Header::read(rest, arrival.connect.version)
+        && let Some((packet, behind)) = rest.split_at_checked(header.end)
+    {
+        if header.first & !RETAIN == kind::PUBLISH {
+            // An old value must not replace one that a later connection has retained.
+            records.push(if order == Order::Older { kind::PUBLISH } else { header.first });
+            records.extend_from_slice(&packet[1..]);
+        }
+        rest = behind;
+    }
+    if records.is_empty() {
+        return None;
+    }
+    arrival.bytes = records;
+    arrival.is_ended = true;
+    arrival.connect.client_id = SmolStr::default();
+    arrival.connect.expiry_s = 0;
+    arrival.connect.will = None;
+    Some(arrival)
+}
+
+/// How long a connection of unknown order waits for its end. If the client has closed it, the end follows
+/// right behind its bytes (chosen).
+pub(crate) const CLOSE_AWAITED: Duration = Duration::from_millis(500);
+/// The error of a time of arrival: three readings of a kernel's clock that ticks 100 times a second.
+const ERROR_MAX: Duration = Duration::from_millis(30);
+/// The ended sessions that are remembered. They take 16 KiB (chosen: the default `connectionsMax`).
+const ENDED_MAX: usize = 1_024;
+/// The flag in the first byte of a PUBLISH.
+const RETAIN: u8 = 1;

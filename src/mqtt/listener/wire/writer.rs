@@ -1,0 +1,354 @@
+//! Writes the packets for one connection, and holds answers back until their commit.
+//!
+//! Invariants:
+//! - PUBACKs and PUBRECs leave in the order of their records [4.6.0-2, -3].
+//! - Answers end with their connection, since the next one may use their packet ids for other records.
+//! - The shell buffers at most [`UNWRITTEN_BYTES_MAX`] of records for the socket, and one more packet.
+//! - A large record counts towards the listener's memory until the socket has taken it.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use embassy_time::Instant;
+use fogfun_core::connector::io::ConnectionNumber;
+use fogfun_core::state::epoch::Epoch;
+
+use super::connect::Connect;
+use super::reader::ALIASES_MAX;
+use crate::codec::cursor::{Version, code};
+use crate::codec::fields::{PublishLayout, kind, property, put_binary, put_variable};
+use crate::codec::{DECLARED_PROPERTY, REPORT_PROPERTY, REPORT_TOPIC};
+use crate::listener::config::ListenerConfig;
+use crate::listener::context::{ListenerContext, Wire};
+use crate::listener::io::Output;
+use crate::listener::records::pool::Shared;
+use crate::listener::records::record::SHARED_BYTES_MIN;
+
+#[derive(Debug)]
+pub(crate) struct Writer {
+    pub(crate) connection: ConnectionNumber,
+    pub(crate) version: Version,
+    /// Whether [`close`](Self::close) leaves the socket open, because a late answer to a probe is awaited.
+    pub(crate) leaves_socket: bool,
+    /// The records that the client takes at a time.
+    pub(crate) window: usize,
+    packet_bytes_max: usize,
+    /// In the order of their epochs.
+    answers: VecDeque<(Epoch, Answer)>,
+    answer_bytes: usize,
+    /// The PUBACKs and PUBRECs among the answers.
+    unanswered: usize,
+    /// The bytes that were transmitted since the socket was last known to have taken all.
+    unwritten: usize,
+    /// A large record among those bytes, and how many of them are shared with it.
+    in_socket: Option<(Rc<Shared>, usize)>,
+    /// Set while the shell owes `Drained`.
+    draining: Option<Draining>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Draining {
+    since: Instant,
+    /// The bytes of the answers that were written since then.
+    answer_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Answer {
+    pub(crate) kind: u8,
+    pub(crate) id: u16,
+    pub(crate) reason: u8,
+    /// For a PUBACK, the hash of its record.
+    pub(crate) hash: u64,
+    /// For a SUBACK or UNSUBACK, the reason code of each filter.
+    pub(crate) reasons: Box<[u8]>,
+}
+
+impl Answer {
+    pub(crate) fn new(kind: u8, id: u16, reason: u8) -> Self {
+        Self { kind, id, reason, ..Self::default() }
+    }
+
+    fn is_of_record(&self) -> bool {
+        matches!(self.kind, kind::PUBACK | kind::PUBREC)
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<(Epoch, Self)>() + self.reasons.len()
+    }
+}
+
+/// The parts of a PUBLISH that differ between subscribers.
+pub(crate) struct Sending<'a> {
+    /// The flags in the first byte.
+    pub(crate) flags: u8,
+    /// `None` with QoS 0.
+    pub(crate) id: Option<u16>,
+    pub(crate) identifiers: &'a [u8],
+}
+
+impl Writer {
+    pub(crate) fn new(connection: ConnectionNumber, connect: &Connect) -> Self {
+        Self {
+            connection,
+            version: connect.version,
+            leaves_socket: false,
+            window: usize::from(connect.receive_maximum).min(WINDOW_MAX),
+            packet_bytes_max: connect.packet_bytes_max as usize,
+            answers: VecDeque::new(),
+            answer_bytes: 0,
+            unanswered: 0,
+            unwritten: 0,
+            in_socket: None,
+            draining: None,
+        }
+    }
+
+    /// Sends an answer once `awaited` is committed. Only those for records wait for each other.
+    pub(crate) fn answer(&mut self, awaited: Epoch, answer: Answer, context: &mut ListenerContext<'_>) {
+        if context.is_committed(awaited) && (self.answers.is_empty() || !answer.is_of_record()) {
+            return self.write_answer(&answer, &mut context.common.wire);
+        }
+        self.unanswered += usize::from(answer.is_of_record());
+        self.answer_bytes += answer.memory_bytes();
+        self.answers.push_back((awaited, answer));
+    }
+
+    /// Sends the answers whose epochs are committed.
+    pub(crate) fn release(&mut self, context: &mut ListenerContext<'_>) {
+        while let Some((_, answer)) = self.answers.pop_front_if(|(awaited, _)| context.is_committed(*awaited))
+        {
+            self.unanswered -= usize::from(answer.is_of_record());
+            self.answer_bytes -= answer.memory_bytes();
+            self.write_answer(&answer, &mut context.common.wire);
+        }
+    }
+
+    /// Whether the PUBACK for this record is still to be sent.
+    pub(crate) fn owes_puback(&self, id: u16, hash: u64) -> bool {
+        self.answers.iter().any(|(_, it)| (it.kind, it.id, it.hash) == (kind::PUBACK, id, hash))
+    }
+
+    pub(crate) fn has_answers(&self) -> bool {
+        !self.answers.is_empty()
+    }
+
+    pub(crate) fn unanswered(&self) -> usize {
+        self.unanswered
+    }
+
+    /// The bytes of the answers that wait: for a commit, or for the client to read.
+    pub(crate) fn answer_bytes(&self) -> usize {
+        self.answer_bytes + self.draining.map_or(0, |draining| draining.answer_bytes)
+    }
+
+    /// What the shell buffers for a client that reads slowly, without the shared parts of a large record.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        let shared_bytes = self.in_socket.as_ref().map_or(0, |(_, bytes)| *bytes);
+        self.draining.map_or(0, |_| self.unwritten - shared_bytes)
+    }
+
+    /// Since when the listener has waited for the socket to take its bytes.
+    pub(crate) fn draining_since(&self) -> Option<Instant> {
+        self.draining.map(|draining| draining.since)
+    }
+
+    /// Whether the socket holds more than any client's socket may.
+    pub(crate) fn holds_large_packet(&self) -> bool {
+        self.in_socket.is_some()
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.unwritten < UNWRITTEN_BYTES_MAX && self.draining.is_none()
+    }
+
+    /// Ends the turn. If the socket may be full, asks the shell to report when it has room.
+    pub(crate) fn finish(&mut self, context: &mut ListenerContext<'_>) {
+        if self.unwritten >= UNWRITTEN_BYTES_MAX && self.draining.is_none() {
+            self.on_congested(context.now);
+            context.common.wire.push(Output::Drain { connection: self.connection });
+        }
+        if self.answers.is_empty() {
+            self.answers.shrink_to(4);
+        }
+    }
+
+    pub(crate) fn on_congested(&mut self, now: Instant) {
+        self.draining.get_or_insert(Draining { since: now, answer_bytes: 0 });
+    }
+
+    pub(crate) fn on_drained(&mut self) {
+        self.unwritten = 0;
+        self.in_socket = None;
+        self.draining = None;
+    }
+
+    /// Sends a PUBLISH. Returns false if it exceeds the client's Maximum Packet Size [3.1.2-24].
+    pub(crate) fn publish(
+        &mut self,
+        record: &Rc<Shared>,
+        sending: &Sending<'_>,
+        context: &mut ListenerContext<'_>,
+    ) -> bool {
+        let left_ms = record.expires_at_ms.map(|at_ms| at_ms.saturating_sub(context.now.as_millis()));
+        let expiry_s = left_ms.map(|left_ms| u32::try_from(left_ms.div_ceil(1_000)).unwrap_or(u32::MAX));
+        let is_v5 = self.version == Version::V5;
+        let properties = if is_v5 { record.properties() } else { &[] };
+        let payload = record.payload();
+        let layout = PublishLayout {
+            flags: sending.flags,
+            topic: record.topic(),
+            id: sending.id,
+            property_bytes: is_v5
+                .then(|| properties.len() + sending.identifiers.len() + expiry_s.map_or(0, |_| 5)),
+            payload_bytes: payload.len(),
+        };
+        let bytes = layout.packet_bytes();
+        if bytes > self.packet_bytes_max {
+            return false;
+        }
+        self.unwritten += bytes;
+        let wire = &mut context.common.wire;
+        let mut shared_bytes = 0;
+        layout.put_start(wire.to(self.connection));
+        if is_v5 {
+            if let Some(seconds) = expiry_s {
+                put_number(wire.to(self.connection), property::MESSAGE_EXPIRY, seconds);
+            }
+            shared_bytes += self.put_part(record, properties, wire);
+            wire.to(self.connection).extend_from_slice(sending.identifiers);
+        }
+        shared_bytes += self.put_part(record, payload, wire);
+        if bytes >= UNWRITTEN_BYTES_MAX {
+            self.in_socket = Some((Rc::clone(record), shared_bytes));
+        }
+        true
+    }
+
+    /// Closes the connection. An MQTT 5 client first hears the reason, if there is one.
+    pub(crate) fn close(&self, reason: Option<u8>, wire: &mut Wire) {
+        // Mosquitto gives no reason for a stop either, and `mosquitto_sub` 2.0.11 exits if it hears one.
+        let reason = reason.filter(|reason| *reason != code::SHUTTING_DOWN);
+        if let Some(reason) = reason
+            && self.version == Version::V5
+        {
+            wire.to(self.connection).extend_from_slice(&[kind::DISCONNECT, 2, reason, 0]);
+        }
+        if !self.leaves_socket {
+            wire.push(Output::Close { connection: self.connection });
+        }
+    }
+
+    /// Appends a part of a record. Returns how many bytes are shared with the record instead of copied.
+    fn put_part(&self, record: &Shared, part: &[u8], wire: &mut Wire) -> usize {
+        if part.len() < SHARED_BYTES_MIN {
+            wire.to(self.connection).extend_from_slice(part);
+            return 0;
+        }
+        wire.push(Output::Transmit { connection: self.connection, bytes: record.slice(part) });
+        part.len()
+    }
+
+    fn write_answer(&mut self, answer: &Answer, wire: &mut Wire) {
+        let out = wire.to(self.connection);
+        let is_v5 = self.version == Version::V5;
+        let before = out.len();
+        let [high, low] = answer.id.to_be_bytes();
+        match answer.kind {
+            kind::PINGRESP => out.extend_from_slice(&[answer.kind, 0]),
+            kind::SUBACK | kind::UNSUBACK if is_v5 || answer.kind == kind::SUBACK => {
+                out.push(answer.kind);
+                put_variable(out, 2 + usize::from(is_v5) + answer.reasons.len());
+                out.extend_from_slice(&[high, low, 0][..2 + usize::from(is_v5)]);
+                out.extend(answer.reasons.iter().map(|&it| if is_v5 { it } else { it.min(code::FAILURE) }));
+            }
+            _ if is_v5 && answer.reason != code::SUCCESS => {
+                out.extend_from_slice(&[answer.kind, 3, high, low, answer.reason]);
+            }
+            _ => out.extend_from_slice(&[answer.kind, 2, high, low]),
+        }
+        // A SUBACK or UNSUBACK for many filters may exceed what the client takes [3.1.2-24, -25].
+        if out.len() - before > self.packet_bytes_max {
+            return out.truncate(before);
+        }
+        self.unwritten += out.len() - before;
+        if let Some(draining) = &mut self.draining {
+            draining.answer_bytes += out.len() - before;
+        }
+    }
+}
+
+/// What the listener grants a client that it accepts.
+pub(crate) struct Welcome<'a> {
+    pub(crate) is_present: bool,
+    pub(crate) client_id: &'a str,
+    pub(crate) expiry_s: u32,
+    pub(crate) is_declared: bool,
+    pub(crate) wants_reports: bool,
+    pub(crate) config: &'a ListenerConfig,
+}
+
+impl Welcome<'_> {
+    /// Encodes the CONNACK that answers `connect`.
+    pub(crate) fn connack(&self, connect: &Connect) -> Vec<u8> {
+        // In MQTT 3.1 the flag is reserved.
+        let mut body = vec![u8::from(self.is_present && connect.version != Version::V31), code::SUCCESS];
+        if connect.version == Version::V5 {
+            let [high, low] = self.config.receive_maximum.to_be_bytes();
+            let mut properties = vec![property::RECEIVE_MAXIMUM, high, low, property::SHARED_AVAILABLE, 0];
+            properties.extend_from_slice(&[property::ALIAS_MAXIMUM, 0, ALIASES_MAX]);
+            put_number(
+                &mut properties,
+                property::PACKET_MAXIMUM,
+                u32::try_from(self.config.packet_bytes_max).unwrap_or(u32::MAX),
+            );
+            if self.expiry_s != connect.expiry_s {
+                put_number(&mut properties, property::SESSION_EXPIRY, self.expiry_s);
+            }
+            if connect.client_id.is_empty() {
+                properties.push(property::ASSIGNED_ID);
+                put_binary(&mut properties, self.client_id.as_bytes());
+            }
+            let declared = self.is_declared.then_some(DECLARED_PROPERTY);
+            let report = self.wants_reports.then_some([REPORT_PROPERTY, REPORT_TOPIC]);
+            for [name, value] in declared.into_iter().chain(report) {
+                properties.push(property::USER);
+                put_binary(&mut properties, name.as_bytes());
+                put_binary(&mut properties, value.as_bytes());
+            }
+            put_variable(&mut body, properties.len());
+            body.extend_from_slice(&properties);
+        }
+        let mut packet = vec![kind::CONNACK];
+        put_variable(&mut packet, body.len());
+        [packet, body].concat()
+    }
+}
+
+/// Refuses a CONNECT, with a CONNACK if the version has a code for the reason, and closes the connection.
+pub(crate) fn turn_away(connection: ConnectionNumber, version: Version, reason: u8, wire: &mut Wire) {
+    let older = match reason {
+        code::UNSUPPORTED_VERSION => Some(1),
+        code::CLIENT_ID_INVALID => Some(2),
+        code::QUOTA_EXCEEDED | code::UNAVAILABLE => Some(3),
+        code::WRONG_LOGIN => Some(4),
+        code::NOT_AUTHORIZED => Some(5),
+        _ => None,
+    };
+    if version == Version::V5 {
+        wire.to(connection).extend_from_slice(&[kind::CONNACK, 3, 0, reason, 0]);
+    } else if let Some(older) = older {
+        wire.to(connection).extend_from_slice(&[kind::CONNACK, 2, 0, older]);
+    }
+    wire.push(Output::Close { connection });
+}
+
+fn put_number(out: &mut Vec<u8>, id: u8, number: u32) {
+    out.push(id);
+    out.extend_from_slice(&number.to_be_bytes());
+}
+
+/// The bytes after which the listener waits for the socket to take them (chosen: one read of a client).
+pub(super) const UNWRITTEN_BYTES_MAX: usize = 16 * 1024;
+/// The largest window, whatever a client announces. Each record in flight takes 16 bytes.
+pub(crate) const WINDOW_MAX: usize = 1_024;
