@@ -26,19 +26,19 @@ use super::home_assistant::is_birth;
 use super::listener::record::POSTED_TYPES;
 use super::publish::{OutboxRecord, ReceivedPublish};
 
-mod announced;
-mod former;
+mod announcer;
+mod former_sessions;
+pub mod journal_records;
 mod local;
 mod post;
-pub mod recorded;
 pub mod records;
 mod results;
 mod review;
 mod round;
 mod shared;
 
-use former::CurrentSessions;
-pub use former::retire;
+use former_sessions::CurrentSessions;
+pub use former_sessions::retire;
 use post::{Post, RECEIVED, REFUSED};
 use results::Results;
 use shared::member::Member;
@@ -108,7 +108,7 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn addressees(&self, undecoded: &Envelope) -> Vec<Address> {
-        recorded::addressees(self, undecoded)
+        journal_records::addressees(self, undecoded)
     }
 
     fn tls_files(&self) -> Option<&TlsFiles> {

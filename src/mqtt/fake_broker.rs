@@ -24,8 +24,8 @@ use crate::codec::{self, ConnAck, Connect, Filter, Packet, Publish, RetainHandli
 use crate::config::{Protocol, Qos};
 use crate::topic::refused_character;
 
-mod forgets;
 mod io;
+mod lost_subscriptions;
 
 pub use io::{BrokerInput, BrokerOutput, BrokerSettings};
 

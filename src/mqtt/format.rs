@@ -7,9 +7,9 @@
 //! - A value of type `RECORD_TYPENAME` also carries its record's topic and properties.
 //! - An absent value is published as an empty payload. With the retain flag, that clears the topic.
 
-mod described;
 mod inbound;
 mod outbound;
+mod record_json;
 
 pub use fogfun_core::value::addressed::KAFKA_PRODUCER_RECORD;
 pub(super) use inbound::id_of;

@@ -23,7 +23,7 @@ use fogfun_core::wiring::Wiring;
 use fogfun_journal::recording::Recording;
 use fogfun_module::Application;
 use fogfun_mqtt::config::{Retained, SessionConfig, Subscription};
-use fogfun_mqtt::connector::recorded::decode_again;
+use fogfun_mqtt::connector::journal_records::decode_again;
 
 const NOTES_MAX: usize = 20;
 

@@ -19,7 +19,7 @@ use fogfun_core::backoff::Backoff;
 use fogfun_core::limits::Limit;
 use fogfun_engine::Delivery;
 use fogfun_module::{Application, Specification};
-use fogfun_mqtt::client::farewell::Former;
+use fogfun_mqtt::client::former_session::Former;
 use fogfun_mqtt::config::Broker;
 use fogfun_mqtt::listener::ListenerConfig;
 use fogfun_process::inbox::Inbox;

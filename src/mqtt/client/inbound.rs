@@ -11,7 +11,7 @@
 //! - PUBCOMP is sent only after the session entry that records the release is durable.
 //! - The duplicate filter drops only a DUP PUBLISH with the content of a released record, and only until the
 //!   broker is known to have received the PUBCOMP.
-//! - [Finished records](super::finished) are consulted only while the broker is *catching up*: from the start
+//! - [`FinishedRecords`] are consulted only while the broker is *catching up*: from the start
 //!   of a connection until it sends a new record, or answers a PINGREQ with nothing in flight. By then it has
 //!   sent everything that it had kept for the session.
 
@@ -25,10 +25,10 @@ use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
 
 use super::content::Content;
-use super::finished::Finished;
+use super::finished_records::FinishedRecords;
 use super::io::ConnectionNumber;
 use super::progress::Mark;
-use super::values::{AcceptedValue, RecoveredSession};
+use super::stored_values::{AcceptedValue, RecoveredSession};
 use super::window::{State, Window};
 use super::wire::Wire;
 use crate::codec::{Packet, Publish};
@@ -48,7 +48,7 @@ pub(super) struct Inbound {
     probed: Option<usize>,
     /// Packet ids in flight on this connection. The broker may have up to `receive_maximum`.
     outstanding: BTreeSet<u16>,
-    finished: Finished,
+    finished: FinishedRecords,
     /// While the broker is catching up, the time of the next PINGREQ that checks whether it has finished.
     catching_up: Option<Instant>,
     /// Whether no record has been in flight since the last PINGREQ.
@@ -96,7 +96,7 @@ enum Known {
     /// A repeat of this entry, whose PUBREL has already arrived.
     Released(u64),
     /// A repeat of a finished record.
-    Finished,
+    FinishedRecords,
     /// A new record that reuses this entry's packet id, so the broker has finished with the entry.
     Other(u64),
 }
@@ -114,7 +114,7 @@ impl Inbound {
         let mut stored = BTreeMap::new();
         let mut by_packet = BTreeMap::new();
         let newest = recovered.accepted.iter().rev().find(|((of, _), _)| *of == incarnation);
-        let mut finished = Finished::new(newest.map_or(0, |(_, value)| value.packet_id));
+        let mut finished = FinishedRecords::new(newest.map_or(0, |(_, value)| value.packet_id));
         for ((of, number), value) in std::mem::take(&mut recovered.accepted) {
             if of != incarnation || forget {
                 forgotten.push((of, number));
@@ -137,7 +137,7 @@ impl Inbound {
             finished.give_up();
         }
         let mut window = Window::recover(Direction::In, progress, stored);
-        window.journal.deletable = deletable;
+        window.recorder.deletable = deletable;
         window.delete(forgotten);
         Self {
             window,
@@ -198,7 +198,7 @@ impl Inbound {
                 self.finish(now, number);
                 return DuplicateCheck::New;
             }
-            Known::Finished => {
+            Known::FinishedRecords => {
                 log_redelivery(publish, wire);
                 wire.send(&Packet::PubRec { id: publish.id, reason: 0 });
             }
@@ -242,7 +242,9 @@ impl Inbound {
         let found =
             self.by_packet.get(&publish.id).and_then(|number| Some((*number, self.window.entry(*number)?)));
         match found {
-            None if self.catching_up.is_some() && self.finished.holds(publish.id, content) => Known::Finished,
+            None if self.catching_up.is_some() && self.finished.holds(publish.id, content) => {
+                Known::FinishedRecords
+            }
             None => Known::Nothing,
             Some((number, entry)) if !content.may_repeat(entry.of.content) => Known::Other(number),
             Some((number, entry)) => match entry.state {
@@ -472,7 +474,7 @@ impl Inbound {
 
     pub(super) fn cut(&mut self, epoch: Epoch, id: &str, incarnation: u64, frame: &mut FrameBuilder) {
         let delete = |number| frame.delete(&Key::Accepted { id, incarnation, number });
-        if let Some((number, page)) = self.finished.cut(&mut self.window.journal.deletable, delete) {
+        if let Some((number, page)) = self.finished.cut(&mut self.window.recorder.deletable, delete) {
             frame.put(&Key::Accepted { id, incarnation, number }, |out| encode(&page, out));
         }
         self.window.cut(epoch, (id, incarnation), frame, |entry| {

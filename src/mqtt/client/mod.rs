@@ -7,8 +7,8 @@
 
 mod connect;
 mod content;
-pub mod farewell;
-mod finished;
+mod finished_records;
+pub mod former_session;
 mod inbound;
 pub mod io;
 mod location;
@@ -19,7 +19,7 @@ pub mod reason;
 pub mod reconnect;
 mod report;
 pub mod session;
+mod stored_values;
 mod subscriptions;
-mod values;
 mod window;
 mod wire;

@@ -28,19 +28,19 @@ use super::inbound::PACKET_ID_NOT_FOUND;
 use super::io::{OutboxRecord, RefusalScope, SessionOutput};
 use super::progress::Mark;
 use super::reason::{QUOTA_EXCEEDED, describe_reason, describe_throttling};
+use super::stored_values::{RecoveredSession, encode_outbox};
 use super::subscriptions::REQUEST_PACKET_ID;
-use super::values::{RecoveredSession, encode_outbox};
 use super::window::{RELEASED_BEFORE_START, State, Window};
 use super::wire::Wire;
 use crate::codec::Packet;
 use crate::config::Qos;
 
-mod learned;
+mod learned_limits;
 mod pace;
 mod record;
 mod suspects;
 
-use learned::Learned;
+use learned_limits::LearnedLimits;
 use pace::Pace;
 use record::{packet_of, publish, record_bytes, unfit};
 use suspects::{Finding, STRIKES_MAX, Suspects};
@@ -62,7 +62,7 @@ pub(super) struct Outbound {
     /// Entries that the broker refused, each with the epoch whose frame deletes it.
     refused: Vec<(u64, Option<Epoch>)>,
     suspects: Suspects,
-    learned: Learned,
+    learned: LearnedLimits,
     pace: Pace,
     bytes: usize,
     pub(super) published: u64,
@@ -127,7 +127,7 @@ impl Outbound {
             }
         }
         let mut window = Window::recover(Direction::Out, progress, stored);
-        window.journal.deletable = deletable;
+        window.recorder.deletable = deletable;
         window.delete(forgotten);
         let mut outbound = Self {
             cursor: window.first(),
@@ -138,7 +138,7 @@ impl Outbound {
             unknown: Unknown::NotAsked,
             refused: Vec::new(),
             suspects: Suspects::default(),
-            learned: Learned::default(),
+            learned: LearnedLimits::default(),
             pace: Pace::new(spacing),
             bytes,
             published: 0,
@@ -240,7 +240,7 @@ impl Outbound {
     pub(super) fn pump(&mut self, now: Instant, is_quiet: bool, peer: &Peer, wire: &mut Wire) {
         let peer = &self.learned.limit(peer);
         let end =
-            self.window.committed().min(self.window.journal.progress.first().saturating_add(peer.window));
+            self.window.committed().min(self.window.recorder.progress.first().saturating_add(peer.window));
         self.suspects.waits_for_quiet = false;
         self.pace.begin_round();
         while let Some(number) = self.pace.pop_postponed(now) {
@@ -486,7 +486,7 @@ impl Outbound {
             *cut = Some(epoch);
             *number
         });
-        for number in self.window.journal.deletable.drain(..).chain(refused) {
+        for number in self.window.recorder.deletable.drain(..).chain(refused) {
             frame.delete(&Key::Outbox { id, incarnation, number });
         }
         self.window.cut(epoch, (id, incarnation), frame, |entry| {

@@ -14,7 +14,7 @@ use fogfun_core::backoff::{Backoff, Decorrelated};
 ///
 /// A hub refuses a second board or reports the takeover, so its sites blame any other disconnect on the link.
 #[derive(Debug)]
-pub(super) struct Tenure {
+pub(super) struct TakeoverDetector {
     /// Whether the cluster has chosen this board to use the client id.
     is_chosen: bool,
     /// How many more short-lived connections the session tolerates before it gives way.
@@ -26,7 +26,7 @@ pub(super) struct Tenure {
     pauses: Decorrelated,
 }
 
-impl Tenure {
+impl TakeoverDetector {
     pub(super) fn new(seed: u64, is_chosen: bool) -> Self {
         let pauses = GIVEN_WAY.decorrelated(seed);
         Self { is_chosen, patience: PATIENCE_NEW, has_given_way: false, is_site: false, pauses }

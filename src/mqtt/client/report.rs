@@ -23,14 +23,14 @@ use crate::config::Qos;
 
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    hub: Hub,
+    hub: HubState,
     /// Each changed report moves this time on by [`PAUSE`]. Its lead on the present limits the next ones.
     charged_until: Option<Instant>,
 }
 
 /// What the server of the current connection has got.
 #[derive(Debug, Default)]
-enum Hub {
+enum HubState {
     /// The server takes no reports, and the log does not say so yet.
     #[default]
     Declines,
@@ -44,20 +44,20 @@ enum Hub {
 
 impl Reports {
     pub(super) fn connected(&mut self, wants_reports: bool) {
-        self.hub = if wants_reports { Hub::Lacks } else { Hub::Declines };
+        self.hub = if wants_reports { HubState::Lacks } else { HubState::Declines };
     }
 
     /// Sends the report if it is due.
     pub(super) fn offer(&mut self, now: Instant, report: SiteReport, wire: &mut Wire) {
         match &self.hub {
-            Hub::Declines => {
-                self.hub = Hub::HasDeclined;
+            HubState::Declines => {
+                self.hub = HubState::HasDeclined;
                 return wire.event(AlarmKind::PublishRefused, DECLINED);
             }
-            Hub::HasDeclined => return,
-            Hub::Lacks => {}
-            Hub::Has { sent_at, .. } if now >= *sent_at + REPEAT_AFTER => {}
-            Hub::Has { report: sent, .. } => {
+            HubState::HasDeclined => return,
+            HubState::Lacks => {}
+            HubState::Has { sent_at, .. } if now >= *sent_at + REPEAT_AFTER => {}
+            HubState::Has { report: sent, .. } => {
                 let Some(burst) = burst_for(sent, &report) else { return };
                 let charged_until = self.charged_until.unwrap_or(now).max(now) + PAUSE;
                 if charged_until > now + PAUSE * burst {
@@ -67,7 +67,7 @@ impl Reports {
             }
         }
         wire.send(&Packet::Publish(Publish::new(REPORT_TOPIC, report.encode(), Qos::AtMostOnce)));
-        self.hub = Hub::Has { report: Box::new(report), sent_at: now };
+        self.hub = HubState::Has { report: Box::new(report), sent_at: now };
     }
 }
 

@@ -39,18 +39,18 @@ pub use super::io::{
 };
 use super::outbound::{Outbound, Peer};
 use super::reason::{describe_reason, describe_throttling};
-use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, Tenure, USEFUL_AFTER};
+use super::reconnect::{RECONNECT, TAKEN_BACK_WITHIN, TakeoverDetector, USEFUL_AFTER};
 use super::report::Reports;
+pub use super::stored_values::{Abandoned, RecoveredSession, outdated, repeating};
+pub(crate) use super::stored_values::{decode_outbox, encode_outbox};
 use super::subscriptions::Subscriptions;
-pub use super::values::{Abandoned, RecoveredSession, outdated, repeating};
-pub(crate) use super::values::{decode_outbox, encode_outbox};
 use super::wire::{ErrorKind, Wire};
 use crate::codec::{CodecError, ConnAck, Connect, Packet, RECEIVE_MAXIMUM_V311};
 use crate::config::{Protocol, Qos, SessionConfig};
 
 mod catch_up;
 mod connection;
-mod held;
+mod held_publishes;
 mod identity;
 mod intake;
 mod keep_alive;
@@ -62,7 +62,7 @@ mod stale_ids;
 
 use catch_up::CatchUp;
 use connection::{peer_of, run_id_of};
-use held::{HeldPublishes, Incoming};
+use held_publishes::{HeldPublishes, Incoming};
 use identity::Identity;
 use keep_alive::KeepAlive;
 use overdue::Overdue;
@@ -105,7 +105,7 @@ pub struct Session {
     doubts_until: Instant,
     peer: Peer,
     backoff: Decorrelated,
-    tenure: Tenure,
+    takeovers: TakeoverDetector,
     clean_start: bool,
     /// Whether a connection must stay undisturbed before the session may change anything at the broker.
     listens_first: bool,
@@ -183,7 +183,7 @@ impl Session {
             doubts_until: if incarnation == 0 { Instant::MIN } else { Instant::MAX },
             peer: peer_of(&config, None),
             backoff: RECONNECT.decorrelated(seed),
-            tenure: Tenure::new(seed, start == SessionStart::TakeOver),
+            takeovers: TakeoverDetector::new(seed, start == SessionStart::TakeOver),
             clean_start: identity.needs_clean_start(config.is_egress()),
             stale_ids: (shares_qos_2 && identity.may_have_lost_ids()).then(StaleIds::default),
             identity,
@@ -254,7 +254,7 @@ impl Session {
                 if self.connection() == Some(connection) {
                     self.wire.error(AlarmKind::Disconnected, cause);
                     self.wire.last_error_kind = ErrorKind::TlsHandshake;
-                    self.tenure.on_explained();
+                    self.takeovers.on_explained();
                     self.lose_connection(now);
                 }
             }
@@ -277,8 +277,8 @@ impl Session {
                 self.stopping = Some(deadline);
                 self.catch_up.end();
                 self.drop_held();
-                self.inbound.window.journal.make_due(now);
-                self.outbound.window.journal.make_due(now);
+                self.inbound.window.recorder.make_due(now);
+                self.outbound.window.recorder.make_due(now);
             }
         }
         self.settle(now);
@@ -314,8 +314,8 @@ impl Session {
             self.overdue.lost_at(),
             self.overflow.poll_timeout(),
             self.outbound.poll_timeout(),
-            self.inbound.window.journal.poll_timeout(),
-            self.outbound.window.journal.poll_timeout(),
+            self.inbound.window.recorder.poll_timeout(),
+            self.outbound.window.recorder.poll_timeout(),
             self.identity.poll_timeout(),
             self.stopping,
             self.releases_held().then_some(Instant::MIN),
@@ -332,7 +332,7 @@ impl Session {
                     self.close(now);
                 }
                 ConnectionState::Listening { .. } => {
-                    self.tenure.has_given_way = false;
+                    self.takeovers.has_given_way = false;
                     self.listens_first = false;
                     self.disconnect(0);
                     self.connect(now);
@@ -430,7 +430,7 @@ impl Session {
             ConnectionState::Freeing { .. }
                 | ConnectionState::Preparing { .. }
                 | ConnectionState::Ready { .. }
-        ) || self.tenure.has_given_way
+        ) || self.takeovers.has_given_way
     }
 
     /// Returns whether the session has neither been started nor stopped.
@@ -446,14 +446,14 @@ impl Session {
     /// Returns whether the broker may still have records that it has queued before the node's start. A
     /// session that has given way leaves them to the other client.
     pub fn awaits_queue(&self) -> bool {
-        self.catch_up.is_awaited() && !self.tenure.has_given_way
+        self.catch_up.is_awaited() && !self.takeovers.has_given_way
     }
 
     pub fn status(&self) -> ConnectorStatus {
         let connection = match self.state {
             ConnectionState::Ready { .. } => ConnectionStatus::Connected,
             ConnectionState::Stopped => ConnectionStatus::Stopped,
-            _ if self.tenure.has_given_way => ConnectionStatus::TakenOver,
+            _ if self.takeovers.has_given_way => ConnectionStatus::TakenOver,
             ConnectionState::Opening { .. }
             | ConnectionState::Connecting { .. }
             | ConnectionState::Freeing { .. }
@@ -593,8 +593,8 @@ impl Session {
     fn on_committed(&mut self, now: Instant, epoch: Epoch) {
         self.inbound.on_committed(now, epoch, &mut self.wire);
         self.outbound.on_committed(now, epoch, &mut self.wire);
-        self.inbound.window.journal.join_commit(now);
-        self.outbound.window.journal.join_commit(now);
+        self.inbound.window.recorder.join_commit(now);
+        self.outbound.window.recorder.join_commit(now);
         self.identity.on_committed(now, self.config.name.as_str(), epoch, &mut self.wire);
     }
 
@@ -673,7 +673,7 @@ impl Session {
                 Some(since + QUIET_AFTER)
             }
             ConnectionState::Ready { .. } => self.subscriptions.poll_timeout(),
-            ConnectionState::Listening { since, .. } if !self.tenure.has_given_way => {
+            ConnectionState::Listening { since, .. } if !self.takeovers.has_given_way => {
                 Some(since + TAKEN_BACK_WITHIN)
             }
             ConnectionState::Listening { since, .. } => Some(since + USEFUL_AFTER),
@@ -725,7 +725,7 @@ impl Session {
         }
         // A stopped session has no timeout, so handshakes that finished during the stop are recorded now.
         let id = self.config.name.as_str();
-        self.outbound.window.journal.make_due(now);
+        self.outbound.window.recorder.make_due(now);
         self.outbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
         if self.wire.connection.is_some() {
             self.disconnect(0);

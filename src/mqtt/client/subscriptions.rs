@@ -30,7 +30,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 
 use super::reason::describe_reason;
-use super::values::ConfirmedSubscription;
+use super::stored_values::ConfirmedSubscription;
 use super::wire::Wire;
 use crate::codec::{ConnAck, Filter, Packet, RetainHandling};
 use crate::config::{Protocol, Qos, Retained, Role, SessionConfig, TopicPattern};

@@ -25,7 +25,7 @@ use super::wire::Wire;
 /// The unfinished handshakes of one direction and incarnation.
 #[derive(Debug)]
 pub(super) struct Window<T> {
-    pub(super) journal: Journal,
+    pub(super) recorder: ProgressRecorder,
     ledger: Ledger<Entry<T>>,
     /// Answers that wait for a sync, as (session entry, handshake) numbers. The first is [`UNRECORDED`] until
     /// the session entry is emitted.
@@ -56,17 +56,17 @@ impl<T: Default> Window<T> {
     pub(super) fn recover(direction: Direction, progress: Progress, mut stored: BTreeMap<u64, T>) -> Self {
         let end = stored.last_key_value().map_or(0, |(number, _)| number + 1).max(progress.end());
         let ledger = Ledger::new(direction, progress.first());
-        let journal = Journal::new(direction, progress);
-        let mut window = Self { journal, ledger, owed: VecDeque::new(), releasing: Vec::new() };
+        let recorder = ProgressRecorder::new(direction, progress);
+        let mut window = Self { recorder, ledger, owed: VecDeque::new(), releasing: Vec::new() };
         for number in window.first()..end {
-            let state = match (stored.contains_key(&number), window.journal.progress.mark(number)) {
+            let state = match (stored.contains_key(&number), window.recorder.progress.mark(number)) {
                 (true, Mark::Released) => State::Released { record: RELEASED_BEFORE_START },
                 (true, Mark::Open) => State::Open,
                 // The entry was finished, or was refused and deleted by the frame that holds its dead letter.
                 (_, Mark::Done) | (false, _) => State::Done,
             };
             if state == State::Done {
-                window.journal.progress.advance(number, Mark::Done);
+                window.recorder.progress.advance(number, Mark::Done);
             }
             let of = stored.remove(&number).unwrap_or_default();
             window.ledger.push_recovered(Entry { state, of });
@@ -87,7 +87,7 @@ impl<T: Default> Window<T> {
         }
         self.releasing.push(number);
         self.owe(UNRECORDED, number);
-        self.journal.release(now, number, sync_by);
+        self.recorder.release(now, number, sync_by);
     }
 
     /// Defers the answer for `number` until the session entry `record` is durable.
@@ -111,7 +111,7 @@ impl<T: Default> Window<T> {
 
     /// Emits the progress as a session entry if it is due.
     pub(super) fn emit(&mut self, now: Instant, id: &str, incarnation: u64, wire: &mut Wire) {
-        let Some(record) = self.journal.emit(now, id, incarnation, wire) else {
+        let Some(record) = self.recorder.emit(now, id, incarnation, wire) else {
             return;
         };
         for owed in self.owed.iter_mut().rev().take_while(|owed| owed.0 == UNRECORDED) {
@@ -135,8 +135,8 @@ impl<T: Default> Window<T> {
         entry.state = State::Done;
         let of = std::mem::take(&mut entry.of);
         let wait =
-            if is_released && self.journal.direction == Direction::Out { RIDE_SYNC } else { LAZY_SYNC };
-        self.journal.finish(now, number, is_stored, now + wait);
+            if is_released && self.recorder.direction == Direction::Out { RIDE_SYNC } else { LAZY_SYNC };
+        self.recorder.finish(now, number, is_stored, now + wait);
         self.close_up();
         Some(of)
     }
@@ -150,7 +150,7 @@ impl<T: Default> Window<T> {
     pub(super) fn start_over(&mut self, incarnation: u64) -> VecDeque<Entry<T>> {
         let is_stored = |entry: &Entry<T>| matches!(entry.state, State::Open | State::Released { .. });
         let entries = self.ledger.start_over(incarnation, is_stored);
-        self.ledger.delete(self.journal.start_over().into_iter().map(|number| (incarnation, number)));
+        self.ledger.delete(self.recorder.start_over().into_iter().map(|number| (incarnation, number)));
         self.owed.clear();
         self.releasing.clear();
         entries
@@ -173,7 +173,7 @@ impl<T> DerefMut for Window<T> {
 
 /// The progress of one direction, and the schedule for emitting it as a session entry.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct ProgressRecorder {
     direction: Direction,
     pub(super) progress: Progress,
     due: Option<Due>,
@@ -193,7 +193,7 @@ struct Due {
     sync_by: Instant,
 }
 
-impl Journal {
+impl ProgressRecorder {
     pub(super) fn new(direction: Direction, progress: Progress) -> Self {
         Self { direction, progress, due: None, last: None, finished: Vec::new(), deletable: Vec::new() }
     }

@@ -20,8 +20,8 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
 
-use super::announced::{Announcer, is_forget};
-use super::former::CurrentSessions;
+use super::announcer::{Announcer, is_forget};
+use super::former_sessions::CurrentSessions;
 use super::post::Post;
 use super::records::{accept_again, accept_posted, take_posted};
 use crate::client::session::RecoveredSession;

@@ -15,7 +15,7 @@ use fogfun_core::connector::{ConnectorConfig, MessageId, NOT_AN_EGRESS, Outgoing
 use fogfun_core::state::value::Envelope;
 use smol_str::SmolStr;
 
-use super::announced::{Announcer, is_forget};
+use super::announcer::{Announcer, is_forget};
 use crate::config::{Qos, Role, SessionConfig};
 use crate::format::outbox_of;
 use crate::listener::record::Record;

@@ -10,7 +10,7 @@ use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::{Headers, METHOD};
 use smol_str::{SmolStr, SmolStrBuilder};
 
-use super::described::described;
+use super::record_json::described;
 use crate::config::{Qos, Subscription};
 use crate::publish::ReceivedPublish;
 

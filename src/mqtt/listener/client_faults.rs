@@ -3,7 +3,7 @@
 //! A new connection clears them, because the client may have been updated.
 
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct ClientFaults {
     /// The last refused login since the session last had a connection.
     pub(super) refusal: Option<String>,
     /// The last topic that the access list has forbidden, since the client has connected.

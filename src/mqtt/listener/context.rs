@@ -13,12 +13,12 @@ use fogfun_core::watch::Outcomes;
 use smol_str::SmolStr;
 
 use super::access::{AccessList, Action, Identity};
-use super::client_faults::Notes;
+use super::client_faults::ClientFaults;
 use super::config::ListenerConfig;
 use super::io::Output;
 use super::records::pool::Pool;
 use super::records::publish_order::HeldRecords;
-use super::records::retained_in_memory::Retained;
+use super::records::retained_in_memory::RetainedInMemory;
 
 pub(super) struct ListenerContext<'a> {
     pub(super) now: Instant,
@@ -41,12 +41,12 @@ pub(super) struct Common {
     /// The records of clients, and the clients that were turned away.
     pub(super) outcomes: Outcomes,
     /// Has an entry for the client id of each declared session.
-    pub(super) notes: BTreeMap<SmolStr, Notes>,
+    pub(super) client_faults: BTreeMap<SmolStr, ClientFaults>,
     /// One for each topic, the newest first.
     pub(super) lost_results: Vec<LostResult>,
     pub(super) pool: Pool,
     pub(super) held: HeldRecords,
-    pub(super) retained: Retained,
+    pub(super) retained: RetainedInMemory,
     /// `None` if there is no access list, or until the shell has read it.
     pub(super) access: Option<Arc<AccessList>>,
     /// Whether the listener's key group is damaged. It then reads and writes no key, and only relays.
@@ -178,8 +178,8 @@ impl ListenerContext<'_> {
     /// Logs a refused login, and keeps the text for `status` if the client has a declared session.
     pub(super) fn note_refused_login(&mut self, client_id: &str, text: String) {
         self.event(AlarmKind::LoginRefused, &text);
-        if let Some(notes) = self.common.notes.get_mut(client_id) {
-            notes.refusal = Some(text);
+        if let Some(faults) = self.common.client_faults.get_mut(client_id) {
+            faults.refusal = Some(text);
         }
     }
 
@@ -197,8 +197,8 @@ pub(super) fn advance(due: &mut Option<Instant>, at: Instant) {
     *due = Some(due.map_or(at, |due| due.min(at)));
 }
 
-/// Quotes a client's text for the log and for `status`.
-pub(super) fn quoted(text: &str) -> String {
+/// Quotes the start of a client's text for the log and for `status`.
+pub(super) fn quoted_excerpt(text: &str) -> String {
     format!("`{}`", text.escape_debug().take(QUOTED_CHARS_MAX).collect::<String>())
 }
 

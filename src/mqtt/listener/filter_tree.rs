@@ -10,9 +10,9 @@ use crate::config::Qos;
 use crate::topic::refused_character;
 
 #[derive(Default, Debug)]
-pub(super) struct Tree {
+pub(super) struct FilterTree {
     /// By level. The wildcards are the children `+` and `#`.
-    children: SmallMap<SmolStr, Tree>,
+    children: SmallMap<SmolStr, FilterTree>,
     /// The sessions whose filter ends here, by session number.
     subscribers: SmallMap<u64, Options>,
 }
@@ -59,7 +59,7 @@ impl Options {
     }
 }
 
-impl Tree {
+impl FilterTree {
     pub(super) fn insert(&mut self, filter: &str, session_number: u64, options: Options) {
         let mut node = self;
         for level in filter.split('/') {
@@ -150,7 +150,7 @@ pub fn is_filter(filter: &str) -> bool {
 
 /// About the memory that a filter takes, in the tree and in its session, if it shares no level.
 pub(super) fn filter_bytes(filter: &str) -> usize {
-    64 + 2 * filter.len() + filter.split('/').count() * size_of::<(SmolStr, Tree)>()
+    64 + 2 * filter.len() + filter.split('/').count() * size_of::<(SmolStr, FilterTree)>()
 }
 
 fn split(levels: &str) -> (&str, Option<&str>) {

@@ -17,9 +17,9 @@ use std::rc::Rc;
 
 use fogfun_core::admin::AlarmKind;
 
-use super::context::{LAZILY, ListenerContext, quoted};
+use super::context::{LAZILY, ListenerContext, quoted_excerpt};
 use super::filter_tree::matches;
-use super::records::pool::Shared;
+use super::records::pool::SharedRecord;
 use super::records::record::{Parts, Record};
 use super::records::retained_in_memory::{RECORD_BYTES, Values, memory_bytes};
 use super::records::topic_hash::TopicHash;
@@ -27,7 +27,7 @@ use super::storage_format::{PAGE_BYTES, retained_key, retained_prefix};
 
 /// Some of the values that match a filter.
 pub(super) struct Page {
-    pub(super) records: Vec<Rc<Shared>>,
+    pub(super) records: Vec<Rc<SharedRecord>>,
     /// The key behind which the next page begins; `None` after the last.
     pub(super) after: Option<Vec<u8>>,
     /// The keys that were looked at, and one for the search.
@@ -157,7 +157,7 @@ pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContex
 #[derive(Clone, Copy)]
 enum Value<'a> {
     Stored(&'a [u8]),
-    InMemory(&'a Rc<Shared>),
+    InMemory(&'a Rc<SharedRecord>),
 }
 
 impl<'a> Value<'a> {
@@ -207,13 +207,13 @@ fn in_range<'a>(
     values: &'a Values,
     prefix: &'a [u8],
     after: &'a [u8],
-) -> impl Iterator<Item = (&'a Vec<u8>, &'a Option<Rc<Shared>>)> {
+) -> impl Iterator<Item = (&'a Vec<u8>, &'a Option<Rc<SharedRecord>>)> {
     let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
     values.range::<[u8], _>((from, Bound::Unbounded)).take_while(move |(key, _)| key.starts_with(prefix))
 }
 
 fn visit_memory<'a>(
-    values: impl Iterator<Item = (&'a Vec<u8>, &'a Option<Rc<Shared>>)>,
+    values: impl Iterator<Item = (&'a Vec<u8>, &'a Option<Rc<SharedRecord>>)>,
     visit: &mut Visit<'_>,
 ) -> ControlFlow<()> {
     for (key, value) in values {
@@ -242,7 +242,7 @@ fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) 
 fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
     let fits = context.common.status.retained_bytes + growth <= context.common.config.stored_bytes_max;
     if !fits {
-        let topic = quoted(parts.topic);
+        let topic = quoted_excerpt(parts.topic);
         let text = format!("retained values fill their part of the base; {topic} is not retained");
         context.event(AlarmKind::RetainedFull, &text);
     }
@@ -252,7 +252,7 @@ fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) 
 fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
     let fits = context.common.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
     if !fits {
-        let topic = quoted(parts.topic);
+        let topic = quoted_excerpt(parts.topic);
         let text = format!("storage takes no retained values, and memory is full; {topic} is not retained");
         context.event(AlarmKind::RetainedUnwritten, &text);
     }
@@ -273,7 +273,7 @@ fn write(key: Vec<u8>, value: Option<&Record>, parts: &Parts<'_>, context: &mut 
     }
 }
 
-fn keep_unwritten(key: Vec<u8>, value: Option<Rc<Shared>>, context: &mut ListenerContext<'_>) {
+fn keep_unwritten(key: Vec<u8>, value: Option<Rc<SharedRecord>>, context: &mut ListenerContext<'_>) {
     let retained = &mut context.common.retained;
     retained.forget_unwritten(&key);
     if let Some(value) = &value {

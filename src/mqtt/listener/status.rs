@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use embassy_time::Instant;
 use fogfun_core::admin::{ListenerStatus, QueueStatus};
 
-use super::context::{Common, quoted};
+use super::context::{Common, quoted_excerpt};
 use super::server::Server;
 use super::sessions::connection::Connection;
 use super::sessions::session::Session;
@@ -33,10 +33,10 @@ pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {
     if counted.unrouted > 0 {
         status.nearest_topic =
             server.dispatcher.connectors.nearest(&counted.unrouted_topic).map(str::to_owned);
-        status.unrouted_topic = quoted(&counted.unrouted_topic);
+        status.unrouted_topic = quoted_excerpt(&counted.unrouted_topic);
     }
     if counted.unheard > 0 {
-        status.unheard_topic = quoted(&counted.unheard_topic);
+        status.unheard_topic = quoted_excerpt(&counted.unheard_topic);
     }
     let rank = |it: &Session| {
         [it.dropped > 0, is_clean_with_qos_2(it), !it.queue.is_empty(), true].iter().position(|it| *it)

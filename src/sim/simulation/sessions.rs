@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use embassy_time::Duration;
 use fogfun_module::Application;
-use fogfun_mqtt::client::farewell::Former;
+use fogfun_mqtt::client::former_session::Former;
 use fogfun_mqtt::codec::{Packet, read, write};
 use fogfun_worker::io::{ConnectorIndex, Leaving, WorkerIndex, WorkerInput};
 

@@ -99,12 +99,12 @@ impl Session {
         self.wire.connection = Some(connection);
         self.subscriptions.connected(now, ack, &mut self.wire);
         self.reports.connected(ack.wants_reports);
-        self.tenure.is_site = ack.wants_reports;
+        self.takeovers.is_site = ack.wants_reports;
         self.identity.note_declared(now, ack.is_declared);
         if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
             self.begin_incarnation(now, ack.session_present, cause);
         }
-        if self.tenure.has_given_way {
+        if self.takeovers.has_given_way {
             self.state = ConnectionState::Listening { connection, since: now };
             return;
         }
@@ -125,9 +125,9 @@ impl Session {
         let old = self.identity.incarnation();
         // Finished entries must stay finished until the frame that renumbers the others is committed.
         let id = self.config.name.as_str();
-        self.inbound.window.journal.make_due(now);
+        self.inbound.window.recorder.make_due(now);
         self.inbound.window.emit(now, id, old, &mut self.wire);
-        self.outbound.window.journal.make_due(now);
+        self.outbound.window.recorder.make_due(now);
         self.outbound.window.emit(now, id, old, &mut self.wire);
         self.inbound.start_over(old);
         let again = self.outbound.start_over(old);
@@ -169,7 +169,7 @@ impl Session {
         }
         if matches!(self.state, ConnectionState::Ready { .. }) && self.outbound.on_disconnect(reason) {
             self.backoff.reset();
-            self.tenure.on_explained();
+            self.takeovers.on_explained();
             self.lose_connection(now);
             return;
         }
@@ -185,24 +185,26 @@ impl Session {
                 let is_for_record = !is_taken_over && self.outbound.on_connection_lost(&mut self.wire);
                 if is_for_record {
                     self.backoff.reset();
-                    self.tenure.on_explained();
+                    self.takeovers.on_explained();
                 }
-                !is_for_record && self.tenure.on_connection_lost(now - since, is_taken_over)
+                !is_for_record && self.takeovers.on_connection_lost(now - since, is_taken_over)
             }
-            ConnectionState::Preparing { .. } => self.tenure.on_connection_lost(Duration::MIN, is_taken_over),
+            ConnectionState::Preparing { .. } => {
+                self.takeovers.on_connection_lost(Duration::MIN, is_taken_over)
+            }
             ConnectionState::Connecting { .. } if self.config.broker.protocol == Protocol::V5 => {
                 self.wire.error(AlarmKind::ConnectRefused, CONNECT_UNANSWERED);
                 false
             }
             ConnectionState::Opening { .. } => {
-                self.tenure.on_explained();
+                self.takeovers.on_explained();
                 false
             }
             _ => false,
         };
         self.lose_connection(now);
         if gives_way {
-            let pause = self.tenure.pause();
+            let pause = self.takeovers.pause();
             let id = &self.config.client_id;
             let minutes = pause.as_secs().div_ceil(60);
             let text = format!(
@@ -213,7 +215,7 @@ impl Session {
             self.wire.error(AlarmKind::SessionTakenOver, text);
             let until = now + pause;
             self.wire.outputs.push_back(SessionOutput::GiveWay { until });
-            self.tenure.give_way();
+            self.takeovers.give_way();
             self.state = ConnectionState::Waiting { until };
         }
     }
@@ -221,11 +223,12 @@ impl Session {
     /// Gives way together with another session of this node, unless this session is settled.
     pub(super) fn on_give_way(&mut self, now: Instant, until: Instant) {
         if let ConnectionState::Ready { since, .. } = self.state {
-            self.tenure.on_lasted(now - since);
+            self.takeovers.on_lasted(now - since);
         }
-        if self.tenure.is_new() && !matches!(self.state, ConnectionState::Idle | ConnectionState::Stopped) {
+        if self.takeovers.is_new() && !matches!(self.state, ConnectionState::Idle | ConnectionState::Stopped)
+        {
             self.close(now);
-            self.tenure.give_way();
+            self.takeovers.give_way();
             self.state = ConnectionState::Waiting { until };
         }
     }

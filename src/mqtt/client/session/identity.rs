@@ -11,7 +11,7 @@ use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::state::value::encode;
 
 use crate::client::location::Location;
-use crate::client::values::{ConfirmedSubscription, RecoveredSession, SessionValue};
+use crate::client::stored_values::{ConfirmedSubscription, RecoveredSession, SessionValue};
 use crate::client::wire::Wire;
 use crate::config::SessionConfig;
 

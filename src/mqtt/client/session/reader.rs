@@ -4,7 +4,7 @@ use bytes::{Buf, BytesMut};
 use smol_str::SmolStr;
 
 use super::TOPIC_ALIAS_MAXIMUM;
-use super::held::Incoming;
+use super::held_publishes::Incoming;
 use crate::codec::{self, CodecError, Packet, Publish, PublishHead};
 use crate::config::SessionConfig;
 

@@ -28,7 +28,7 @@ use smol_str::SmolStr;
 use super::sessions_of;
 use crate::client::session::RecoveredSession;
 use crate::config::SessionConfig;
-use crate::connector::former::CurrentSessions;
+use crate::connector::former_sessions::CurrentSessions;
 use crate::connector::post::{Post, bytes_of};
 use crate::connector::results::{Results, room, topic_of};
 use crate::connector::{MqttConnector, records};

@@ -15,7 +15,7 @@ use super::Hub;
 use super::runs::Succession;
 use crate::codec::cursor::code;
 use crate::listener::config::ListenerConfig;
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
 use crate::listener::wire::handshakes::Arrival;
@@ -68,10 +68,14 @@ impl Hub {
         let existing = sessions.with_id(client_id).and_then(|session| session.declared.clone());
         let declared = existing.clone().or_else(|| context.common.config.declared(client_id, user))?;
         let refused = |why: &str| {
-            format!("the client {} at {} is refused, because {why}", quoted(client_id), arrival.peer.ip())
+            format!(
+                "the client {} at {} is refused, because {why}",
+                quoted_excerpt(client_id),
+                arrival.peer.ip()
+            )
         };
         if user != declared.user.as_deref() {
-            let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted);
+            let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted_excerpt);
             let text = refused(&format!(
                 "the listener declares its session for another user: {} instead of {}",
                 name(declared.user.as_deref()),

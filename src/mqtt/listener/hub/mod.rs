@@ -16,8 +16,8 @@
 //! [`Hub`] has what the listener knows of a site only in memory. What must survive a restart is stored with
 //! the site's [`Session`]: its declaration, the time of its removal, and the fingerprints of its records.
 //!
-//! Invariant: `sites` has an entry for each session of a site, and the context has notes for each declared
-//! session.
+//! Invariant: `sites` has an entry for each session of a site, and the context has [`ClientFaults`] for
+//! each declared session.
 //!
 //! The hub neither creates nor ends a session. It asks the server for that, through [`users::SessionOwner`].
 
@@ -37,7 +37,7 @@ use smol_str::SmolStr;
 
 pub(super) use self::publish::note_unrouted;
 use self::site::Site;
-use super::client_faults::Notes;
+use super::client_faults::ClientFaults;
 use super::context::ListenerContext;
 use super::sessions::session::Session;
 
@@ -60,14 +60,14 @@ impl Hub {
     /// Begins to track a session that has just been declared. The caller stores the session afterwards.
     pub(super) fn on_declared(&mut self, session: &mut Session, context: &mut ListenerContext<'_>) {
         session.lost_in_restore += self.lost_in_restore.remove(session.id.as_str()).unwrap_or(0);
-        context.common.notes.insert(session.id.clone(), Notes::default());
+        context.common.client_faults.insert(session.id.clone(), ClientFaults::default());
         if session.is_site() {
             self.sites.insert(session.id.clone(), Site::default());
         }
     }
 
     pub(super) fn on_ended(&mut self, session: &Session, context: &mut ListenerContext<'_>) {
-        context.common.notes.remove(&session.id);
+        context.common.client_faults.remove(&session.id);
         self.sites.remove(&session.id);
     }
 }

@@ -1,7 +1,7 @@
 //! What the operator does to stored sessions: ends those of a retired site, and accepts what a restore has
 //! lost.
 
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
 
@@ -27,7 +27,7 @@ pub(crate) fn sessions_to_end(name: &str, sessions: &Sessions) -> Result<Vec<u64
                 continue;
             }
         };
-        return Err(format!("{} {why_not}", quoted(name)));
+        return Err(format!("{} {why_not}", quoted_excerpt(name)));
     }
     Ok(numbers)
 }

@@ -61,8 +61,8 @@ pub(crate) fn note_unrouted(
     {
         return false;
     }
-    if let Some(notes) = context.common.notes.get_mut(&session.id) {
-        notes.unrouted_topic = Some(parts.topic.to_owned());
+    if let Some(faults) = context.common.client_faults.get_mut(&session.id) {
+        faults.unrouted_topic = Some(parts.topic.to_owned());
     }
     session.is_site()
 }

@@ -64,7 +64,7 @@ impl Hub {
         common: &Common,
     ) -> Option<DeclaredStatus> {
         let declared = session.declared.as_ref()?;
-        let notes = common.notes.get(&session.id)?;
+        let faults = common.client_faults.get(&session.id)?;
         let room = common.config.stored_bytes_max.saturating_sub(sessions.usage().stored);
         let is_unreadable = |topic: &&String| !common.allows(session.identity(), Action::Read, topic);
         let is_unwritable = |topic: &&String| !common.allows(session.identity(), Action::Write, topic);
@@ -92,9 +92,9 @@ impl Hub {
             dropped: session.dropped,
             lost_in_restore: session.lost_in_restore,
             unreadable: declared.topics.iter().filter(is_unreadable).cloned().collect(),
-            unwritable: notes.forbidden_topic.as_ref().filter(is_unwritable).cloned(),
-            unrouted: notes.unrouted_topic.as_ref().filter(is_unrouted).cloned(),
-            refusal: if is_away { notes.refusal.clone() } else { None },
+            unwritable: faults.forbidden_topic.as_ref().filter(is_unwritable).cloned(),
+            unrouted: faults.unrouted_topic.as_ref().filter(is_unrouted).cloned(),
+            refusal: if is_away { faults.refusal.clone() } else { None },
             rival: site.and_then(Site::second_board).cloned(),
             report,
             has_invalid_report: matches!(last_report, LastReport::Invalid),

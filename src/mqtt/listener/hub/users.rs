@@ -21,7 +21,7 @@ use embassy_time::Instant;
 
 use super::Hub;
 use crate::listener::config::ListenerConfig;
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::declarations::{DeclaredSession, SitePattern};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
@@ -140,7 +140,7 @@ fn add_site(
         let sessions = owner.sessions();
         match sessions.with_id(&declared.client_id) {
             Some(session) if session.declared.is_some() && session.user != declared.user => {
-                let id = quoted(&declared.client_id);
+                let id = quoted_excerpt(&declared.client_id);
                 return Err(format!("another user has the client id {id}, so choose another name"));
             }
             Some(session) if session.declared.is_some() => {

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::record::{Parts, Record, SHARED_BYTES_MIN};
 use super::topic_hash::TopicHash;
 
-/// Makes [`Shared`] records, and adds up their memory. Its clones are the same pool.
+/// Makes [`SharedRecord`] records, and adds up their memory. Its clones are the same pool.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool(Rc<Totals>);
 
@@ -24,12 +24,12 @@ pub(crate) struct Pool(Rc<Totals>);
 struct Totals {
     bytes: Cell<usize>,
     /// The large records that were read from storage, by the hash of their bytes.
-    loaded: RefCell<BTreeMap<u128, Weak<Shared>>>,
+    loaded: RefCell<BTreeMap<u128, Weak<SharedRecord>>>,
 }
 
 /// A record with the places of its parts, so that it is decoded once and not for each subscriber.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedRecord {
     record: Record,
     topic: Range<usize>,
     properties: Range<usize>,
@@ -44,12 +44,12 @@ pub(crate) struct Shared {
 
 impl Pool {
     /// `parts` must be those of `record`.
-    pub(crate) fn share(&self, record: &Record, parts: &Parts<'_>) -> Rc<Shared> {
+    pub(crate) fn share(&self, record: &Record, parts: &Parts<'_>) -> Rc<SharedRecord> {
         self.add(record, parts, None)
     }
 
     /// Returns the record that a stored value encodes, or `None` if the value is no record.
-    pub(crate) fn load(&self, value: &[u8]) -> Option<Rc<Shared>> {
+    pub(crate) fn load(&self, value: &[u8]) -> Option<Rc<SharedRecord>> {
         let hash = (value.len() >= SHARED_BYTES_MIN).then(|| xxh3_128(value));
         let known = hash.and_then(|hash| self.0.loaded.borrow().get(&hash)?.upgrade());
         if let Some(known) = known.filter(|known| known.record.bytes() == value) {
@@ -67,8 +67,8 @@ impl Pool {
         self.0.bytes.get()
     }
 
-    fn add(&self, record: &Record, parts: &Parts<'_>, loaded_as: Option<u128>) -> Rc<Shared> {
-        let shared = Shared {
+    fn add(&self, record: &Record, parts: &Parts<'_>, loaded_as: Option<u128>) -> Rc<SharedRecord> {
+        let shared = SharedRecord {
             record: record.clone(),
             topic: range_in(record.bytes(), parts.topic.as_bytes()),
             properties: range_in(record.bytes(), parts.properties),
@@ -83,7 +83,7 @@ impl Pool {
     }
 }
 
-impl Shared {
+impl SharedRecord {
     pub(crate) fn record(&self) -> &Record {
         &self.record
     }
@@ -123,7 +123,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for SharedRecord {
     fn drop(&mut self) {
         let totals = &self.pool.0;
         totals.bytes.update(|bytes| bytes - self.memory_bytes());

@@ -14,10 +14,10 @@ use crate::config::Qos;
 
 /// The PUBLISHes that have outlasted their client's turn, and that no subscriber has got.
 #[derive(Debug, Default)]
-pub(crate) struct HeldRecords(Rc<All>);
+pub(crate) struct HeldRecords(Rc<Places>);
 
 #[derive(Debug, Default)]
-struct All {
+struct Places {
     keys: RefCell<BTreeSet<Key>>,
     next: Cell<u64>,
     /// How many of the keys have QoS 0.
@@ -37,7 +37,7 @@ struct Key {
 #[derive(Debug)]
 pub(crate) struct Place {
     key: Key,
-    all: Rc<All>,
+    all: Rc<Places>,
 }
 
 impl HeldRecords {

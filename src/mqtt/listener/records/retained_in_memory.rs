@@ -7,13 +7,13 @@ use embassy_time::Instant;
 use fogfun_core::state::epoch::Epoch;
 use foldhash::fast::FixedState;
 
-use super::pool::Shared;
+use super::pool::SharedRecord;
 use super::topic_hash::TopicHash;
 use crate::listener::config::STALL_MIN;
 
 /// What the listener knows of retained values beyond storage.
 #[derive(Default)]
-pub(crate) struct Retained {
+pub(crate) struct RetainedInMemory {
     /// The values that wait for room on storage.
     pub(crate) unwritten: Values,
     pub(crate) unwritten_bytes: usize,
@@ -25,9 +25,9 @@ pub(crate) struct Retained {
 }
 
 /// Values by their keys. `None` hides the value that storage has.
-pub(crate) type Values = BTreeMap<Vec<u8>, Option<Rc<Shared>>>;
+pub(crate) type Values = BTreeMap<Vec<u8>, Option<Rc<SharedRecord>>>;
 
-impl Retained {
+impl RetainedInMemory {
     pub(crate) fn on_committed(&mut self, committed: Epoch) {
         self.uncommitted.retain(|_, epoch| *epoch > committed);
         if self.uncommitted.is_empty() {
@@ -36,7 +36,7 @@ impl Retained {
     }
 
     /// The epoch after whose commit this value may leave.
-    pub(crate) fn awaited(&self, value: &Shared) -> Epoch {
+    pub(crate) fn awaited(&self, value: &SharedRecord) -> Epoch {
         self.uncommitted.get(&value.topic_hash).copied().unwrap_or_default()
     }
 
@@ -53,8 +53,8 @@ impl Retained {
     }
 }
 
-pub(crate) fn memory_bytes(key: &[u8], value: Option<&Shared>) -> usize {
-    RECORD_BYTES + key.len() + value.map_or(0, Shared::memory_bytes)
+pub(crate) fn memory_bytes(key: &[u8], value: Option<&SharedRecord>) -> usize {
+    RECORD_BYTES + key.len() + value.map_or(0, SharedRecord::memory_bytes)
 }
 
 /// About the memory of a record's entry in a queue or a map.

@@ -20,12 +20,12 @@ use fogfun_core::state::value::to_cbor;
 
 use super::connectors::SubscribedConnectors;
 use super::missed_results::MissedResults;
-use super::reception::{is_received, reach_of};
+use super::reception::{is_received, reception_of};
 use super::roster::Roster;
 use crate::codec::cursor::code;
 use crate::listener::access::Action;
-use crate::listener::context::{Common, ListenerContext, quoted};
-use crate::listener::filter_tree::{Options, Tree};
+use crate::listener::context::{Common, ListenerContext, quoted_excerpt};
+use crate::listener::filter_tree::{FilterTree, Options};
 use crate::listener::records::record::{Parts, Record};
 use crate::listener::records::topic_hash::{TopicHash, WaitingTopics};
 use crate::listener::retained;
@@ -37,11 +37,11 @@ use crate::topic::check_topic_name;
 
 #[derive(Default)]
 pub(crate) struct Dispatcher {
-    pub(crate) tree: Tree,
+    pub(crate) tree: FilterTree,
     pub(crate) connectors: SubscribedConnectors,
     pub(crate) roster: Roster,
     pub(crate) missed: MissedResults,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<WaitingRecord>,
     waiting_bytes: usize,
     waiting_topics: WaitingTopics,
     /// The memory that queues have gained since the last commit.
@@ -51,7 +51,7 @@ pub(crate) struct Dispatcher {
 }
 
 /// A stored record that some sessions have not got yet.
-struct Waiting {
+struct WaitingRecord {
     number: u64,
     record: Record,
     /// The last persistent session that has its copy; `None` if nothing is served.
@@ -59,7 +59,7 @@ struct Waiting {
 }
 
 /// Who takes a record.
-struct Found {
+struct Receivers {
     subscriptions: Vec<(u64, Options)>,
     /// Whether an ingress or an egress does.
     is_taken: bool,
@@ -83,7 +83,7 @@ impl Dispatcher {
         let record = stored.record.and_then(|bytes| Record::decode(bytes));
         // A value that cannot be decoded has the empty topic, and is dropped with an event.
         let record = record.unwrap_or_else(|| Record::new(&Parts::default()));
-        self.push_waiting(Waiting { number, record, served: stored.served });
+        self.push_waiting(WaitingRecord { number, record, served: stored.served });
     }
 
     /// Takes a record, and returns the reason code for its publisher.
@@ -112,7 +112,7 @@ impl Dispatcher {
         context: &mut ListenerContext<'_>,
     ) {
         let waiting =
-            Waiting { number: self.waiting.back().map_or(0, |last| last.number + 1), record, served };
+            WaitingRecord { number: self.waiting.back().map_or(0, |last| last.number + 1), record, served };
         waiting.store(context);
         self.push_waiting(waiting);
     }
@@ -153,7 +153,7 @@ impl Dispatcher {
         }
         let is_taken = self.connectors.is_taken(&parts);
         if keep(record, &parts, context) {
-            let found = Found { subscriptions: self.find(&parts), is_taken };
+            let found = Receivers { subscriptions: self.find(&parts), is_taken };
             self.finish_spread(record, &parts, found, None, sessions, context);
         }
         is_taken
@@ -172,7 +172,7 @@ impl Dispatcher {
             Record::new(&Parts { topic, payload, retain: true, origin: Some(0), ..Parts::default() });
         let parts = record.parts();
         retained::retain_metric(&record, &parts, context);
-        let found = Found { subscriptions: self.find(&parts), is_taken: false };
+        let found = Receivers { subscriptions: self.find(&parts), is_taken: false };
         self.finish_spread(&record, &parts, found, None, sessions, context);
     }
 
@@ -211,7 +211,7 @@ impl Dispatcher {
         self.waiting_bytes
     }
 
-    fn push_waiting(&mut self, waiting: Waiting) {
+    fn push_waiting(&mut self, waiting: WaitingRecord) {
         let front = self.waiting.front().map_or(waiting.number, |first| first.number);
         if self.waiting.is_empty() {
             self.waiting_topics.clear();
@@ -239,7 +239,7 @@ impl Dispatcher {
                 return Spread::Done(code::SUCCESS);
             }
         }
-        let found = Found { subscriptions: self.find(&parts), is_taken };
+        let found = Receivers { subscriptions: self.find(&parts), is_taken };
         self.finish_spread(record, &parts, found, served, sessions, context)
     }
 
@@ -256,17 +256,17 @@ impl Dispatcher {
         &mut self,
         record: &Record,
         parts: &Parts<'_>,
-        Found { mut subscriptions, is_taken }: Found,
+        Receivers { mut subscriptions, is_taken }: Receivers,
         served: Option<u64>,
         sessions: &mut Sessions,
         context: &mut ListenerContext<'_>,
     ) -> Spread {
         let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
         if parts.origin.is_none() && !is_taken {
-            let reach = reach_of(parts, &subscriptions, sessions, context.common);
-            let is_deferred = is_kept && self.missed.defer_count(parts.topic, reach);
+            let reception = reception_of(parts, &subscriptions, sessions, context.common);
+            let is_deferred = is_kept && self.missed.defer_count(parts.topic, reception);
             if !is_deferred {
-                reach.count(parts.topic, context);
+                reception.count(parts.topic, context);
             }
         }
         let status = &mut context.common.status;
@@ -401,7 +401,7 @@ fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8
         context.refuse(
             AlarmKind::TopicRefused,
             1,
-            &format!("dropped a record: {} {why}", quoted(parts.topic)),
+            &format!("dropped a record: {} {why}", quoted_excerpt(parts.topic)),
         );
         context.common.status.dropped += 1;
         return Some(code::TOPIC_INVALID);
@@ -417,7 +417,7 @@ fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -
         retained::retain(record, parts, context);
     }
     if let Some(bytes) = parts.skipped_bytes {
-        let topic = quoted(parts.topic);
+        let topic = quoted_excerpt(parts.topic);
         let bytes_max = context.common.config.packet_bytes_max;
         let text =
             format!("a record of {bytes} bytes on {topic} was dropped: `packetBytesMax` is {bytes_max}");
@@ -428,7 +428,7 @@ fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -
     true
 }
 
-impl Waiting {
+impl WaitingRecord {
     fn store(&self, context: &mut ListenerContext<'_>) {
         let record = Some(self.record.bytes().into());
         let served = self.served;

@@ -22,13 +22,13 @@ use std::rc::Rc;
 use fogfun_core::state::epoch::Epoch;
 use smol_str::SmolStr;
 
-use super::reception::Reach;
+use super::reception::Reception;
 use crate::config::Qos;
 use crate::listener::access::Action;
 use crate::listener::config::PACKET_BYTES_DEFAULT;
 use crate::listener::context::ListenerContext;
 use crate::listener::filter_tree::matches;
-use crate::listener::records::pool::Shared;
+use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::record::{Parts, Record};
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::sessions::delivery::Delivery;
@@ -39,18 +39,18 @@ use crate::listener::sessions::session::Session;
 pub(crate) struct MissedResults {
     is_keeping: bool,
     next_number: u64,
-    results: VecDeque<Kept>,
+    results: VecDeque<KeptResult>,
     /// The number of results of each topic.
     topics: BTreeMap<TopicHash, usize>,
     bytes: usize,
 }
 
-struct Kept {
+struct KeptResult {
     number: u64,
-    record: Rc<Shared>,
+    record: Rc<SharedRecord>,
     awaited: Epoch,
     /// What the result counts as, unless a client still gets it.
-    reach: Reach,
+    reception: Reception,
 }
 
 /// Which of the kept results a client's queue lacks.
@@ -103,24 +103,29 @@ impl MissedResults {
             *self.topics.entry(record.topic_hash).or_default() += 1;
             let number = self.next_number;
             self.next_number += 1;
-            self.results.push_back(Kept { number, record, awaited: context.awaited(), reach: Reach::Heard });
+            self.results.push_back(KeptResult {
+                number,
+                record,
+                awaited: context.awaited(),
+                reception: Reception::Heard,
+            });
         }
         before + 1 - self.results.len()
     }
 
     /// Notes how far the result which was just pushed has come yet. Returns false if it is not kept.
-    pub(super) fn defer_count(&mut self, topic: &str, reach: Reach) -> bool {
+    pub(super) fn defer_count(&mut self, topic: &str, reception: Reception) -> bool {
         let Some(last) = self.results.back_mut().filter(|it| it.record.topic() == topic.as_bytes()) else {
             return false;
         };
-        last.reach = reach;
+        last.reception = reception;
         true
     }
 
     /// Counts the last result as unheard at once, if it has had no subscriber.
     pub(crate) fn count_last(&mut self, context: &mut ListenerContext<'_>) {
         if let Some(last) = self.results.back_mut() {
-            last.count_reach(context);
+            last.count_reception(context);
         }
     }
 
@@ -169,7 +174,7 @@ impl MissedResults {
                 qos = Qos::AtMostOnce;
             }
             let is_heard = granted >= parts.qos().min(Qos::AtLeastOnce);
-            kept.reach = kept.reach.max(if is_heard { Reach::Heard } else { Reach::Unheard });
+            kept.reception = kept.reception.max(if is_heard { Reception::Heard } else { Reception::Unheard });
             let delivery = Delivery { record: Rc::clone(&kept.record), qos, retain: false, identifiers };
             session.deliver(delivery, &parts, kept.awaited, context);
         }
@@ -177,7 +182,10 @@ impl MissedResults {
 
     /// Returns the topic of a result that is lost unless a client still gets it.
     pub(crate) fn awaited_topic(&self) -> Option<&str> {
-        self.results.iter().find(|kept| kept.reach == Reach::Lost).map(|kept| kept.record.parts().topic)
+        self.results
+            .iter()
+            .find(|kept| kept.reception == Reception::Lost)
+            .map(|kept| kept.record.parts().topic)
     }
 
     pub(crate) fn has_match(&self, filters: &[SmolStr]) -> bool {
@@ -201,12 +209,12 @@ impl MissedResults {
     }
 
     /// Visits the results from the oldest on, and removes those that are `unwanted`.
-    fn remove(&mut self, context: &mut ListenerContext<'_>, unwanted: impl Fn(&Self, &Kept) -> bool) {
+    fn remove(&mut self, context: &mut ListenerContext<'_>, unwanted: impl Fn(&Self, &KeptResult) -> bool) {
         for mut kept in std::mem::take(&mut self.results) {
             if unwanted(self, &kept) {
                 self.bytes -= kept.record.memory_bytes();
                 self.topics.entry(kept.record.topic_hash).and_modify(|count| *count -= 1);
-                kept.count_reach(context);
+                kept.count_reception(context);
             } else {
                 self.results.push_back(kept);
             }
@@ -215,16 +223,16 @@ impl MissedResults {
     }
 }
 
-impl Kept {
+impl KeptResult {
     fn matches_any(&self, filters: &[SmolStr]) -> bool {
         let topic = str::from_utf8(self.record.topic()).unwrap_or_default();
         filters.iter().any(|filter| matches(filter, topic))
     }
 
     /// Counts the result once, if it is unheard or lost.
-    fn count_reach(&mut self, context: &mut ListenerContext<'_>) {
-        self.reach.count(self.record.parts().topic, context);
-        self.reach = Reach::Heard;
+    fn count_reception(&mut self, context: &mut ListenerContext<'_>) {
+        self.reception.count(self.record.parts().topic, context);
+        self.reception = Reception::Heard;
     }
 }
 

@@ -7,7 +7,7 @@ use fogfun_core::admin::{AlarmKind, LostResult};
 
 use crate::config::Qos;
 use crate::listener::access::Action;
-use crate::listener::context::{Common, ListenerContext, quoted};
+use crate::listener::context::{Common, ListenerContext, quoted_excerpt};
 use crate::listener::filter_tree::Options;
 use crate::listener::records::record::Parts;
 use crate::listener::sessions::session::Session;
@@ -15,7 +15,7 @@ use crate::listener::sessions::table::Sessions;
 
 /// How far a result has come that no ingress takes. The worst comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Reach {
+pub(crate) enum Reception {
     /// The result has QoS 1 or 2, and no client of a hub has got it.
     Lost,
     /// At most subscribers with QoS 0 have got it, which may only be watching.
@@ -24,7 +24,7 @@ pub(crate) enum Reach {
     Heard,
 }
 
-impl Reach {
+impl Reception {
     pub(crate) fn count(self, topic: &str, context: &mut ListenerContext<'_>) {
         if self == Self::Heard {
             return;
@@ -36,28 +36,31 @@ impl Reach {
             lost.retain(|earlier| earlier.topic != topic);
             lost.truncate(LOST_TOPICS_MAX - 1);
             lost.insert(0, LostResult { topic: topic.to_owned(), at_ms: context.now.as_millis() });
-            let text = format!("a result on {} is lost: it reached no site and no subscriber", quoted(topic));
+            let text = format!(
+                "a result on {} is lost: it reached no site and no subscriber",
+                quoted_excerpt(topic)
+            );
             context.worker.event(AlarmKind::ResultsUnheard, &text);
         }
     }
 }
 
-pub(super) fn reach_of(
+pub(super) fn reception_of(
     result: &Parts<'_>,
     found: &[(u64, Options)],
     sessions: &Sessions,
     common: &Common,
-) -> Reach {
+) -> Reception {
     let sends_to_sites = common.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
     // A site that has subscribed already never asks for the retained value.
     let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
     let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
     if must_arrive && !is_received(result.topic, found, sessions, common) {
-        Reach::Lost
+        Reception::Lost
     } else if result.retain || is_heard(result.qos(), found) {
-        Reach::Heard
+        Reception::Heard
     } else {
-        Reach::Unheard
+        Reception::Unheard
     }
 }
 

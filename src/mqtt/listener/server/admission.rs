@@ -13,7 +13,7 @@ use smol_str::SmolStr;
 use super::declared::begin_anew;
 use super::{Server, is_live};
 use crate::codec::cursor::code;
-use crate::listener::context::{ListenerContext, advance, quoted};
+use crate::listener::context::{ListenerContext, advance, quoted_excerpt};
 use crate::listener::hub::probe;
 use crate::listener::io::Output;
 use crate::listener::records::will::Will;
@@ -21,7 +21,7 @@ use crate::listener::sessions::session::{SESSION_BYTES, SMALL_SESSION_BYTES, Ses
 use crate::listener::storage_format::StoredSession;
 use crate::listener::wire::connect::Connect;
 use crate::listener::wire::handshakes::{Arrival, BRAKE};
-use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, Order, only_qos_0};
+use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionOrder, only_qos_0};
 use crate::listener::wire::writer::turn_away;
 
 impl Server {
@@ -32,7 +32,7 @@ impl Server {
             return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.common.wire);
         }
         let order = self.order_of(&arrival, context.now);
-        if order == Order::Older {
+        if order == ConnectionOrder::Older {
             return self.dismiss(arrival, order, context);
         }
         if let Some(until) = probe::send(&arrival, &mut self.sessions, context) {
@@ -49,7 +49,7 @@ impl Server {
             context.event(AlarmKind::ClientIdShared, &text);
             self.handshakes.brake(context.now, arrival);
             advance(&mut self.sweep_at, context.now + BRAKE);
-        } else if order == Order::Unknown && !arrival.is_ended {
+        } else if order == ConnectionOrder::Unknown && !arrival.is_ended {
             self.hold(context.now + CLOSE_AWAITED, arrival);
         } else {
             self.admit_unless_outdated(arrival, context);
@@ -64,23 +64,27 @@ impl Server {
 
     pub(super) fn admit_unless_outdated(&mut self, arrival: Arrival, context: &mut ListenerContext<'_>) {
         match self.order_of(&arrival, context.now) {
-            Order::Older => self.dismiss(arrival, Order::Older, context),
-            Order::Unknown if arrival.is_ended => self.dismiss(arrival, Order::Unknown, context),
-            Order::Unknown | Order::Newer => self.admit(arrival, context),
+            ConnectionOrder::Older => self.dismiss(arrival, ConnectionOrder::Older, context),
+            ConnectionOrder::Unknown if arrival.is_ended => {
+                self.dismiss(arrival, ConnectionOrder::Unknown, context)
+            }
+            ConnectionOrder::Unknown | ConnectionOrder::Newer => self.admit(arrival, context),
         }
     }
 
-    fn order_of(&self, arrival: &Arrival, now: Instant) -> Order {
+    fn order_of(&self, arrival: &Arrival, now: Instant) -> ConnectionOrder {
         let id = &arrival.connect.client_id;
         if let Some(session) = self.sessions.with_id(id) {
-            return Order::of(arrival.reached, session.reached_at, now);
+            return ConnectionOrder::of(arrival.reached, session.reached_at, now);
         }
-        self.ended.reached_at(id).map_or(Order::Newer, |last| Order::of(arrival.reached, Some(last), now))
+        self.ended
+            .reached_at(id)
+            .map_or(ConnectionOrder::Newer, |last| ConnectionOrder::of(arrival.reached, Some(last), now))
     }
 
     /// Closes an outdated connection without an answer. Only its records with QoS 0 count.
-    fn dismiss(&mut self, arrival: Arrival, order: Order, context: &mut ListenerContext<'_>) {
-        let id = quoted(&arrival.connect.client_id);
+    fn dismiss(&mut self, arrival: Arrival, order: ConnectionOrder, context: &mut ListenerContext<'_>) {
+        let id = quoted_excerpt(&arrival.connect.client_id);
         let address = arrival.peer.ip();
         let text = format!("the client {id} at {address} has given up a connection that arrives only now");
         context.event(AlarmKind::ConnectionOutdated, &text);
@@ -154,7 +158,7 @@ impl Server {
         let will_bytes = connect.will.as_ref().map_or(0, Will::memory_bytes);
         let sessions_max = context.common.config.persistent_sessions_max();
         if is_persistent && self.sessions.persistent() >= sessions_max && !self.evict_abandoned(context) {
-            let id = quoted(&connect.client_id);
+            let id = quoted_excerpt(&connect.client_id);
             let why = format!("{sessions_max} others are connected, or have records that wait for them");
             context.event(
                 AlarmKind::ListenerSessionsFull,
@@ -164,7 +168,8 @@ impl Server {
         }
         let is_small = !is_persistent && will_bytes <= SMALL_SESSION_BYTES;
         if !is_small && !self.make_room(SESSION_BYTES + will_bytes, context) {
-            let text = format!("the client {} gets no session: memory is full", quoted(&connect.client_id));
+            let text =
+                format!("the client {} gets no session: memory is full", quoted_excerpt(&connect.client_id));
             context.event(AlarmKind::ListenerMemory, &text);
             return None;
         }

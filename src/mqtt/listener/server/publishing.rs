@@ -8,7 +8,7 @@ use fogfun_core::connector::io::{ConnectorIndex, Notice};
 
 use super::Server;
 use crate::codec::cursor::code;
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::hub;
 use crate::listener::records::record::{Purpose, Record};
 use crate::listener::routing::reception::is_heard;
@@ -146,7 +146,7 @@ impl Server {
         }
         if purpose == Purpose::Moved && context.common.status.unheard > unheard {
             context.common.status.dropped += 1;
-            let topic = quoted(&context.common.status.unheard_topic);
+            let topic = quoted_excerpt(&context.common.status.unheard_topic);
             let text = format!(
                 "a result on {topic} found no subscriber with QoS 1 or 2, just after the move from a broker"
             );
@@ -189,7 +189,7 @@ impl Server {
             self.late_will_bytes += WILL_BYTES + will.bytes().len();
         }
         if is_late && self.late_will_bytes > context.common.config.memory_bytes / 4 {
-            let topic = quoted(parts.topic);
+            let topic = quoted_excerpt(parts.topic);
             let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
             context.event(AlarmKind::ListenerMemory, &text);
             context.common.status.dropped += 1;

@@ -4,13 +4,13 @@ use std::rc::Rc;
 
 use crate::config::Qos;
 use crate::listener::context::ListenerContext;
-use crate::listener::records::pool::Shared;
+use crate::listener::records::pool::SharedRecord;
 use crate::listener::wire::writer::{Sending, Writer};
 
 /// A record as one session gets it.
 #[derive(Debug)]
 pub(crate) struct Delivery {
-    pub(crate) record: Rc<Shared>,
+    pub(crate) record: Rc<SharedRecord>,
     pub(crate) qos: Qos,
     pub(crate) retain: bool,
     /// The subscription identifiers, as properties on the wire.

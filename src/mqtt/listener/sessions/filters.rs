@@ -17,8 +17,8 @@ use crate::codec::cursor::code;
 use crate::codec::fields::{property, put_variable};
 use crate::listener::access::{Action, Identity};
 use crate::listener::context::ListenerContext;
-use crate::listener::filter_tree::{Options, Tree, filter_bytes, is_filter, matches};
-use crate::listener::records::pool::Shared;
+use crate::listener::filter_tree::{FilterTree, Options, filter_bytes, is_filter, matches};
+use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::retained::{self, COST_MAX};
 use crate::listener::small_map::SmallMap;
@@ -69,7 +69,7 @@ impl Filters {
         Self { session_number, is_persistent: stored_as.is_some(), ..Self::default() }
     }
 
-    pub(crate) fn recover(&mut self, stored: StoredFilter<'_>, tree: &mut Tree) {
+    pub(crate) fn recover(&mut self, stored: StoredFilter<'_>, tree: &mut FilterTree) {
         let filter = SmolStr::from(stored.filter);
         self.add(filter.clone(), Options { bits: stored.options, identifier: stored.identifier }, tree);
         if let Some(after) = stored.retained_after {
@@ -84,7 +84,7 @@ impl Filters {
         &mut self,
         (filter, options): (SmolStr, Options),
         room: &mut usize,
-        tree: &mut Tree,
+        tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> u8 {
         let is_new = self.all.get(&filter).is_none();
@@ -117,7 +117,7 @@ impl Filters {
     }
 
     /// Adds a filter of a declared session. One that the client has set keeps its options.
-    pub(crate) fn declare(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) {
+    pub(crate) fn declare(&mut self, filter: &str, tree: &mut FilterTree, context: &mut ListenerContext<'_>) {
         let known = self.all.get(filter).copied();
         let options = known.map_or(Options::OF_DECLARED, Options::queueing);
         if known != Some(options) {
@@ -130,7 +130,7 @@ impl Filters {
     pub(crate) fn unsubscribe(
         &mut self,
         filter: &str,
-        tree: &mut Tree,
+        tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> u8 {
         if self.all.remove(filter).is_none() {
@@ -146,7 +146,7 @@ impl Filters {
         code::SUCCESS
     }
 
-    pub(crate) fn remove_all(&self, tree: &mut Tree) {
+    pub(crate) fn remove_all(&self, tree: &mut FilterTree) {
         self.all.keys().for_each(|filter| tree.remove(filter, self.session_number));
     }
 
@@ -177,7 +177,7 @@ impl Filters {
                 return Pause::Retry;
             };
             cost += page.cost;
-            let is_unsent = |record: &Rc<Shared>| !reading.sent_ahead.contains(&record.topic_hash.0);
+            let is_unsent = |record: &Rc<SharedRecord>| !reading.sent_ahead.contains(&record.topic_hash.0);
             let mut records: Vec<_> = page.records.into_iter().filter(is_unsent).collect();
             // A value that waits for its commit would hold up those behind it.
             records.sort_by_key(|record| context.common.retained.awaited(record));
@@ -260,7 +260,7 @@ impl Filters {
     fn queue_value(
         &self,
         filter: &str,
-        record: Rc<Shared>,
+        record: Rc<SharedRecord>,
         subscriber: &mut Subscriber<'_>,
         context: &mut ListenerContext<'_>,
     ) {
@@ -280,7 +280,7 @@ impl Filters {
         subscriber.queue.push(delivery, subscriber.is_connected.then_some(awaited), context);
     }
 
-    fn add(&mut self, filter: SmolStr, options: Options, tree: &mut Tree) {
+    fn add(&mut self, filter: SmolStr, options: Options, tree: &mut FilterTree) {
         let bytes = filter_bytes(&filter);
         tree.insert(&filter, self.session_number, options);
         if self.all.insert(filter, options).is_none() {

@@ -6,7 +6,7 @@ use fogfun_core::admin::{QueueKind, QueueStatus};
 use fogfun_core::watch::{Arrivals, Trend};
 
 use super::queue::Queue;
-use crate::listener::context::quoted;
+use crate::listener::context::quoted_excerpt;
 
 /// Belongs to one connection, so the records of an absence count from the client's return.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Lateness {
     ) -> Option<QueueStatus> {
         let numbered = self.arrivals.time_of(queue.unfinished().start);
         let oldest = numbered.into_iter().chain(queue.unnumbered().oldest_since()).min()?;
-        let name = quoted(client_id);
+        let name = quoted_excerpt(client_id);
         let mut status =
             self.trend.status(now, (QueueKind::Subscriber, &name), queue.records(), Some(oldest));
         status.is_behind &= alive_at > oldest + UNDER_WAY_MAX;

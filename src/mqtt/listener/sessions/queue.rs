@@ -24,7 +24,7 @@ use fogfun_core::state::key::Kind;
 use fogfun_core::state::value::to_cbor;
 
 use super::delivery::{Delivery, Repeat};
-use super::unnumbered_records::Unnumbered;
+use super::unnumbered_records::UnnumberedRecords;
 use crate::codec::cursor::{Version, code};
 use crate::codec::fields::kind;
 use crate::config::Qos;
@@ -42,7 +42,7 @@ pub(crate) struct Queue {
     entry_bytes: usize,
     /// The topics of the unsent records that have a number, on storage too.
     topics: WaitingTopics,
-    unnumbered: Unnumbered,
+    unnumbered: UnnumberedRecords,
     flights: VecDeque<Flight>,
     next: u64,
     /// The lowest number that the current connection has not sent.
@@ -235,7 +235,7 @@ impl Queue {
         self.unsent = self.flights.front().map_or(self.unsent, |flight| flight.number);
         self.entries = VecDeque::new();
         self.flights = VecDeque::new();
-        self.unnumbered = Unnumbered::default();
+        self.unnumbered = UnnumberedRecords::default();
         self.topics.forget_below(self.next);
         self.entry_bytes = 0;
     }
@@ -325,7 +325,7 @@ impl Queue {
         self.flights.get(skipped).map_or_else(|| self.first_unsent(), |flight| flight.number)..self.next
     }
 
-    pub(crate) fn unnumbered(&self) -> &Unnumbered {
+    pub(crate) fn unnumbered(&self) -> &UnnumberedRecords {
         &self.unnumbered
     }
 

@@ -22,8 +22,8 @@ use super::unreleased_ids::UnreleasedIds;
 use super::waiting_publishes::WaitingBounds;
 use crate::codec::cursor::{Refusal, code};
 use crate::listener::access::Identity;
-use crate::listener::client_faults::Notes;
-use crate::listener::context::{LAZILY, ListenerContext, quoted};
+use crate::listener::client_faults::ClientFaults;
+use crate::listener::context::{LAZILY, ListenerContext, quoted_excerpt};
 use crate::listener::declarations::DeclaredSession;
 use crate::listener::records::record::Record;
 use crate::listener::records::will::Will;
@@ -154,8 +154,8 @@ impl Session {
     ) {
         let expiry_s = self.granted_expiry_s(arrival.connect.expiry_s, context);
         let is_present = awaited.is_none();
-        if let Some(notes) = context.common.notes.get_mut(&self.id) {
-            *notes = Notes::default();
+        if let Some(faults) = context.common.client_faults.get_mut(&self.id) {
+            *faults = ClientFaults::default();
         }
         let config = &context.common.config;
         let is_site = self.is_site();
@@ -208,8 +208,8 @@ impl Session {
         let disconnect = if connection.is_welcomed() { reason } else { None };
         connection.writer.close(disconnect, &mut context.common.wire);
         self.note_unpassed(connection.waiting_at_most_once(), "its connection has ended", context);
-        if let Some(notes) = context.common.notes.get_mut(&self.id) {
-            notes.refusal = None;
+        if let Some(faults) = context.common.client_faults.get_mut(&self.id) {
+            faults.refusal = None;
         }
         self.absent_since = context.now;
         self.forget_at = None;
@@ -327,7 +327,7 @@ impl Session {
             .as_ref()
             .map(|connection| format!(" at {}", connection.peer.ip()))
             .unwrap_or_default();
-        format!("the client {}{place}", quoted(&self.id))
+        format!("the client {}{place}", quoted_excerpt(&self.id))
     }
 
     pub(crate) fn status(&self) -> ClientStatus {

@@ -16,7 +16,7 @@ use crate::listener::context::ListenerContext;
 use crate::listener::records::topic_hash::WaitingTopics;
 
 #[derive(Debug, Default)]
-pub(crate) struct Unnumbered {
+pub(crate) struct UnnumberedRecords {
     at_once: VecDeque<Entry>,
     after_commit: VecDeque<Entry>,
     /// The topics in `after_commit`.
@@ -36,7 +36,7 @@ struct Entry {
     delivery: Delivery,
 }
 
-impl Unnumbered {
+impl UnnumberedRecords {
     /// Adds a record that leaves after `awaited`, and that came before the record with the number `precedes`.
     pub(crate) fn push(
         &mut self,

@@ -19,7 +19,7 @@ use super::connect::{CONNECT_BYTES_MAX, Connect};
 use super::writer::turn_away;
 use crate::codec::cursor::{Refusal, Version, code};
 use crate::listener::config::{ListenerConfig, STALL_MIN, TlsConfig};
-use crate::listener::context::{ListenerContext, quoted};
+use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::io::{Output, Reached};
 
 #[derive(Default)]
@@ -98,7 +98,7 @@ impl Handshakes {
 
     pub(crate) fn on_foreign_origin(&mut self, connection: ConnectionNumber, origin: &str) {
         if let Some(Stage::Incomplete { foreign_origin, .. }) = self.0.get_mut(&connection) {
-            *foreign_origin = Some(quoted(origin));
+            *foreign_origin = Some(quoted_excerpt(origin));
         }
     }
 
@@ -191,7 +191,7 @@ impl Handshakes {
         }
         let Connect { client_id, login, version, .. } = &arrival.connect;
         let id = client_name(client_id);
-        let user = quoted(login.as_ref().map_or("", |login| &login.user));
+        let user = quoted_excerpt(login.as_ref().map_or("", |login| &login.user));
         let address = arrival.peer.ip();
         let text = format!("{id} at {address} has a wrong password for {user}, or that user is unknown");
         context.note_refused_login(client_id, text);
@@ -308,7 +308,11 @@ fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> 
 
 /// The client in words, for the log.
 pub(crate) fn client_name(id: &str) -> String {
-    if id.is_empty() { "a client without an id".to_owned() } else { format!("the client {}", quoted(id)) }
+    if id.is_empty() {
+        "a client without an id".to_owned()
+    } else {
+        format!("the client {}", quoted_excerpt(id))
+    }
 }
 
 impl Stage {

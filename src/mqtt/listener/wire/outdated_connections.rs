@@ -27,13 +27,13 @@ use crate::listener::io::Reached;
 
 /// How a connection relates to the last one that its client id has had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Order {
+pub(crate) enum ConnectionOrder {
     Newer,
     Older,
     Unknown,
 }
 
-impl Order {
+impl ConnectionOrder {
     /// `last` is when the client id's last connection reached a board. It is `None` for a session that an
     /// older version has stored.
     pub(crate) fn of(reached: Reached, last: Option<Instant>, now: Instant) -> Self {
@@ -71,7 +71,7 @@ impl EndedSessions {
 
 /// Turns an outdated connection into a closed one of an unnamed client, which has only the records with
 /// QoS 0. Returns `None` if there are none.
-pub(crate) fn only_qos_0(mut arrival: Arrival, order: Order) -> Option<Arrival> {
+pub(crate) fn only_qos_0(mut arrival: Arrival, order: ConnectionOrder) -> Option<Arrival> {
     let mut records = Vec::new();
     let mut rest = &arrival.bytes[..];
     while let Ok(Some(header)) = Header::read(rest, arrival.connect.version)
@@ -79,7 +79,7 @@ pub(crate) fn only_qos_0(mut arrival: Arrival, order: Order) -> Option<Arrival> 
     {
         if header.first & !RETAIN == kind::PUBLISH {
             // An old value must not replace one that a later connection has retained.
-            records.push(if order == Order::Older { kind::PUBLISH } else { header.first });
+            records.push(if order == ConnectionOrder::Older { kind::PUBLISH } else { header.first });
             records.extend_from_slice(&packet[1..]);
         }
         rest = behind;

@@ -21,7 +21,7 @@ use crate::codec::{DECLARED_PROPERTY, REPORT_PROPERTY, REPORT_TOPIC};
 use crate::listener::config::ListenerConfig;
 use crate::listener::context::{ListenerContext, Wire};
 use crate::listener::io::Output;
-use crate::listener::records::pool::Shared;
+use crate::listener::records::pool::SharedRecord;
 use crate::listener::records::record::SHARED_BYTES_MIN;
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct Writer {
     /// The bytes that were transmitted since the socket was last known to have taken all.
     unwritten: usize,
     /// A large record among those bytes, and how many of them are shared with it.
-    in_socket: Option<(Rc<Shared>, usize)>,
+    in_socket: Option<(Rc<SharedRecord>, usize)>,
     /// Set while the shell owes `Drained`.
     draining: Option<Draining>,
 }
@@ -186,7 +186,7 @@ impl Writer {
     /// Sends a PUBLISH. Returns false if it exceeds the client's Maximum Packet Size [3.1.2-24].
     pub(crate) fn publish(
         &mut self,
-        record: &Rc<Shared>,
+        record: &Rc<SharedRecord>,
         sending: &Sending<'_>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
@@ -240,7 +240,7 @@ impl Writer {
     }
 
     /// Appends a part of a record. Returns how many bytes are shared with the record instead of copied.
-    fn put_part(&self, record: &Shared, part: &[u8], wire: &mut Wire) -> usize {
+    fn put_part(&self, record: &SharedRecord, part: &[u8], wire: &mut Wire) -> usize {
         if part.len() < SHARED_BYTES_MIN {
             wire.to(self.connection).extend_from_slice(part);
             return 0;

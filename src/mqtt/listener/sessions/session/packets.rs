@@ -16,8 +16,8 @@ use crate::codec::cursor::{Refusal, Version, code, refuse};
 use crate::codec::fields::kind;
 use crate::config::Qos;
 use crate::listener::access::Action;
-use crate::listener::context::{ListenerContext, quoted};
-use crate::listener::filter_tree::{Options, Tree};
+use crate::listener::context::{ListenerContext, quoted_excerpt};
+use crate::listener::filter_tree::{FilterTree, Options};
 use crate::listener::records::record::Record;
 use crate::listener::sessions::interrupted_records::Fingerprint;
 use crate::listener::sessions::queue::UNUSED_ID;
@@ -29,7 +29,7 @@ impl Session {
     pub(in crate::listener) fn step(
         &mut self,
         allowance: Allowance,
-        tree: &mut Tree,
+        tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> Result<Step, Refusal> {
         let Some(connection) = self.connection.as_deref_mut() else { return Ok(Step::Done) };
@@ -141,16 +141,16 @@ impl Session {
         let login = self
             .user
             .as_deref()
-            .map_or_else(|| "no login".to_owned(), |user| format!("the user {}", quoted(user)));
+            .map_or_else(|| "no login".to_owned(), |user| format!("the user {}", quoted_excerpt(user)));
         let text = format!(
             "{}, with {login}, may not write {}, so its record is dropped",
             self.name(),
-            quoted(topic)
+            quoted_excerpt(topic)
         );
         context.refuse(AlarmKind::RecordForbidden, 1, &text);
         context.common.status.forbidden += 1;
-        if let Some(notes) = context.common.notes.get_mut(&self.id) {
-            notes.forbidden_topic = Some(topic.to_owned());
+        if let Some(faults) = context.common.client_faults.get_mut(&self.id) {
+            faults.forbidden_topic = Some(topic.to_owned());
         }
         false
     }
@@ -211,7 +211,7 @@ impl Session {
         id: u16,
         filters: Vec<(SmolStr, Options)>,
         mut room: usize,
-        tree: &mut Tree,
+        tree: &mut FilterTree,
         context: &mut ListenerContext<'_>,
     ) -> Vec<SmolStr> {
         let of_bridge = if self.connection.as_ref().is_some_and(|connection| connection.is_bridge) {
@@ -230,7 +230,7 @@ impl Session {
             let options = self.declared.as_ref().map_or(options, |it| options.at_most(it.qos_max));
             let reason = self.filters.subscribe((filter.clone(), options), &mut room, tree, context);
             if reason >= code::FAILURE && reasons.last() != Some(&reason) {
-                let text = format!("{} cannot subscribe to {}", self.name(), quoted(&filter));
+                let text = format!("{} cannot subscribe to {}", self.name(), quoted_excerpt(&filter));
                 match reason {
                     code::QUOTA_EXCEEDED => {
                         context.event(AlarmKind::ListenerMemory, &format!("{text}: memory is full"))
@@ -250,7 +250,7 @@ impl Session {
         added
     }
 
-    fn unsubscribe(&mut self, filter: &str, tree: &mut Tree, context: &mut ListenerContext<'_>) -> u8 {
+    fn unsubscribe(&mut self, filter: &str, tree: &mut FilterTree, context: &mut ListenerContext<'_>) -> u8 {
         if self.declares(filter) {
             code::NOT_AUTHORIZED
         } else {

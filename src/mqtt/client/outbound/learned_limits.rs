@@ -16,7 +16,7 @@ use crate::codec::RECEIVE_MAXIMUM_V311;
 use crate::config::{Protocol, Qos};
 
 #[derive(Debug)]
-pub(super) struct Learned {
+pub(super) struct LearnedLimits {
     window: u64,
     qos_max: Qos,
     /// Whether the lowered QoS is a guess that no PUBACK has confirmed yet.
@@ -25,13 +25,13 @@ pub(super) struct Learned {
     takes_exactly_once: bool,
 }
 
-impl Default for Learned {
+impl Default for LearnedLimits {
     fn default() -> Self {
         Self { window: u64::MAX, qos_max: Qos::ExactlyOnce, is_guess: false, takes_exactly_once: false }
     }
 }
 
-impl Learned {
+impl LearnedLimits {
     /// Returns the announced limits, lowered to the inferred ones.
     pub(super) fn limit(&self, peer: &Peer) -> Peer {
         Peer { window: peer.window.min(self.window), qos_max: peer.qos_max.min(self.qos_max), ..*peer }

@@ -15,14 +15,15 @@ use std::collections::VecDeque;
 use fogfun_core::limits::Limit;
 
 use super::content::{Content, MessageIdHash, upper_half};
-use super::values::AcceptedValue;
+use super::stored_values::AcceptedValue;
 
 /// Finished QoS 2 records of one incarnation.
 #[derive(Debug)]
-pub(super) struct Finished {
+pub(super) struct FinishedRecords {
     /// The records, in the order in which they finished.
     records: VecDeque<Record>,
-    /// The records for the next page, in the order of [`Journal::deletable`](super::window::Journal).
+    /// The records for the next page, in the order of
+    /// [`ProgressRecorder::deletable`](super::window::ProgressRecorder).
     loose: VecDeque<Record>,
     /// The entry number of each stored page, with the place of its last record.
     pages: VecDeque<(u64, u32)>,
@@ -38,7 +39,7 @@ struct Record {
     message_id: MessageIdHash,
 }
 
-impl Default for Finished {
+impl Default for FinishedRecords {
     fn default() -> Self {
         Self {
             records: VecDeque::new(),
@@ -50,7 +51,7 @@ impl Default for Finished {
     }
 }
 
-impl Finished {
+impl FinishedRecords {
     /// Starts recovery. `newest` is the packet id of the last accepted entry in the store.
     pub(super) fn new(newest: u16) -> Self {
         Self { place: u32::from(newest), ..Self::default() }
@@ -231,8 +232,8 @@ mod tests {
     use super::*;
 
     /// Records 1 to `count`, each with its id for a hash.
-    fn counted(count: u16) -> Finished {
-        let mut finished = Finished::default();
+    fn counted(count: u16) -> FinishedRecords {
+        let mut finished = FinishedRecords::default();
         for id in 1..=count {
             finished.give(id, id == 1);
             finished.push(id, hash(id));
@@ -244,7 +245,7 @@ mod tests {
         Content { hash: u64::from(id) << 40, message_id: MessageIdHash(id.into()) }
     }
 
-    fn held(finished: &Finished) -> Vec<u16> {
+    fn held(finished: &FinishedRecords) -> Vec<u16> {
         let near = finished.records.iter().filter(|record| is_near(record.place, finished.place));
         let mut ids: Vec<u16> = near.map(|record| low(record.place)).collect();
         ids.sort_unstable();
@@ -289,7 +290,7 @@ mod tests {
         stored.extend(finished.cut(&mut done, |_| {}));
         finished.give(15, true);
         assert!(finished.cut(&mut done, |number| unreachable!("{number} is needed")).is_none());
-        let mut again = Finished::new(15);
+        let mut again = FinishedRecords::new(15);
         for (number, value) in &stored {
             again.recover(*number, value);
         }
@@ -300,7 +301,7 @@ mod tests {
 
     #[test]
     fn the_store_keeps_few_entries_and_all_that_is_remembered() {
-        let mut finished = Finished::default();
+        let mut finished = FinishedRecords::default();
         let mut stored = std::collections::BTreeMap::new();
         let mut waiting = Vec::new();
         let mut done = Vec::new();
@@ -330,7 +331,7 @@ mod tests {
         }
         assert!(stored.len() <= 32_768 / PAGE_RECORDS.get() + 2 * PAGE_RECORDS.get(), "{}", stored.len());
         let newest = stored.last_key_value().unwrap().1.packet_id;
-        let mut again = Finished::new(newest);
+        let mut again = FinishedRecords::new(newest);
         for (number, value) in &stored {
             again.recover(*number, value);
         }

@@ -19,7 +19,7 @@ use crate::publish::ReceivedPublish;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Described<'a> {
+struct RecordJson<'a> {
     topic: &'a str,
     captures: BTreeMap<&'a str, &'a str>,
     retained: bool,
@@ -53,7 +53,7 @@ pub(super) fn described<'a>(
     // `collect` would allocate a vector for each record, to sort it.
     let mut by_name = BTreeMap::new();
     by_name.extend(captures);
-    let described = Described {
+    let described = RecordJson {
         topic: &publish.topic,
         captures: by_name,
         retained: publish.retain,

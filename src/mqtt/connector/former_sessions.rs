@@ -13,7 +13,7 @@ use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
-use crate::client::farewell::Former;
+use crate::client::former_session::Former;
 use crate::client::session::{Abandoned, Location, RecoveredSession};
 use crate::config::{Broker, Protocol, SessionConfig};
 use crate::listener::ListenerConfig;
