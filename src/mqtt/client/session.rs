@@ -11,8 +11,9 @@
 //! whose store was lost enters *Freeing* after CONNACK, and reconnects when it has freed its `stale_ids`.
 //!
 //! `inbound` and `outbound` hold the handshakes, which outlive connections, and `identity` the incarnation.
-//! `reader`, `held`, `keep_alive` and `overdue` belong to one connection. This module holds that connection's
-//! state, and wires these parts together. docs/internals/protocols/mqtt-session.md describes the protocol.
+//! `reader` and `held` belong to one connection, and `liveness` watches it. This module holds that
+//! connection's state, and wires these parts together. docs/internals/protocols/mqtt-session.md describes the
+//! protocol.
 //!
 //! Invariants:
 //! - Session-present 0 starts a new incarnation, whose session entry is durable before SUBSCRIBE or a
@@ -53,7 +54,7 @@ mod connection;
 mod held_publishes;
 mod identity;
 mod intake;
-mod keep_alive;
+mod liveness;
 mod overdue;
 mod overflow;
 mod reader;
@@ -64,8 +65,7 @@ use catch_up::CatchUp;
 use connection::{peer_of, run_id_of};
 use held_publishes::{HeldPublishes, Incoming};
 use identity::Identity;
-use keep_alive::KeepAlive;
-use overdue::Overdue;
+use liveness::{Liveness, Missing, Socket};
 use overflow::Overflow;
 use reader::Reader;
 use stale_ids::StaleIds;
@@ -114,19 +114,12 @@ pub struct Session {
     overflow: Overflow,
     /// Set while the broker may hold packet ids of records that the store has lost.
     stale_ids: Option<StaleIds>,
-    keep_alive: KeepAlive,
-    overdue: Overdue,
-    /// The connections in a row that ended for lack of a PINGRESP, with no record acknowledged in between.
-    ping_losses: u32,
-    /// When the records in flight last made progress without finishing, as they do for long on a slow link.
-    moved_at: Option<Instant>,
+    liveness: Liveness,
     catch_up: CatchUp,
     reports: Reports,
     run_id: Option<String>,
     stopping: Option<Instant>,
     received_by_qos: [u64; 3],
-    /// The time since which the session has not been ready.
-    away_since: Option<Instant>,
     /// Stored results that an egress of another kind must send.
     stranded: Option<ConnectorProblem>,
 }
@@ -191,16 +184,12 @@ impl Session {
             intake: Intake::Open,
             held: HeldPublishes::new(&config),
             overflow: Overflow::None,
-            keep_alive: KeepAlive::new(Instant::MIN, ticks(config.keep_alive)),
-            overdue: Overdue::default(),
-            ping_losses: 0,
-            moved_at: None,
+            liveness: Liveness::new(ticks(config.keep_alive)),
             catch_up: CatchUp::default(),
             reports: Reports::default(),
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
             stopping: None,
             received_by_qos: [0; 3],
-            away_since: None,
             stranded: ConnectorProblem::of_other_kind(recovered.of_other_kind, 0),
             config,
         }
@@ -223,19 +212,19 @@ impl Session {
             ConnectorInput::Connected { connection } => self.on_connected(now, connection),
             ConnectorInput::Received { connection, bytes } => {
                 if self.connection() == Some(connection) {
-                    self.keep_alive.on_moved(now);
+                    self.liveness.on_bytes_moved(now);
                     self.reader.push(&bytes);
                     self.read_packets(now);
                     // Acknowledgements may wait behind a large record.
                     if self.reader.has_bytes() {
-                        self.moved_at = Some(now);
+                        self.liveness.on_records_moved(now);
                     }
                 }
             }
             ConnectorInput::Moved { connection } => {
                 if self.connection() == Some(connection) {
-                    self.keep_alive.on_moved(now);
-                    self.moved_at = Some(now);
+                    self.liveness.on_bytes_moved(now);
+                    self.liveness.on_records_moved(now);
                 }
             }
             ConnectorInput::Disconnected { connection, cause } => {
@@ -309,9 +298,7 @@ impl Session {
             self.link_due(),
             self.ping_at(),
             self.probe_at(),
-            self.keep_alive.repeat_at(),
-            self.ping_lost_at(),
-            self.overdue.lost_at(),
+            self.liveness.poll_timeout(self.socket()),
             self.overflow.poll_timeout(),
             self.outbound.poll_timeout(),
             self.inbound.window.recorder.poll_timeout(),
@@ -348,19 +335,22 @@ impl Session {
                 | ConnectionState::Stopped => {}
             }
         }
-        if self.ping_lost_at().is_some_and(|at| at <= now) {
-            self.wire.error(AlarmKind::PingLost, "the broker stopped answering keep-alive pings");
-            self.ping_losses = self.ping_losses.saturating_add(1);
-            self.close(now);
-        } else if self.overdue.lost_at().is_some_and(|at| at <= now) {
-            // `messages drop` cannot remove a record from a shared outbox.
-            let may_lower_qos = self.config.shared.as_ref().is_some_and(|shared| !shared.has_qos_2);
-            self.outbound.on_overdue(may_lower_qos, &mut self.wire);
-            self.close(now);
+        match self.liveness.handle_timeout(now, self.socket()) {
+            Some(Missing::PingResponse) => {
+                self.wire.error(AlarmKind::PingLost, "the broker stopped answering keep-alive pings");
+                self.close(now);
+            }
+            Some(Missing::Acknowledgement) => {
+                // `messages drop` cannot remove a record from a shared outbox.
+                let may_lower_qos = self.config.shared.as_ref().is_some_and(|shared| !shared.has_qos_2);
+                self.outbound.on_overdue(may_lower_qos, &mut self.wire);
+                self.close(now);
+            }
+            None => {}
         }
         if self.overflow.poll_timeout().is_some_and(|at| at <= now) {
             self.overflow = Overflow::Reading;
-            self.keep_alive.restart_wait(now);
+            self.liveness.restart_wait(now);
             self.read_packets(now);
         }
         if self.releases_held() {
@@ -462,19 +452,15 @@ impl Session {
                 ConnectionStatus::Waiting
             }
         };
-        // An answer may be waiting in a socket that is not read.
-        let silent_since = if self.away_since.is_none() && self.wants_bytes() {
-            self.keep_alive.silent_since()
-        } else {
-            None
-        };
+        let silent_since = self.liveness.silent_since(self.socket());
+        let unmoved_since = self.liveness.moved_at().max(self.outbound.rests_until());
         ConnectorStatus {
             name: self.config.name.as_str().to_owned(),
             broker: self.config.broker.place(),
             connection,
-            away_since_ms: self.away_since.map(|since| since.as_millis()),
+            away_since_ms: self.liveness.away_since().map(|since| since.as_millis()),
             silent_since_ms: silent_since.map(|since| since.as_millis()),
-            unmoved_since_ms: self.moved_at.max(self.outbound.rests_until()).map(|at| at.as_millis()),
+            unmoved_since_ms: unmoved_since.map(|at| at.as_millis()),
             incarnation: self.identity.incarnation(),
             intake_open: self.intake != Intake::Closed,
             accepted_unfinished: self.inbound.unfinished() as u64,
@@ -524,16 +510,12 @@ impl Session {
 
     fn on_packet(&mut self, now: Instant, packet: Packet) {
         match packet {
-            Packet::PingResp if !self.keep_alive.on_pong() => return,
-            Packet::PingResp => {
-                self.ping_losses = 0;
-                self.overdue.on_pong(now);
-            }
-            Packet::PubAck { .. } => self.ping_losses = 0,
+            Packet::PingResp if !self.liveness.on_pong(now) => return,
+            Packet::PubAck { .. } => self.liveness.on_acknowledged(),
             Packet::PubRec { reason: ..0x80, .. } => {
-                self.ping_losses = 0;
+                self.liveness.on_acknowledged();
                 // Its PUBREL will wait behind all records in flight.
-                self.moved_at = Some(now);
+                self.liveness.on_records_moved(now);
             }
             _ => {}
         }
@@ -573,11 +555,11 @@ impl Session {
                 }
             }
             Packet::PingResp if self.catch_up.is_probing() => {
-                self.keep_alive.end_wait();
+                self.liveness.end_wait();
                 self.catch_up.on_probe_answered(now, self.held.count(), self.config.receive_maximum);
             }
             Packet::PingResp => {
-                self.keep_alive.end_wait();
+                self.liveness.end_wait();
                 let is_quiet = self.inbound.on_pong(now, self.held.is_empty());
                 if self.subscriptions.on_pong(now, is_quiet, &mut self.wire) {
                     self.identity.on_changed(now);
@@ -612,10 +594,11 @@ impl Session {
     /// Runs after every input: sends what is due, emits session entries, and flushes all packets as one
     /// write.
     fn settle(&mut self, now: Instant) {
-        let is_here = matches!(self.state, ConnectionState::Ready { .. });
-        // The outage of a broker that fell silent began before its connection ended.
-        let since = self.away_since.or(self.keep_alive.silent_since()).unwrap_or(now);
-        self.away_since = (!is_here).then_some(since);
+        if self.is_ready() {
+            self.liveness.on_ready();
+        } else {
+            self.liveness.on_away(now);
+        }
         if matches!(self.state, ConnectionState::Stopped) {
             return;
         }
@@ -638,26 +621,23 @@ impl Session {
         let is_blocked = self.intake == Intake::Closed && !self.held.has_room();
         self.overflow.observe(now, is_blocked && self.stored_entries() > 0);
         let unanswered = self.outbound.unanswered(&self.wire);
-        // The answer may be waiting in a socket that is not read.
-        self.overdue.observe(now, if self.wants_bytes() { unanswered } else { None });
+        self.liveness.watch(now, unanswered, self.socket());
         if self.ping_at().is_some_and(|at| at <= now) {
             self.wire.send(&Packet::PingReq);
-            self.keep_alive.on_ping_sent(now);
-            self.overdue.on_ping_sent(now);
+            self.liveness.on_ping_sent(now);
             self.inbound.on_ping_sent();
             self.subscriptions.on_ping_sent(now);
         }
         self.catch_up.note_in_flight(self.inbound.in_flight());
         if self.probe_at().is_some_and(|at| at <= now) {
             self.wire.send(&Packet::PingReq);
-            self.keep_alive.on_ping_sent(now);
+            self.liveness.on_probe_sent(now);
             self.catch_up.on_probe_sent(self.inbound.in_flight() + self.held.count());
         }
-        if self.keep_alive.repeat_at().is_some_and(|at| at <= now) {
+        if self.liveness.poll_repeat(now) {
             self.wire.send(&Packet::PingReq);
-            self.keep_alive.on_ping_repeated();
         }
-        self.keep_alive.expect(now, unanswered.is_some());
+        self.liveness.count_silence(now, unanswered);
         self.flush(now);
         self.stop_if_done(now);
     }
@@ -682,23 +662,22 @@ impl Session {
     }
 
     fn ping_at(&self) -> Option<Instant> {
-        if self.wire.connection.is_none() || self.keep_alive.is_waiting() {
+        if self.wire.connection.is_none() || self.liveness.is_waiting() {
             return None;
         }
         let subscriptions = self.subscriptions.probe_at(self.inbound.is_answered());
-        let due = [self.keep_alive.ping_at(), self.overdue.ping_at(), self.inbound.probe_at(), subscriptions];
+        let due = [self.liveness.ping_at(), self.inbound.probe_at(), subscriptions];
         due.into_iter().flatten().min()
     }
 
     /// Returns when to send a PINGREQ that looks for the end of the broker's queue.
     fn probe_at(&self) -> Option<Instant> {
-        let may_ping = matches!(self.state, ConnectionState::Ready { .. }) && !self.keep_alive.is_waiting();
+        let may_ping = matches!(self.state, ConnectionState::Ready { .. }) && !self.liveness.is_waiting();
         if may_ping { self.catch_up.probe_at() } else { None }
     }
 
-    /// Returns when an unanswered PINGREQ ends the connection, or `None` while the socket is not being read.
-    fn ping_lost_at(&self) -> Option<Instant> {
-        if self.wants_bytes() { self.keep_alive.lost_at(self.ping_losses) } else { None }
+    fn socket(&self) -> Socket {
+        if self.wants_bytes() { Socket::Read } else { Socket::Unread }
     }
 
     fn flush(&mut self, now: Instant) {
@@ -707,7 +686,7 @@ impl Session {
         }
         let bytes = self.wire.bytes.split().freeze();
         if let Some(connection) = self.connection() {
-            self.keep_alive.on_sent(now);
+            self.liveness.on_sent(now);
             self.wire.outputs.push_back(SessionOutput::Transmit { connection, bytes });
         }
     }

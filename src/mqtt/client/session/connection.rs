@@ -64,7 +64,7 @@ impl Session {
                 self.identity.on_created_by_listening();
             }
             self.wire.connection = Some(connection);
-            self.keep_alive = KeepAlive::new(now, ticks(self.config.keep_alive));
+            self.liveness.on_connack(now, ticks(self.config.keep_alive));
             self.state = ConnectionState::Listening { connection, since: now };
             return;
         }
@@ -89,7 +89,7 @@ impl Session {
         self.doubts_until = self.doubts_until.min(now + CONNECT_LATE_MAX);
         self.peer = peer_of(&self.config, Some(ack));
         let granted = ack.keep_alive_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
-        self.keep_alive = KeepAlive::new(now, granted.unwrap_or(ticks(self.config.keep_alive)));
+        self.liveness.on_connack(now, granted.unwrap_or(ticks(self.config.keep_alive)));
         let expiry = self.config.session_expiry.as_secs();
         if ack.session_expiry_seconds.is_some_and(|granted| u64::from(granted) < expiry) {
             let text = "the broker keeps the session for less than `sessionExpiry`, so a long outage \
@@ -238,7 +238,7 @@ impl Session {
     pub(super) fn on_packet_while_listening(&mut self, now: Instant, packet: &Packet) {
         match packet {
             Packet::Disconnect { reason } => self.on_disconnect(now, *reason),
-            Packet::PingResp => self.keep_alive.end_wait(),
+            Packet::PingResp => self.liveness.end_wait(),
             Packet::Publish(publish) if publish.qos == Qos::AtMostOnce => {
                 self.wire.event(
                     AlarmKind::Qos0Dropped,
@@ -317,7 +317,7 @@ impl Session {
         self.reader.clear();
         self.wire.bytes.clear();
         self.wire.connection = None;
-        self.keep_alive.end_wait();
+        self.liveness.end_wait();
         self.inbound.disconnected();
         self.outbound.connected();
     }

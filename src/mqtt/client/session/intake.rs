@@ -89,7 +89,7 @@ impl Session {
             return self.connect(now);
         }
         if !self.wants_bytes() {
-            self.keep_alive.restart_wait(now);
+            self.liveness.restart_wait(now);
         }
         self.release_held(now);
     }

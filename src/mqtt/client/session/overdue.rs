@@ -8,7 +8,7 @@
 //!          10 s, PINGREQ            PINGRESP             10 s
 //! Waiting ───────────────▶ Pinged ───────────▶ Skipped ───────▶ the connection ends
 //! ```
-//! Without the PINGRESP, the [keep-alive](super::keep_alive) decides.
+//! Without the PINGRESP, the [keep-alive](super::liveness) decides.
 
 use embassy_time::{Duration, Instant};
 

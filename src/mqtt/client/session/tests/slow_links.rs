@@ -56,10 +56,10 @@ fn a_session_pings_at_each_keep_alive_while_a_large_record_arrives() {
     }
     assert_eq!((bench.published.len(), bench.closed), (1, false));
     for _ in 0..pings {
-        assert!(bench.session.keep_alive.is_waiting());
+        assert!(bench.session.liveness.is_waiting());
         bench.receive(&Packet::PingResp);
     }
-    assert!(!bench.session.keep_alive.is_waiting());
+    assert!(!bench.session.liveness.is_waiting());
 }
 
 #[test]
