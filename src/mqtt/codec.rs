@@ -1,29 +1,33 @@
 //! Encodes and decodes MQTT packets: one [`Packet`] type for MQTT 5 and 3.1.1, client and server.
 //!
 //! This module handles the packets that every record needs. It parses PUBLISH in place, and accepts any
-//! reason code in an acknowledgement, because an unknown code must not end a session. rumqttc's codecs handle
-//! the packets that a connection needs once: CONNECT, CONNACK, SUBSCRIBE and UNSUBSCRIBE.
+//! reason code in an acknowledgement, because an unknown code must not end a session. [`reader`] parses
+//! CONNECT, SUBSCRIBE, UNSUBSCRIBE and PUBLISH, also for the listener. rumqttc writes the first three, and
+//! reads and writes CONNACK.
 //!
 //! Invariants:
 //! - A packet is split off the stream before it is parsed, so a parse error means "malformed", never
 //!   "incomplete".
 //! - A packet above the maximum size is an error as soon as its length is read, before its body arrives.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 
 use super::config::{Protocol, Qos};
 
 pub(crate) mod cursor;
 pub(crate) mod fields;
 mod publish;
+pub(crate) mod reader;
 mod translate;
 
+use cursor::{Cursor, Refusal, Version};
 use fields::{OverlongNumber, kind, put_variable, read_variable};
 use publish::read_publish;
 pub use publish::{
     MESSAGE_ID_PROPERTY, Publish, PublishHead, PublishRef, message_id_of, publish_bytes, read_publish_head,
     write_publish,
 };
+use reader::{ConnectFields, read_filters};
 
 /// An MQTT packet, with only the fields that a session or the simulator's broker uses.
 #[derive(Debug, Clone, PartialEq)]
@@ -149,6 +153,12 @@ pub enum CodecError {
     Malformed(String),
 }
 
+impl From<Refusal> for CodecError {
+    fn from(refusal: Refusal) -> Self {
+        malformed(refusal.text)
+    }
+}
+
 /// Removes the next packet from `stream`, or returns `None` if it is incomplete. After an error the stream is
 /// unusable.
 pub fn read(stream: &mut BytesMut, protocol: Protocol, bytes_max: u32) -> Result<Option<Packet>, CodecError> {
@@ -169,13 +179,16 @@ pub fn read(stream: &mut BytesMut, protocol: Protocol, bytes_max: u32) -> Result
         bytes
     };
     let packet = match kind >> 4 {
+        1 => connect(&frame, start, protocol)?,
         3 => Packet::Publish(read_publish(kind, body(frame), protocol)?),
         4 => acknowledgement(&body(frame), |id, reason| Packet::PubAck { id, reason })?,
         5 => acknowledgement(&body(frame), |id, reason| Packet::PubRec { id, reason })?,
         6 => acknowledgement(&body(frame), |id, reason| Packet::PubRel { id, reason })?,
         7 => acknowledgement(&body(frame), |id, reason| Packet::PubComp { id, reason })?,
-        9 => reasons(body(frame), protocol, |id, reasons| Packet::SubAck { id, reasons })?,
-        11 => reasons(body(frame), protocol, |id, reasons| Packet::UnsubAck { id, reasons })?,
+        8 => subscribe(Cursor(&body(frame)), protocol)?,
+        9 => reasons(&body(frame), protocol, |id, reasons| Packet::SubAck { id, reasons })?,
+        10 => unsubscribe(Cursor(&body(frame)), protocol)?,
+        11 => reasons(&body(frame), protocol, |id, reasons| Packet::UnsubAck { id, reasons })?,
         12 => Packet::PingReq,
         13 => Packet::PingResp,
         14 => Packet::Disconnect { reason: body(frame).first().copied().unwrap_or(0) },
@@ -221,29 +234,78 @@ fn acknowledgement(body: &[u8], packet: impl FnOnce(u16, u8) -> Packet) -> Resul
 }
 
 fn reasons(
-    mut body: Bytes,
+    body: &[u8],
     protocol: Protocol,
     packet: impl FnOnce(u16, Vec<u8>) -> Packet,
 ) -> Result<Packet, CodecError> {
-    let id = body.try_get_u16().map_err(malformed)?;
+    let mut body = Cursor(body);
+    let id = body.u16()?;
     if protocol == Protocol::V5 {
-        take_properties(&mut body)?;
+        body.unchecked_properties()?;
     }
-    Ok(packet(id, body.to_vec()))
+    Ok(packet(id, body.0.to_vec()))
 }
 
-/// Removes the MQTT 5 properties, which precede the payload or the reason codes, from `body`.
-fn take_properties(body: &mut Bytes) -> Result<Bytes, CodecError> {
-    let (bytes, length) = variable_length(body)?.ok_or_else(|| malformed("a packet without properties"))?;
-    body.advance(bytes);
-    take(body, length)
+fn connect(frame: &[u8], start: usize, protocol: Protocol) -> Result<Packet, CodecError> {
+    let mut version = version_of(protocol);
+    let fields = ConnectFields::read(frame, start, &mut version)?;
+    if version != version_of(protocol) {
+        return Err(malformed("a CONNECT of another version of MQTT"));
+    }
+    let ConnectFields { properties, user, .. } = fields;
+    let password = str::from_utf8(fields.password).map_err(malformed)?;
+    let has_login = !user.is_empty() || !password.is_empty();
+    let default_maximum = if protocol == Protocol::V5 { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
+    Ok(Packet::Connect(Connect {
+        protocol,
+        client_id: fields.client_id.to_owned(),
+        clean_start: fields.is_clean_start,
+        keep_alive_seconds: fields.keep_alive_s,
+        session_expiry_seconds: properties.expiry_s,
+        receive_maximum: properties.receive_maximum.unwrap_or(default_maximum),
+        packet_bytes_max: properties.packet_bytes_max,
+        topic_alias_maximum: properties.alias_maximum,
+        login: has_login.then(|| (user.to_owned(), password.to_owned())),
+        run_id: properties.run_id.map(str::to_owned),
+    }))
 }
 
-fn take(body: &mut Bytes, length: usize) -> Result<Bytes, CodecError> {
-    if body.len() < length {
-        return Err(malformed("a length beyond the packet"));
+fn subscribe(mut body: Cursor<'_>, protocol: Protocol) -> Result<Packet, CodecError> {
+    let id = body.packet_id()?;
+    let mut filters = Vec::new();
+    let mut identifier = 0;
+    read_filters(kind::SUBSCRIBE, &mut body, version_of(protocol), &mut |fields| {
+        identifier = fields.identifier;
+        let qos = Qos::from_number(fields.bits & 3).unwrap_or(Qos::ExactlyOnce);
+        let retain_handling = match fields.bits >> 4 {
+            0 => RetainHandling::Always,
+            1 => RetainHandling::WhenNew,
+            _ => RetainHandling::Never,
+        };
+        filters.push(Filter { filter: fields.filter.to_owned(), qos, retain_handling });
+        Ok(())
+    })?;
+    match identifier {
+        0 => Ok(Packet::Subscribe { id, filters }),
+        _ => Ok(Packet::SubscribeIdentified { id, filters, identifier }),
     }
-    Ok(body.split_to(length))
+}
+
+fn unsubscribe(mut body: Cursor<'_>, protocol: Protocol) -> Result<Packet, CodecError> {
+    let id = body.packet_id()?;
+    let mut filters = Vec::new();
+    read_filters(kind::UNSUBSCRIBE, &mut body, version_of(protocol), &mut |fields| {
+        filters.push(fields.filter.to_owned());
+        Ok(())
+    })?;
+    Ok(Packet::Unsubscribe { id, filters })
+}
+
+fn version_of(protocol: Protocol) -> Version {
+    match protocol {
+        Protocol::V5 => Version::V5,
+        Protocol::V311 => Version::V311,
+    }
 }
 
 /// The in-flight window for MQTT 3.1.1, which announces none. Mosquitto acknowledges and drops any excess.

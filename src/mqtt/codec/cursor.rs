@@ -37,11 +37,11 @@ pub(crate) enum Version {
     V5,
 }
 
-/// Why the listener closes a connection.
+/// Why a packet cannot be read, or why the listener closes a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
     pub(crate) code: u8,
-    /// What the client has sent, or done.
+    /// What the peer has sent, or done.
     pub(crate) text: &'static str,
 }
 
@@ -97,6 +97,11 @@ impl<'a> Cursor<'a> {
         Ok(number)
     }
 
+    /// Reads a Variable Byte Integer in any of the forms that MQTT 3.1.1 allows.
+    pub(super) fn any_variable(&mut self) -> Result<u32, Refusal> {
+        self.variable(Version::V311)
+    }
+
     pub(crate) fn binary(&mut self) -> Result<&'a [u8], Refusal> {
         let length = self.u16()?;
         self.take(length.into())
@@ -140,6 +145,12 @@ impl<'a> Cursor<'a> {
             visit(one);
         }
         Ok(())
+    }
+
+    /// Splits off the properties of an MQTT 5 packet without reading them.
+    pub(super) fn unchecked_properties(&mut self) -> Result<Self, Refusal> {
+        let length = self.any_variable()?;
+        self.take(length as usize).map(Self)
     }
 
     /// Reads one of the properties that a client may send.

@@ -1,8 +1,5 @@
 //! The parts of the wire format that the client and the listener share: kinds of packets, properties,
 //! lengths, strings and the layout of PUBLISH.
-//!
-//! Each of the two judges received fields itself. The client accepts whatever it can understand of a broker,
-//! while the listener must close a connection that breaks the standard.
 
 use bytes::BufMut;
 

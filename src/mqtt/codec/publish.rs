@@ -2,8 +2,10 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::cursor::Cursor;
 use super::fields::{PublishLayout, property, put_binary};
-use super::{CodecError, fixed_header, malformed, take, take_properties, variable_length};
+use super::reader::PublishStart;
+use super::{CodecError, fixed_header, malformed, variable_length};
 use crate::config::{Protocol, Qos};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -131,55 +133,42 @@ pub fn read_publish_head(
 
 /// Parses a PUBLISH. `kind` is the packet's first byte; `body` follows the Remaining Length.
 pub(super) fn read_publish(kind: u8, mut body: Bytes, protocol: Protocol) -> Result<Publish, CodecError> {
-    let qos = Qos::from_number(kind >> 1 & 3).ok_or_else(|| malformed("a PUBLISH with QoS 3"))?;
-    let topic = take_text(&mut body)?;
-    let id = if qos == Qos::AtMostOnce { 0 } else { body.try_get_u16().map_err(malformed)? };
-    if qos != Qos::AtMostOnce && id == 0 {
-        return Err(malformed("a PUBLISH with packet id 0"));
-    }
-    let mut publish =
-        Publish { dup: kind & 8 != 0, retain: kind & 1 != 0, id, ..Publish::new(topic, Bytes::new(), qos) };
+    let mut cursor = Cursor(&body);
+    let PublishStart { is_dup, qos, retain, topic, id } =
+        PublishStart::read(kind, &mut cursor, Cursor::binary)?;
+    let topic = body.slice_ref(topic);
+    let mut publish = Publish { dup: is_dup, retain, id, ..Publish::new(topic, Bytes::new(), qos) };
     if protocol == Protocol::V5 {
-        let mut properties = take_properties(&mut body)?;
-        while properties.has_remaining() {
-            read_property(&mut properties, &mut publish)?;
+        let mut properties = cursor.unchecked_properties()?;
+        while !properties.0.is_empty() {
+            read_property(&mut properties, &body, &mut publish)?;
         }
     }
+    let payload_start = body.len() - cursor.0.len();
+    body.advance(payload_start);
     publish.payload = body;
     Ok(publish)
 }
 
-fn read_property(properties: &mut Bytes, publish: &mut Publish) -> Result<(), CodecError> {
-    match properties.get_u8() {
-        property::RESPONSE_TOPIC => publish.response_topic = Some(take_string(properties)?),
-        property::CORRELATION_DATA => publish.correlation_data = Some(take_text(properties)?),
-        property::ALIAS => publish.alias = Some(properties.try_get_u16().map_err(malformed)?),
-        property::USER => {
-            publish.user_properties.push((take_string(properties)?, take_string(properties)?));
-        }
+/// Reads the next of the `properties`, which are a part of `body`.
+fn read_property(properties: &mut Cursor<'_>, body: &Bytes, publish: &mut Publish) -> Result<(), CodecError> {
+    match properties.byte()? {
+        property::RESPONSE_TOPIC => publish.response_topic = Some(read_string(properties)?),
+        property::CORRELATION_DATA => publish.correlation_data = Some(body.slice_ref(properties.binary()?)),
+        property::ALIAS => publish.alias = Some(properties.u16()?),
+        property::USER => publish.user_properties.push((read_string(properties)?, read_string(properties)?)),
+        property::SUBSCRIPTION_ID => publish.subscription_ids.push(properties.any_variable()?),
         // FogFun does not use the other properties.
-        property::PAYLOAD_FORMAT => drop(take(properties, 1)?),
-        property::MESSAGE_EXPIRY => drop(take(properties, 4)?),
-        property::CONTENT_TYPE => drop(take_text(properties)?),
-        property::SUBSCRIPTION_ID => {
-            let (bytes, identifier) = variable_length(properties)?
-                .ok_or_else(|| malformed("a truncated subscription identifier"))?;
-            properties.advance(bytes);
-            publish.subscription_ids.extend(u32::try_from(identifier));
-        }
+        property::PAYLOAD_FORMAT => _ = properties.byte()?,
+        property::MESSAGE_EXPIRY => _ = properties.take(4)?,
+        property::CONTENT_TYPE => _ = properties.binary()?,
         other => return Err(malformed(format!("a PUBLISH with property {other}"))),
     }
     Ok(())
 }
 
-fn take_text(body: &mut Bytes) -> Result<Bytes, CodecError> {
-    let length = body.try_get_u16().map_err(malformed)?;
-    take(body, length.into())
-}
-
-fn take_string(body: &mut Bytes) -> Result<String, CodecError> {
-    let text = take_text(body)?;
-    std::str::from_utf8(&text).map(str::to_owned).map_err(malformed)
+fn read_string(cursor: &mut Cursor<'_>) -> Result<String, CodecError> {
+    str::from_utf8(cursor.binary()?).map(str::to_owned).map_err(malformed)
 }
 
 /// How many bytes [`write_publish`] appends.

@@ -1,16 +1,16 @@
-//! Encodes and decodes CONNECT, CONNACK, SUBSCRIBE and UNSUBSCRIBE by converting to and from rumqttc's types.
+//! Encodes CONNECT, CONNACK, SUBSCRIBE and UNSUBSCRIBE, and decodes CONNACK, through rumqttc's types.
 
 use bytes::BytesMut;
 use rumqttc::mqttbytes::{QoS as QosV4, qos as qos_v4, v4};
 use rumqttc::v5::mqttbytes::{QoS as QosV5, qos as qos_v5, v5};
 
 use super::{
-    CodecError, ConnAck, Connect, DECLARED_PROPERTY, Filter, Packet, RECEIVE_MAXIMUM_V311, REPORT_PROPERTY,
+    CodecError, ConnAck, DECLARED_PROPERTY, Filter, Packet, RECEIVE_MAXIMUM_V311, REPORT_PROPERTY,
     REPORT_TOPIC, RUN_ID_PROPERTY, RetainHandling, Will, malformed,
 };
 use crate::config::{Protocol, Qos};
 
-/// Parses `frame`, a whole packet whose body begins at `start`.
+/// Parses `frame`, a whole packet whose body begins at `start`. Any packet but CONNACK is an error.
 pub(super) fn read(mut frame: BytesMut, start: usize, protocol: Protocol) -> Result<Packet, CodecError> {
     // Read a CONNACK's reason code directly: rumqttc exposes only its name, not its number.
     let reason = frame.get(start + 1).copied().unwrap_or(0);
@@ -41,21 +41,6 @@ const CONNACK: u8 = 0x20;
 
 fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
     Ok(match packet {
-        v5::Packet::Connect(connect, _, login) => {
-            let properties = connect.properties.unwrap_or_else(v5::ConnectProperties::new);
-            let run_id = properties.user_properties.into_iter().find(|(name, _)| name == RUN_ID_PROPERTY);
-            Packet::Connect(Connect {
-                clean_start: connect.clean_start,
-                keep_alive_seconds: connect.keep_alive,
-                session_expiry_seconds: properties.session_expiry_interval.unwrap_or(0),
-                receive_maximum: properties.receive_maximum.unwrap_or(u16::MAX),
-                packet_bytes_max: properties.max_packet_size,
-                topic_alias_maximum: properties.topic_alias_max.unwrap_or(0),
-                login: login.map(|login| (login.username, login.password)),
-                run_id: run_id.map(|(_, id)| id),
-                ..Connect::new(Protocol::V5, connect.client_id)
-            })
-        }
         v5::Packet::ConnAck(ack) => {
             let properties = ack.properties.as_ref();
             Packet::ConnAck(ConnAck {
@@ -76,43 +61,12 @@ fn from_v5(packet: v5::Packet, reason: u8) -> Result<Packet, CodecError> {
                     .is_some_and(|found| found.user_properties.contains(&declared_property())),
             })
         }
-        v5::Packet::Subscribe(subscribe) => {
-            let id = subscribe.pkid;
-            let filters = subscribe.filters.into_iter().map(filter_from_v5).collect();
-            match subscribe.properties.and_then(|found| u32::try_from(found.id?).ok()) {
-                Some(identifier) => Packet::SubscribeIdentified { id, filters, identifier },
-                None => Packet::Subscribe { id, filters },
-            }
-        }
-        v5::Packet::Unsubscribe(unsubscribe) => {
-            Packet::Unsubscribe { id: unsubscribe.pkid, filters: unsubscribe.filters }
-        }
         _ => return Err(malformed("an unsupported packet type")),
     })
 }
 
-fn filter_from_v5(filter: v5::Filter) -> Filter {
-    Filter {
-        filter: filter.path,
-        qos: qos_from(filter.qos as u8),
-        retain_handling: match filter.retain_forward_rule {
-            v5::RetainForwardRule::OnEverySubscribe => RetainHandling::Always,
-            v5::RetainForwardRule::OnNewSubscribe => RetainHandling::WhenNew,
-            v5::RetainForwardRule::Never => RetainHandling::Never,
-        },
-    }
-}
-
 fn from_v4(packet: v4::Packet, reason: u8) -> Result<Packet, CodecError> {
     Ok(match packet {
-        v4::Packet::Connect(connect) => Packet::Connect(Connect {
-            clean_start: connect.clean_session,
-            keep_alive_seconds: connect.keep_alive,
-            session_expiry_seconds: if connect.clean_session { 0 } else { u32::MAX },
-            receive_maximum: RECEIVE_MAXIMUM_V311,
-            login: connect.login.map(|login| (login.username, login.password)),
-            ..Connect::new(Protocol::V311, connect.client_id)
-        }),
         v4::Packet::ConnAck(ack) => Packet::ConnAck(ConnAck {
             session_present: ack.session_present,
             reason,
@@ -126,19 +80,8 @@ fn from_v4(packet: v4::Packet, reason: u8) -> Result<Packet, CodecError> {
             wants_reports: false,
             is_declared: false,
         }),
-        v4::Packet::Subscribe(subscribe) => Packet::Subscribe {
-            id: subscribe.pkid,
-            filters: subscribe.filters.into_iter().map(filter_from_v4).collect(),
-        },
-        v4::Packet::Unsubscribe(unsubscribe) => {
-            Packet::Unsubscribe { id: unsubscribe.pkid, filters: unsubscribe.topics }
-        }
         _ => return Err(malformed("an unsupported packet type")),
     })
-}
-
-fn filter_from_v4(filter: v4::SubscribeFilter) -> Filter {
-    Filter { filter: filter.path, qos: qos_from(filter.qos as u8), retain_handling: RetainHandling::Always }
 }
 
 fn qos_from(number: u8) -> Qos {

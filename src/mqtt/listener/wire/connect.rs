@@ -1,11 +1,11 @@
-//! Reads a client's CONNECT.
+//! A client's CONNECT, checked against the listener's limits.
 
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::RUN_ID_PROPERTY;
-use crate::codec::cursor::{Cursor, Header, Refusal, Version, code, is_name, refuse};
-use crate::codec::fields::{kind, property};
+use crate::codec::cursor::{Header, Refusal, Version, code, refuse};
+use crate::codec::fields::kind;
+use crate::codec::reader::{ConnectFields, WillFields};
 use crate::listener::io::Login;
 use crate::listener::records::record::{Parts, Record};
 use crate::listener::records::will::Will;
@@ -48,72 +48,28 @@ impl Connect {
         if header.end > CONNECT_BYTES_MAX {
             return refuse(code::TOO_LARGE, "a CONNECT of more than 16 KiB");
         }
-        let Some(body) = bytes.get(header.start..header.end) else { return Ok(None) };
-        let mut body = Cursor(body);
-        let name = body.binary()?;
-        let level = body.byte()?;
-        *version = match (name, level) {
-            (b"MQIsdp", 3 | 0x83) => Version::V31,
-            (b"MQTT", 4 | 0x84) => Version::V311,
-            (b"MQTT", 5) => Version::V5,
-            (b"MQTT" | b"MQIsdp", _) => {
-                // The client of a later version reads the refusal in the form of MQTT 5.
-                if level & 0x7F > 5 {
-                    *version = Version::V5;
-                }
-                return refuse(code::UNSUPPORTED_VERSION, "an unknown version of MQTT");
-            }
-            _ => return refuse(code::MALFORMED, "another protocol's name"),
-        };
-        Header::read(bytes, *version)?;
-        if header.first != kind::CONNECT && *version != Version::V31 {
-            return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
-        }
-        Ok(Some((Self { is_bridge: level >= 0x80, ..Self::read_body(body, *version)? }, header.end)))
+        let Some(packet) = bytes.get(..header.end) else { return Ok(None) };
+        let fields = ConnectFields::read(packet, header.start, version)?;
+        Ok(Some((Self::of(fields, *version)?, header.end)))
     }
 
-    fn read_body(mut body: Cursor<'_>, version: Version) -> Result<Self, Refusal> {
-        use property::*;
-        let flags = body.byte()?;
-        let keep_alive_s = body.u16()?;
-        let [is_reserved, is_clean_start, has_will, has_password, has_user] =
-            [1, 2, 4, 0x40, 0x80].map(|bit| flags & bit != 0);
-        let will_qos = flags >> 3 & 3;
+    /// Checks the listener's own limits.
+    fn of(fields: ConnectFields<'_>, version: Version) -> Result<Self, Refusal> {
+        let ConnectFields {
+            is_bridge,
+            is_clean_start,
+            keep_alive_s,
+            properties,
+            client_id,
+            will,
+            user,
+            password,
+        } = fields;
         let is_v5 = version == Version::V5;
-        // MQTT 3.1 does not prescribe the value of unused bits.
-        let has_unused = version != Version::V31 && (is_reserved || !has_will && flags & 0x38 != 0);
-        if has_unused || has_will && will_qos == 3 || has_password && !has_user && !is_v5 {
-            return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
-        }
-        let mut expiry_s = if is_v5 || is_clean_start { 0 } else { u32::MAX };
-        let mut receive_maximum = if is_v5 || is_clean_start { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
-        let mut packet_bytes_max = u32::MAX;
-        let mut has_method = false;
-        let mut has_data = false;
-        let mut run_id = None;
-        let limits = [SESSION_EXPIRY, RECEIVE_MAXIMUM, PACKET_MAXIMUM, ALIAS_MAXIMUM];
-        let allowed = [limits, [WANTS_PROBLEMS, WANTS_RESPONSE, METHOD, METHOD_DATA]];
-        body.properties(version, allowed.as_flattened(), &mut |one| match one.id {
-            SESSION_EXPIRY => expiry_s = one.number,
-            RECEIVE_MAXIMUM => receive_maximum = u16::try_from(one.number).unwrap_or(u16::MAX),
-            PACKET_MAXIMUM => packet_bytes_max = one.number,
-            METHOD => has_method = true,
-            METHOD_DATA => has_data = true,
-            USER if one.name == RUN_ID_PROPERTY => run_id = Some(RunId::of(one.text)),
-            _ => {}
-        })?;
-        let client_id = body.text()?;
-        let will = has_will.then(|| read_will(&mut body, version, flags, keep_alive_s)).transpose()?;
-        // In MQTT 3.1 the length of the packet takes precedence over these two flags.
-        let is_omitted = |body: &Cursor<'_>| version == Version::V31 && body.0.is_empty();
-        let user = if has_user && !is_omitted(&body) { body.text()? } else { "" };
-        let password = if has_password && !is_omitted(&body) { body.binary()? } else { &[] };
-        body.end()?;
-        if has_method {
-            return refuse(code::BAD_METHOD, "a request for enhanced authentication");
-        } else if has_data {
-            return refuse(code::PROTOCOL_ERROR, "authentication data without a method");
-        } else if client_id.len() > CLIENT_ID_BYTES_MAX {
+        let expiry_s = properties.expiry_s;
+        let packet_bytes_max = properties.packet_bytes_max.unwrap_or(u32::MAX);
+        let default_maximum = if is_v5 || is_clean_start { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
+        if client_id.len() > CLIENT_ID_BYTES_MAX {
             return refuse(code::CLIENT_ID_INVALID, "a client id of more than 255 bytes");
         } else if client_id.is_empty() && !is_v5 && !is_clean_start {
             return refuse(code::CLIENT_ID_INVALID, "no client id, and asks for a persistent session");
@@ -122,17 +78,17 @@ impl Connect {
         }
         Ok(Self {
             version,
-            is_bridge: false,
+            is_bridge,
             client_id: client_id.into(),
             is_clean_start,
             keep_alive_s,
             expiry_s,
-            receive_maximum,
+            receive_maximum: properties.receive_maximum.unwrap_or(default_maximum),
             packet_bytes_max,
-            will,
+            will: will.map(|will| will_of(will, keep_alive_s)),
             // Some clients send an empty name if they have no login.
             login: (!user.is_empty()).then(|| Login { user: user.to_owned(), password: password.to_vec() }),
-            run_id,
+            run_id: properties.run_id.map(RunId::of),
         })
     }
 }
@@ -143,28 +99,11 @@ impl RunId {
     }
 }
 
-fn read_will(body: &mut Cursor<'_>, version: Version, flags: u8, keep_alive_s: u16) -> Result<Will, Refusal> {
-    use property::*;
-    let mut delay_s = 0;
-    let mut expiry_s = None;
-    let mut properties = Vec::new();
-    let allowed =
-        [WILL_DELAY, MESSAGE_EXPIRY, PAYLOAD_FORMAT, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA];
-    body.properties(version, &allowed, &mut |one| match one.id {
-        WILL_DELAY => delay_s = one.number,
-        MESSAGE_EXPIRY => expiry_s = Some(one.number),
-        _ => properties.extend_from_slice(one.encoded),
-    })?;
-    let topic = body.text()?;
-    let payload = body.binary()?;
-    if !is_name(topic) {
-        return refuse(code::TOPIC_INVALID, "a will whose topic is empty or has a wildcard");
-    }
-    let qos = flags >> 3 & 3;
-    let retain = flags & 0x20 != 0;
+fn will_of(will: WillFields<'_>, keep_alive_s: u16) -> Will {
+    let WillFields { topic, payload, qos, retain, delay_s, expiry_s, properties } = will;
     let properties = &properties[..];
     let record = Record::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() });
-    Ok(Will::new(record, delay_s, expiry_s, keep_alive_s))
+    Will::new(record, delay_s, expiry_s, keep_alive_s)
 }
 
 /// The bytes of MQTT 5's CONNACK, which may name an assigned client id and a lowered expiry.

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::codec::cursor::{Cursor, Header, Refusal, TRUNCATED, Version, code, is_name, refuse};
 use crate::codec::fields::{kind, property};
+use crate::codec::reader::{FORBIDDEN_PUBLISH_FLAGS, FilterFields, PublishStart, read_filters};
 use crate::config::Qos;
 use crate::listener::filter_tree::Options;
 use crate::listener::records::publish_order::{HeldRecords, Place};
@@ -171,14 +172,11 @@ impl Reader {
         skipped_bytes: Option<u32>,
     ) -> Result<Publish, Refusal> {
         use property::*;
-        let is_dup = first & 8 != 0;
-        let retain = first & 1 != 0;
-        let Some(qos) = Qos::from_number(first >> 1 & 3).filter(|qos| !is_dup || *qos != Qos::AtMostOnce)
-        else {
-            return refuse(code::MALFORMED, "a PUBLISH with forbidden flags");
-        };
-        let topic = body.text()?;
-        let id = if qos == Qos::AtMostOnce { 0 } else { body.packet_id()? };
+        if first & DUP_AND_QOS == DUP_WITH_QOS_0 {
+            return Err(FORBIDDEN_PUBLISH_FLAGS);
+        }
+        let PublishStart { is_dup, qos, retain, topic, id } =
+            PublishStart::read(first, &mut body, Cursor::text)?;
         let mut alias = None;
         let mut expires_at_ms = None;
         let mut has_identifier = false;
@@ -297,28 +295,15 @@ impl Reader {
 
     /// Reads the rest of a SUBSCRIBE, or of an UNSUBSCRIBE, which has no options.
     fn filters(&self, first: u8, body: &mut Cursor<'_>) -> Result<Vec<(SmolStr, Options)>, Refusal> {
-        let has_options = first == kind::SUBSCRIBE;
-        let mut identifier = 0;
         let mut filters = Vec::new();
-        let allowed: &[u8] = if has_options { &[property::SUBSCRIPTION_ID] } else { &[] };
-        body.properties(self.version, allowed, &mut |one| identifier = one.number.max(identifier))?;
-        while !body.0.is_empty() {
-            let filter = body.text()?;
-            let bits = if has_options { body.byte()? } else { 0 };
-            if bits & if self.version == Version::V5 { 0xC0 } else { 0xFC } != 0 {
-                return refuse(code::MALFORMED, "a subscription with reserved bits");
-            } else if bits & 3 == 3 || bits >> 4 == 3 || bits & 4 != 0 && filter.starts_with("$share/") {
-                return refuse(code::PROTOCOL_ERROR, "a subscription with forbidden options");
-            } else if filters.len() >= FILTERS_MAX {
+        read_filters(first, body, self.version, &mut |FilterFields { filter, bits, identifier }| {
+            if filters.len() >= FILTERS_MAX {
                 return refuse(code::TOO_LARGE, "more than 8,192 filters in one packet");
             }
             filters.push((filter.into(), Options { bits, identifier }));
-        }
-        if filters.is_empty() {
-            refuse(code::PROTOCOL_ERROR, "a packet without filters")
-        } else {
-            Ok(filters)
-        }
+            Ok(())
+        })?;
+        Ok(filters)
     }
 }
 
@@ -334,6 +319,9 @@ fn is_reason_of(first: u8, reason: u8) -> bool {
 }
 
 const AUTH: u8 = 0xF0;
+/// The bits for DUP and QoS in the first byte of a PUBLISH.
+const DUP_AND_QOS: u8 = 0b1110;
+const DUP_WITH_QOS_0: u8 = 0b1000;
 /// The topic aliases of one connection (chosen; Mosquitto has 10).
 pub(super) const ALIASES_MAX: u8 = 16;
 /// The topics of all aliases of one connection, in bytes (chosen: 256 for each).
