@@ -433,7 +433,8 @@ impl Subscriptions {
 
     /// Returns the filters that the session needs, and whose last request the broker refused.
     pub(super) fn refused(&self) -> impl Iterator<Item = &str> {
-        self.refused.iter().filter(|_| !self.are_optional).map(|(filter, _)| filter.as_str())
+        let needed = if self.are_optional { &[] } else { &self.refused[..] };
+        needed.iter().map(|(filter, _)| filter.as_str())
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {

@@ -142,7 +142,9 @@ impl Connector for ConnectorAtListener {
             self.leave_broker(now, start.0, worker);
             start.1.iter().for_each(|record| self.post(record, now, worker));
         }
-        if let Some(ended) = self.ended.take_if(|_| self.has_left) {
+        if self.has_left
+            && let Some(ended) = self.ended.take()
+        {
             worker.peer().append(2, now, self.session_key(), ended);
         }
         if self.is_closed != self.is_told_closed {

@@ -256,7 +256,9 @@ impl Connector for Member {
         if !matches!(self.phase, Phase::Joined) {
             return;
         }
-        if let Some(ended) = self.ended.take_if(|_| self.has_left) {
+        if self.has_left
+            && let Some(ended) = self.ended.take()
+        {
             worker.peer().append(2, now, self.session_key(), ended);
         }
         let is_reached = self.view.is_reached;

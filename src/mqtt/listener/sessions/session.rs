@@ -203,7 +203,9 @@ impl Session {
         let connection = self.connection.take()?;
         self.is_expected = self.is_persistent && reason == Some(code::SHUTTING_DOWN);
         // The client is alive, and has reconnected because the boards did not serve it.
-        self.will.take_if(|_| reason == Some(code::TAKEN_OVER) && connection.may_return(context.now));
+        if reason == Some(code::TAKEN_OVER) && connection.may_return(context.now) {
+            self.will = None;
+        }
         // No DISCONNECT may precede the CONNACK [3.14.0-1].
         let disconnect = if connection.is_welcomed() { reason } else { None };
         connection.writer.close(disconnect, &mut context.common.wire);

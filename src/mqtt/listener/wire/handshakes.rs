@@ -136,7 +136,9 @@ impl Handshakes {
         };
         let config = &context.common.config;
         // Some devices send a default login, which an open listener must not refuse.
-        connect.login.take_if(|_| config.users_file.is_none());
+        if config.users_file.is_none() {
+            connect.login = None;
+        }
         if connect.login.is_none()
             && let Some(lack) = lack_without_login(config, foreign_origin.as_deref())
         {

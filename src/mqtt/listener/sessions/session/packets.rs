@@ -111,7 +111,9 @@ impl Session {
                 }
                 self.expiry_s =
                     expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
-                self.will.take_if(|_| reason == code::SUCCESS);
+                if reason == code::SUCCESS {
+                    self.will = None;
+                }
                 return Ok(Step::Left);
             }
         }
