@@ -77,3 +77,24 @@ pub enum CallFailure {
     /// The response is not valid HTTP, or does not match its content encoding.
     Malformed,
 }
+
+/// How a call has failed, and why.
+#[derive(Debug)]
+pub struct Failure {
+    pub kind: CallFailure,
+    pub text: String,
+}
+
+impl Failure {
+    pub fn new(kind: CallFailure, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into() }
+    }
+
+    pub fn too_large(bytes_max: usize) -> Self {
+        Self::new(CallFailure::TooLarge, format!("it has more than the limit of {bytes_max} bytes"))
+    }
+
+    pub fn announced_too_large(bytes: usize, bytes_max: usize) -> Self {
+        Self::new(CallFailure::TooLarge, format!("it has {bytes} bytes; the limit is {bytes_max} bytes"))
+    }
+}

@@ -19,13 +19,12 @@ use fogfun_core::connector::format::Format;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};
 use fogfun_core::connector::probe::Verdict;
 use fogfun_core::limits::DELAY_MS_MAX;
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::value::credentials::Secret;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::question::BODY_BYTES_MAX;
 use fogfun_disk::files::read_small;
-use fogfun_http::client::Failure;
 use fogfun_http::egress::{
     Abandon, Answered, BodyFormat, Cause, EgressConfig, Filled, Mask, OWN_HEADERS, Outcome, REPLY_BYTES_MAX,
     Reply, Request,

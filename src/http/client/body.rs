@@ -5,11 +5,9 @@ use std::io::{self, ErrorKind, Write};
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
 use flate2::{Decompress, FlushDecompress, Status};
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::{CallFailure, Failure};
 use hyper::HeaderMap;
 use hyper::header::CONTENT_ENCODING;
-
-use super::Failure;
 
 /// The most bytes reserved before a body arrives, whatever length the server announces.
 const BODY_BYTES_FIRST: usize = 64 * 1024;

@@ -7,37 +7,15 @@ mod redirect;
 mod request;
 mod tap;
 
-use fogfun_core::remote::call::CallFailure;
-
 pub use self::body::Partial;
 pub use self::redirect::{location, redirect};
 pub use self::request::{Headers, InvalidHeader, is_reserved_header};
 pub use self::tap::Tap;
 
 /// Bytes of a response's status line and headers, or of its trailers, at most. More is
-/// [`CallFailure::Malformed`]. hyper accepts 100 headers.
+/// [`Malformed`](fogfun_core::remote::call::CallFailure::Malformed). hyper accepts 100 headers.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of a connection's read and write buffers. Smaller buffers make large bodies slow.
 pub const CONNECTION_BUFFER_BYTES: usize = 64 * 1024;
 
 const _: () = assert!(HEAD_BYTES_MAX <= CONNECTION_BUFFER_BYTES);
-
-#[derive(Debug)]
-pub struct Failure {
-    pub kind: CallFailure,
-    pub text: String,
-}
-
-impl Failure {
-    pub fn new(kind: CallFailure, text: impl Into<String>) -> Self {
-        Self { kind, text: text.into() }
-    }
-
-    pub(crate) fn too_large(bytes_max: usize) -> Self {
-        Self::new(CallFailure::TooLarge, format!("it has more than the limit of {bytes_max} bytes"))
-    }
-
-    pub(crate) fn announced_too_large(bytes: usize, bytes_max: usize) -> Self {
-        Self::new(CallFailure::TooLarge, format!("it has {bytes} bytes; the limit is {bytes_max} bytes"))
-    }
-}

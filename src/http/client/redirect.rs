@@ -1,11 +1,9 @@
 //! Redirects: resolves a `location` header, and decides whether the client follows it.
 
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::url::{Server, Url, UrlError};
 use hyper::Response;
 use hyper::header::LOCATION;
-
-use super::Failure;
 
 /// The target of a redirect from `url`, if the response is one. 301, 302, 307 and 308 keep method and body.
 pub fn redirect<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, Failure>> {

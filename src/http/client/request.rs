@@ -1,13 +1,12 @@
 //! The request to an endpoint: a POST as StateFun sends it, with the user's own headers.
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure};
+use fogfun_core::remote::call::{Call, CallFailure, Failure};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::url::Url;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Uri};
 
-use super::Failure;
 use crate::Whole;
 
 /// The headers of all requests to an endpoint, except `host` and `content-length`.

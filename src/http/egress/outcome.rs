@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use embassy_time::Duration;
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::{self, CallFailure};
 use fogfun_core::value::credentials::Secret;
 use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Response, StatusCode};
@@ -13,7 +13,6 @@ use jiff::fmt::rfc2822::DateTimeParser;
 use super::mask::Mask;
 use super::meaning::Meaning;
 use super::reply::{Reply, decompressed};
-use crate::client;
 
 /// The parcel with the end of an attempt.
 #[derive(Debug, Clone)]
@@ -140,7 +139,7 @@ impl Outcome {
     }
 
     /// Judges an attempt that ended without a response.
-    pub fn of_failure(failure: &client::Failure, mask: &Mask) -> Self {
+    pub fn of_failure(failure: &call::Failure, mask: &Mask) -> Self {
         let text = mask.quote(&failure.text);
         match failure.kind {
             CallFailure::Unreachable => Self::failed(Cause::Unreachable, text),

@@ -6,12 +6,12 @@
 use bytes::Bytes;
 use encoding_rs::Encoding;
 use fogfun_core::connector::format::Format;
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::value::question::{AnswerFormat, BODY_BYTES_MAX, RawAnswer, body_too_long};
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Response, StatusCode};
 
-use crate::client::{Failure, Partial};
+use crate::client::Partial;
 
 /// The longest body that an egress reads, before and after its decompression. Chosen: with a field under
 /// `delivered`, a service may echo the whole result.

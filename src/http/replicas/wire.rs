@@ -14,7 +14,7 @@
 //! 400 to 499 is about that request alone, and any other about the replica.
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, EndpointIndex, Failure, Trial};
 use fogfun_core::remote::outcome::printable;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::is_same;
@@ -23,7 +23,6 @@ use hyper::{Method, Request, Response, StatusCode};
 
 use super::Credentials;
 use crate::Whole;
-use crate::client::Failure;
 use crate::server::answer;
 use crate::server::request::Refusal;
 

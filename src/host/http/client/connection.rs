@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use fogfun_core::remote::call::CallFailure;
+use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::url::Url;
 use fogfun_http::Whole;
-use fogfun_http::client::{CONNECTION_BUFFER_BYTES, Failure, HEAD_BYTES_MAX};
+use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
 use hyper::client::conn::http1::{self, Builder, SendRequest};
 use rustls::ClientConfig;
 use smol::Task;

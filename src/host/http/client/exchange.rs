@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, CallOutcome};
+use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, Failure};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::url::Url;
-use fogfun_http::client::{Failure, Headers, Partial, Tap, redirect};
+use fogfun_http::client::{Headers, Partial, Tap, redirect};
 use hyper::Response;
 use hyper::body::{Body, Incoming};
 use hyper::header::CONTENT_TYPE;

@@ -3,8 +3,7 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 
-use fogfun_core::remote::call::CallFailure;
-use fogfun_http::client::Failure;
+use fogfun_core::remote::call::{CallFailure, Failure};
 
 use crate::connections::tls;
 

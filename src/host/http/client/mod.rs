@@ -34,13 +34,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_core::admin::status::HttpStatus;
-use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex, Failure};
 use fogfun_core::remote::config::{EndpointConfig, Transport};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_engine::Delivery;
 use fogfun_http::Whole;
-use fogfun_http::client::{Failure, Headers, InvalidHeader};
+use fogfun_http::client::{Headers, InvalidHeader};
 use fogfun_module::{Declared, EndpointSecrets as _, Specification};
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::{WorkerIndex, WorkerInput};

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fogfun_core::remote::call::Failure;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_http::Whole;
-use fogfun_http::client::{Failure, Partial};
+use fogfun_http::client::Partial;
 use hyper::body::Body;
 use hyper::client::conn::http1::Builder;
 use hyper::{Request, Response};

@@ -4,10 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex};
+use fogfun_core::remote::call::{Call, CallOutcome, EndpointIndex, Failure};
 use fogfun_core::remote::config::Transport;
 use fogfun_core::remote::url::{Server, Url};
-use fogfun_http::client::Failure;
 use fogfun_http::replicas::{ReplicaSettings, wire};
 use fogfun_module::Specification;
 use fogfun_supervisor::{Peer, ProbeResult};
