@@ -75,7 +75,7 @@ pub enum CallFailure {
     /// The response is longer than the call allows, before or after decompression.
     TooLarge,
     /// The response is not valid HTTP, or does not match its content encoding.
-    Malformed,
+    BadResponse,
 }
 
 /// How a call has failed, and why.

@@ -61,7 +61,9 @@ pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
             CallFailure::Hung => AttemptResult::Hung(format!("the program hung, and was replaced: {text}")),
             CallFailure::Broken => AttemptResult::Broken(format!("the connection broke: {text}")),
             CallFailure::TooLarge => AttemptResult::TooLong(format!("the answer is too long: {text}")),
-            CallFailure::Malformed => AttemptResult::Failed(format!("the answer is not valid HTTP: {text}")),
+            CallFailure::BadResponse => {
+                AttemptResult::Failed(format!("the answer is not valid HTTP: {text}"))
+            }
         },
     }
 }
@@ -189,7 +191,7 @@ mod tests {
             (CallFailure::TimedOut, AttemptResult::Down("no answer in time: why".into())),
             (CallFailure::Broken, AttemptResult::Broken("the connection broke: why".into())),
             (CallFailure::TooLarge, AttemptResult::TooLong("the answer is too long: why".into())),
-            (CallFailure::Malformed, AttemptResult::Failed("the answer is not valid HTTP: why".into())),
+            (CallFailure::BadResponse, AttemptResult::Failed("the answer is not valid HTTP: why".into())),
         ] {
             assert_eq!(judge(&CallOutcome::Failed { failure, text: "why".into() }, &retry()), result);
         }

@@ -254,7 +254,7 @@ impl Egress {
                 if has_left.replace(true) && request.is_question() {
                     return Err(Failure::new(CallFailure::Broken, "the server has closed the connection"));
                 }
-                filled.request().map_err(|error| Failure::new(CallFailure::Malformed, error.to_string()))
+                filled.request().map_err(|error| Failure::new(CallFailure::BadResponse, error.to_string()))
             };
             let response = self.client.send(&self.route, &filled.url, &make, deadline, body_time_max).await?;
             if redirects == REDIRECTS_MAX || !filled.follow(&response, &self.config) {

@@ -70,7 +70,7 @@ fn wrong(error: &io::Error, bytes_max: usize) -> Failure {
 }
 
 fn malformed(text: String) -> Failure {
-    Failure::new(CallFailure::Malformed, text)
+    Failure::new(CallFailure::BadResponse, text)
 }
 
 enum Sink {

@@ -16,7 +16,7 @@ pub fn location<B>(url: &Url, response: &Response<B>) -> Option<Result<Url, Fail
     let location = response.headers().get(LOCATION)?;
     let location = String::from_utf8_lossy(location.as_bytes());
     let malformed =
-        |text| Failure::new(CallFailure::Malformed, format!("redirected to `{location}`: {text}"));
+        |text| Failure::new(CallFailure::BadResponse, format!("redirected to `{location}`: {text}"));
     Some(target(url, &location).map_err(malformed))
 }
 

@@ -164,7 +164,7 @@ pub(super) const FAILURES: [(&str, CallFailure); 7] = [
     ("hung", CallFailure::Hung),
     ("broken", CallFailure::Broken),
     ("too-large", CallFailure::TooLarge),
-    ("malformed", CallFailure::Malformed),
+    ("malformed", CallFailure::BadResponse),
 ];
 
 const VERSION: &str = "fogfun-version";

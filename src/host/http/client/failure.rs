@@ -19,7 +19,7 @@ pub(super) fn of_hyper(error: hyper::Error) -> Failure {
             && tls::of_rustls(error).is_none()
     };
     let kind = if error.is_parse() || of_socket.is_some_and(is_wrong) {
-        CallFailure::Malformed
+        CallFailure::BadResponse
     } else {
         CallFailure::Broken
     };

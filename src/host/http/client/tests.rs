@@ -249,16 +249,16 @@ fn a_server_that_is_not_there_is_unreachable() {
 
 #[test]
 fn what_is_no_response_is_malformed() {
-    check_failed(say(b"SSH-2.0-OpenSSH\r\n\r\n"), CallFailure::Malformed, "HTTP");
-    check_failed(say(b"HTTP/1.1 abc\r\n\r\n"), CallFailure::Malformed, "HTTP");
+    check_failed(say(b"SSH-2.0-OpenSSH\r\n\r\n"), CallFailure::BadResponse, "HTTP");
+    check_failed(say(b"HTTP/1.1 abc\r\n\r\n"), CallFailure::BadResponse, "HTTP");
     let chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nxyz\r\n";
-    check_failed(say(chunked), CallFailure::Malformed, "");
+    check_failed(say(chunked), CallFailure::BadResponse, "");
     let many: String = (0..101).map(|number| format!("x-{number}: y\r\n")).collect();
-    check_failed(say(format!("HTTP/1.1 200 OK\r\n{many}\r\n").as_bytes()), CallFailure::Malformed, "");
+    check_failed(say(format!("HTTP/1.1 200 OK\r\n{many}\r\n").as_bytes()), CallFailure::BadResponse, "");
     let long = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "y".repeat(HEAD_BYTES_MAX));
-    check_failed(say(long.as_bytes()), CallFailure::Malformed, "");
+    check_failed(say(long.as_bytes()), CallFailure::BadResponse, "");
     let endless = format!("HTTP/1.1 200 OK\r\nx: {}", "y".repeat(10 * CONNECTION_BUFFER_BYTES));
-    check_failed(say(endless.as_bytes()), CallFailure::Malformed, "");
+    check_failed(say(endless.as_bytes()), CallFailure::BadResponse, "");
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn compressed_bodies_are_read() {
 
 #[test]
 fn bodies_that_are_not_compressed_as_they_say_are_malformed() {
-    let malformed = |outcome| check_failed(outcome, CallFailure::Malformed, "compressed");
+    let malformed = |outcome| check_failed(outcome, CallFailure::BadResponse, "compressed");
     let plain = b"plain text that is no stream of any kind";
     for (encoding, whole) in [("gzip", gzip(plain)), ("deflate", zlib(plain))] {
         malformed(compressed(encoding, plain));
@@ -426,7 +426,7 @@ fn endless_redirects_end() {
         "redirected more than 3 times, most recently to http://127.0.0.1",
     );
     assert_eq!(server.requests().len(), 4);
-    check_failed(say(b"HTTP/1.1 307 X\r\nlocation: gopher://x/\r\n\r\n"), CallFailure::Malformed, "gopher");
+    check_failed(say(b"HTTP/1.1 307 X\r\nlocation: gopher://x/\r\n\r\n"), CallFailure::BadResponse, "gopher");
     assert_eq!(say(b"HTTP/1.1 302 X\r\n\r\n"), answered(302, "", b""), "it says nowhere to go");
 }
 
