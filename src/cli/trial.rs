@@ -10,7 +10,7 @@ use std::{fs, iter};
 use fogfun_core::admin::{NameCheck, Rename};
 use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, Trial};
 use fogfun_core::remote::config::UrlTemplate;
-use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::request::encode_request;
 use fogfun_core::value::Address;
 use fogfun_core::wiring::Binding;
@@ -100,14 +100,12 @@ async fn probe_targets(application: &Application, programs: &Programs) -> Result
             Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe, reply_bytes_max: None };
         let outcome = programs.perform(&call).await;
         let why = match judge(&outcome, &config.retry) {
-            AttemptResult::Reply(_) => continue,
+            Ok(_) => continue,
             // A status such as 503 says nothing about the function.
-            AttemptResult::Down(_) if matches!(outcome, CallOutcome::Answered { .. }) => continue,
-            AttemptResult::Down(why)
-            | AttemptResult::Broken(why)
-            | AttemptResult::Hung(why)
-            | AttemptResult::TooLong(why)
-            | AttemptResult::Failed(why) => why,
+            Err(failure) if failure.kind.is_down() && matches!(outcome, CallOutcome::Answered { .. }) => {
+                continue;
+            }
+            Err(failure) => failure.text,
         };
         return Err(ProgramsError::TargetUnserved {
             program: program.to_string(),

@@ -204,14 +204,12 @@ impl Supervised {
         let was_alone = self.calls.isolates || self.calls.attempts().next().is_none();
         // In a process that answers others, no other call can have blocked this one.
         let is_cause = pending.call.trial == Trial::Suspect && is_fair && (was_alone || !is_silent);
-        let may_be_slow = match pending.call.trial {
-            Trial::Probe | Trial::Suspect => false,
-            Trial::Ordinary => !pending.is_suspect,
-            Trial::Suspects => true,
-        };
+        // The caller does not know that a failure of the process has made its ordinary call a suspect.
+        let was_interrupted = pending.call.trial == Trial::Ordinary && pending.is_suspect;
+        let shows_hang = pending.call.trial.timeout_replaces_process() || was_interrupted;
         let hangs_again = is_silent && self.calls.isolates;
         self.has_abandoned = true;
-        if !may_be_slow || hangs_again || self.life.role == Role::Replica {
+        if shows_hang || hangs_again || self.life.role == Role::Replica {
             self.replace_hung(now, &pending, &text, outputs);
         }
         pending.fail(if is_cause { CallFailure::Hung } else { CallFailure::TimedOut }, text, outputs);

@@ -11,7 +11,7 @@ use fogfun_core::backoff::ticks;
 use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::remote::extension::{Stop, StopCause};
-use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::url::Url;
 
@@ -382,12 +382,12 @@ impl Replica {
 /// Returns the error of an outcome that another replica might not have.
 fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
     match judge(outcome, retry) {
-        AttemptResult::Reply(body) => {
-            let stop = Stop::read(&body, u32::MAX).ok()??;
+        Ok(reply) => {
+            let stop = Stop::read(&reply.body, u32::MAX).ok()??;
             (stop.cause == StopCause::Failure).then_some(stop.error)
         }
-        AttemptResult::TooLong(_) => None,
-        failed => Some(failed.text().to_owned()),
+        Err(failure) if failure.kind == CallFailure::TooLarge => None,
+        Err(failure) => Some(failure.text),
     }
 }
 

@@ -33,13 +33,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
-use failures::Failure;
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Failure, Trial};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{Extension, Stop};
 use fogfun_core::remote::health::Health;
-use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::request::Recipient;
 use fogfun_core::remote::size::{BatchSize, Split};
@@ -53,6 +52,7 @@ use methods::{Methods, SkippedRecord};
 
 use self::breaker::{CircuitBreaker, Ended};
 use self::budget::CallBudget;
+use self::failures::Probe;
 use self::requests::NoRequest;
 use self::sizes::{CallSizes, ReplyBounds, ReplyGrowth};
 use super::call_context::{CallContext, Next};
@@ -164,8 +164,8 @@ struct Batch {
     permit: Option<Pace>,
     /// Whether the circuit breaker has admitted the call and counts it as in flight.
     is_granted: bool,
-    /// If set, the next request is a probe that finds the cause of this failure.
-    probe: Option<Failure>,
+    /// If set, the next request is this probe.
+    probe: Option<Probe>,
     /// Attempts that were answered with an error.
     tries: u32,
     /// When the second failed attempt ended.
@@ -306,27 +306,24 @@ impl Remote {
         let function = batch.function;
         let trial = batch.trial();
         let probe = batch.probe.take();
-        let timed_out =
-            matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut | CallFailure::Hung, .. });
-        let is_refused = matches!(outcome, CallOutcome::Failed { failure: CallFailure::Refused, .. });
+        let function = &self.types[function.0];
+        let result = judge(outcome, &function.config.retry);
+        let failure = result.as_ref().err().map(|failure| failure.kind);
+        let timed_out = failure.is_some_and(CallFailure::is_timeout);
         batch.refused = None;
         batch.took = context.now - began;
-        if let CallOutcome::Answered { unix_us, .. } = outcome {
-            batch.unix_us = *unix_us;
-        }
         batch.timed_out_since = timed_out.then(|| batch.timed_out_since.unwrap_or(began));
-        let function = &self.types[function.0];
         self.budget.end(function.breaker, batch.sizes.budget_bytes());
-        let result = judge(outcome, &function.config.retry);
         let is_down = self.breakers[function.breaker].breaker.is_down().is_some();
-        let ended = match &result {
-            AttemptResult::Down(_) if is_refused => Ended::Answered,
+        let ended = match failure {
+            None | Some(CallFailure::Refused | CallFailure::TooLarge | CallFailure::BadResponse) => {
+                Ended::Answered
+            }
             // The messages may have caused it. A probe will show.
-            AttemptResult::Broken(_) | AttemptResult::Hung(_) if probe.is_none() && !is_down => Ended::Unused,
-            AttemptResult::Broken(_) | AttemptResult::Hung(_) | AttemptResult::Down(_) => Ended::Down,
-            AttemptResult::Reply(_) | AttemptResult::TooLong(_) | AttemptResult::Failed(_) => Ended::Answered,
+            Some(CallFailure::Broken | CallFailure::Hung) if probe.is_none() && !is_down => Ended::Unused,
+            Some(_) => Ended::Down,
         };
-        let is_reply = matches!(result, AttemptResult::Reply(_));
+        let is_reply = result.is_ok();
         let instance = context.instances.at(context.index);
         if instance.pace != Pace::Offender || is_reply && probe.is_none() {
             instance.pace = if is_reply && context.now < began + SLOW { Pace::Quick } else { Pace::Unproven };
@@ -344,16 +341,16 @@ impl Remote {
             self.breakers[breaker].answered = Some(context.now);
             self.calls.batch(context.index).waits_since = None;
         }
-        if timed_out && matches!(trial, Trial::Suspect | Trial::Probe) {
+        if timed_out && trial.timeout_replaces_process() {
             self.note_replacement(context);
         }
         let has_suspects_turn = self.calls.batch(context.index).permit == Some(Pace::Suspect);
-        match &result {
+        match failure {
             // The first address to time out is the likeliest cause. If it tries first, it is the one to rest.
-            AttemptResult::Reply(_) if has_suspects_turn && matches!(probe, Some(Failure::Silence)) => {}
+            None if has_suspects_turn && matches!(probe, Some(Probe::Availability)) => {}
             // The address keeps its permit for the probe, which the next suspect could hang.
-            AttemptResult::Hung(_) if probe.is_none() => self.note_hang(context),
-            AttemptResult::Reply(_) if probe.is_none() => {
+            Some(CallFailure::Hung) if probe.is_none() => self.note_hang(context),
+            None if probe.is_none() => {
                 self.note_reply(context);
                 self.return_permit(context);
             }
@@ -364,32 +361,19 @@ impl Remote {
             self.discard_reply(context.index, context.instances);
             return context.requeue();
         }
-        if let Some(failure) = probe {
-            return self.handle_probe(context, failure, &result);
+        if let Some(probe) = probe {
+            return self.handle_probe(context, probe, &result);
         }
         match result {
-            AttemptResult::Reply(body) => {
-                self.calls.hold(context.index, body.len());
+            Ok(reply) => {
+                self.calls.hold(context.index, reply.body.len());
                 let batch = self.calls.batch(context.index);
-                self.types[batch.function.0].reply_growth.note(&batch.sizes, body.len());
-                batch.reply = Some(body);
+                self.types[batch.function.0].reply_growth.note(&batch.sizes, reply.body.len());
+                batch.unix_us = reply.unix_us;
+                batch.reply = Some(reply.body);
                 context.requeue()
             }
-            AttemptResult::Down(text) if timed_out => {
-                self.calls.batch(context.index).is_suspect = true;
-                self.halve(context, &text)
-            }
-            AttemptResult::Down(text) if is_refused => self.wait_for_proxy(context, &text),
-            AttemptResult::Down(text) => self.retry_while_down(context, &text),
-            AttemptResult::Broken(text) => {
-                // The call has ended its program, so the supervisor must keep it apart from the others.
-                let batch = self.calls.batch(context.index);
-                batch.is_suspect |= self.types[batch.function.0].is_program();
-                self.fail(context, Failure::Broken(text))
-            }
-            AttemptResult::Hung(text) => self.fail(context, Failure::Hung(text)),
-            AttemptResult::TooLong(text) => self.ask_for_less(context, &text),
-            AttemptResult::Failed(text) => self.fail(context, Failure::Error(text)),
+            Err(failure) => self.handle_failure(context, failure),
         }
     }
 
@@ -513,7 +497,7 @@ impl Remote {
         // real requests, because an endpoint without an SDK may not answer probes.
         let failures = self.breakers[function.breaker].breaker.is_down().map_or(0, |(failures, _)| failures);
         if failures % 2 == 1 {
-            batch.probe.get_or_insert(Failure::Silence);
+            batch.probe.get_or_insert(Probe::Availability);
         }
         match self.request(context) {
             Ok(body) => {
@@ -525,7 +509,7 @@ impl Remote {
             Err(NoRequest::TooLarge(reason)) => Next::WaitForLimit(reason),
             Err(NoRequest::Unread(error)) => {
                 self.leave(context);
-                self.blame(context, &Failure::Error(error.to_string()))
+                self.blame(context, &Failure::new(CallFailure::BadResponse, error.to_string()))
             }
         }
     }

@@ -8,20 +8,10 @@
 
 use embassy_time::Instant;
 
+use super::call::CallFailure;
 use super::config::RetryPolicy;
 use super::health::Health;
 use super::outcome::AttemptResult;
-
-/// A failed call whose cause may be the messages, the function or the endpoint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
-    /// The connection broke during the request.
-    Broken,
-    /// The endpoint did not answer a single message in time.
-    Hung,
-    /// The endpoint answered with an error, or with a reply that cannot be applied.
-    Error,
-}
 
 /// Who has made the call. The rule differs only in the arms of this module that name a caller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,25 +35,28 @@ pub enum Fault {
 
 impl Caller {
     /// Judges a failed call by the probe that followed it.
-    pub fn fault(self, cause: Cause, probe: &AttemptResult) -> Fault {
-        match (probe, cause, self) {
-            (AttemptResult::Reply(_), ..) => Fault::Messages,
+    pub fn fault(self, failure: CallFailure, probe: &AttemptResult) -> Fault {
+        let Err(probe) = probe else { return Fault::Messages };
+        let is_probe_lost = probe.kind.is_down() || probe.kind == CallFailure::Broken;
+        match self {
             // The endpoint has just answered the call, so it may be one that drops probes.
-            (AttemptResult::Down(_) | AttemptResult::Broken(_), Cause::Error, Self::Node) => Fault::Function,
-            (AttemptResult::Down(_) | AttemptResult::Broken(_), ..) => Fault::Endpoint,
+            Self::Node if failure.has_response() => Fault::Function,
+            _ if is_probe_lost => Fault::Endpoint,
             // Any response shows that the endpoint is back, and that the probe does not end it.
-            (_, Cause::Broken | Cause::Hung, Self::Node) => Fault::Messages,
-            _ => Fault::Function,
+            Self::Node => Fault::Messages,
+            Self::Serve => Fault::Function,
         }
     }
 
     /// The number of attempts that count against a message before it is given up.
-    pub fn attempts_max(self, cause: Cause, retry: &RetryPolicy) -> u32 {
-        match (cause, self) {
-            (Cause::Error, _) => retry.attempts_max.max(1),
-            (Cause::Broken, Self::Node) => retry.attempts_max.max(ENDS_MIN),
+    pub fn attempts_max(self, failure: CallFailure, retry: &RetryPolicy) -> u32 {
+        match (failure, self) {
+            (CallFailure::Broken, Self::Node) => retry.attempts_max.max(ENDS_MIN),
             // Each restart of the endpoint uses up time of Flink's request, as a hang does.
-            (Cause::Broken, Self::Serve) | (Cause::Hung, _) => retry.attempts_max.clamp(ENDS_MIN, HANGS_MAX),
+            (CallFailure::Broken, Self::Serve) | (CallFailure::Hung, _) => {
+                retry.attempts_max.clamp(ENDS_MIN, HANGS_MAX)
+            }
+            _ => retry.attempts_max.max(1),
         }
     }
 }
@@ -83,17 +76,19 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::remote::call::Failure;
+    use crate::remote::outcome::EncodedReply;
 
-    const CAUSES: [Cause; 3] = [Cause::Broken, Cause::Hung, Cause::Error];
+    const CAUSES: [CallFailure; 3] = [CallFailure::Broken, CallFailure::Hung, CallFailure::BadResponse];
 
     #[test]
     fn a_probe_decides_whose_fault_a_failure_is() {
         use Fault::{Endpoint, Function, Messages};
         let cases = [
-            (AttemptResult::Reply(bytes::Bytes::new()), [Messages; 3], [Messages; 3]),
-            (AttemptResult::Down(String::new()), [Endpoint, Endpoint, Function], [Endpoint; 3]),
-            (AttemptResult::Broken(String::new()), [Endpoint, Endpoint, Function], [Endpoint; 3]),
-            (AttemptResult::Failed(String::new()), [Messages, Messages, Function], [Function; 3]),
+            (Ok(EncodedReply { body: bytes::Bytes::new(), unix_us: None }), [Messages; 3], [Messages; 3]),
+            (Err(Failure::new(CallFailure::Unreachable, "")), [Endpoint, Endpoint, Function], [Endpoint; 3]),
+            (Err(Failure::new(CallFailure::Broken, "")), [Endpoint, Endpoint, Function], [Endpoint; 3]),
+            (Err(Failure::new(CallFailure::BadResponse, "")), [Messages, Messages, Function], [Function; 3]),
         ];
         for (probe, of_node, of_serve) in cases {
             assert_eq!(CAUSES.map(|cause| Caller::Node.fault(cause, &probe)), of_node, "{probe:?}");

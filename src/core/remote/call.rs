@@ -40,6 +40,13 @@ pub enum Trial {
     Suspect,
 }
 
+impl Trial {
+    /// Whether a timeout of the call shows that its process hangs, so that the supervisor replaces it.
+    pub fn timeout_replaces_process(self) -> bool {
+        matches!(self, Self::Probe | Self::Suspect)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum CallOutcome {
     /// An HTTP response with any status arrived, after the redirects that the transport allows.
@@ -59,10 +66,11 @@ pub enum CallOutcome {
     },
 }
 
-/// How an attempt ended without a response.
+/// How an attempt has failed. A transport reports only failures without a valid response, and
+/// [`judge`](super::outcome::judge) adds those that a response shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallFailure {
-    /// Connecting failed: unknown host, refusal, missing socket file, TLS error or timeout.
+    /// Connecting failed, or the response has a status which says that the endpoint is down.
     Unreachable,
     /// A proxy before the replicas has refused this request, for example for its size, and passes others.
     Refused,
@@ -70,18 +78,35 @@ pub enum CallFailure {
     TimedOut,
     /// A [`Trial::Suspect`] timed out in a program that was sound before, and the node replaces the program.
     Hung,
-    /// The connection broke before the response was complete.
+    /// The connection broke before the response was complete. The message may have crashed the endpoint.
     Broken,
-    /// The response is longer than the call allows, before or after decompression.
+    /// The response is longer than the call allows, or the effects of its reply exceed a limit.
     TooLarge,
-    /// The response is not valid HTTP, or does not match its content encoding.
+    /// The response is not valid HTTP, reports an error, or has a reply that cannot be applied.
     BadResponse,
 }
 
+impl CallFailure {
+    /// Whether the endpoint was unavailable for this call, which is not the fault of a message.
+    pub fn is_down(self) -> bool {
+        matches!(self, Self::Unreachable | Self::Refused | Self::TimedOut)
+    }
+
+    pub fn is_timeout(self) -> bool {
+        matches!(self, Self::TimedOut | Self::Hung)
+    }
+
+    /// Whether the endpoint has responded, though not with a reply that can be used.
+    pub fn has_response(self) -> bool {
+        matches!(self, Self::TooLarge | Self::BadResponse)
+    }
+}
+
 /// How a call has failed, and why.
-#[derive(Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     pub kind: CallFailure,
+    /// The cause, for the operator: lower case, without full stop, function or URL.
     pub text: String,
 }
 

@@ -1,100 +1,83 @@
-//! Classifies the outcome of an attempt: a reply to apply, an endpoint that is down, or an error response.
+//! Classifies the outcome of an attempt as a reply to apply, or as a [`Failure`].
 //!
 //! | the attempt ended with | result |
 //! |---|---|
 //! | 200–299 and content type `application/octet-stream` | reply |
-//! | no connection, no complete response in time, a proxy's refusal | down |
-//! | a broken connection; a program that was replaced | broken; hung |
-//! | an oversized response | too long |
-//! | one of the endpoint's `down_statuses` | down |
-//! | any other status (3xx too), another content type or none, a non-HTTP response | failed |
+//! | one of the endpoint's `down_statuses` | `Unreachable` |
+//! | any other status (3xx too), another content type or none | `BadResponse` |
+//! | no valid response | the failure that the transport reports |
 //!
-//! *Down* is not the message's fault, so its address waits indefinitely. *Failed* counts against the message.
 //! As in StateFun, the whole content type must match, without a parameter such as `; charset=…` and even if
 //! the body is empty. Any other response probably comes from a proxy, not from the function.
 
 use bytes::Bytes;
 
-use super::call::{CallFailure, CallOutcome};
+use super::call::{CallFailure, CallOutcome, Failure};
 use super::config::RetryPolicy;
 
-/// The result of an attempt. Texts are for the operator: lower case, without full stop, function or URL.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum AttemptResult {
-    /// The function answered: a `FromFunction` message.
-    Reply(Bytes),
-    /// The endpoint is unavailable, which is not the message's fault.
-    Down(String),
-    /// The connection broke. Either the endpoint went down, or the message crashed it.
-    Broken(String),
-    /// The program was replaced. Either it hangs on every request, or the message made it hang.
-    Hung(String),
-    /// The response exceeds the size limit. A smaller batch may succeed.
-    TooLong(String),
-    /// The endpoint answered with an error. A retry may fail the same way.
-    Failed(String),
-}
+/// The result of an attempt. It has all that a caller needs to know of the [`CallOutcome`].
+pub type AttemptResult = Result<EncodedReply, Failure>;
 
-impl AttemptResult {
-    /// What went wrong; empty for a reply.
-    pub fn text(&self) -> &str {
-        match self {
-            Self::Reply(_) => "",
-            Self::Down(text)
-            | Self::Broken(text)
-            | Self::Hung(text)
-            | Self::TooLong(text)
-            | Self::Failed(text) => text,
-        }
-    }
+/// The reply of a function, which has not been read yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EncodedReply {
+    /// A `FromFunction` message.
+    pub body: Bytes,
+    /// The wall clock that the function was told, if the transport tells it.
+    pub unix_us: Option<u64>,
 }
 
 pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
     match outcome {
-        CallOutcome::Answered { status, content_type, body, .. } => {
-            judge_answer(*status, content_type.as_deref(), body, retry)
+        CallOutcome::Answered { status, content_type, body, unix_us } => {
+            check_response(*status, content_type.as_deref(), body, retry)?;
+            Ok(EncodedReply { body: body.clone(), unix_us: *unix_us })
         }
-        CallOutcome::Failed { failure, text } => match failure {
-            CallFailure::Unreachable => AttemptResult::Down(format!("no connection: {text}")),
-            CallFailure::Refused => AttemptResult::Down(text.clone()),
-            CallFailure::TimedOut => AttemptResult::Down(format!("no answer in time: {text}")),
-            CallFailure::Hung => AttemptResult::Hung(format!("the program hung, and was replaced: {text}")),
-            CallFailure::Broken => AttemptResult::Broken(format!("the connection broke: {text}")),
-            CallFailure::TooLarge => AttemptResult::TooLong(format!("the answer is too long: {text}")),
-            CallFailure::BadResponse => {
-                AttemptResult::Failed(format!("the answer is not valid HTTP: {text}"))
-            }
-        },
+        CallOutcome::Failed { failure, text } => Err(Failure::new(*failure, describe(*failure, text))),
     }
 }
 
-fn judge_answer(status: u16, content_type: Option<&str>, body: &Bytes, retry: &RetryPolicy) -> AttemptResult {
-    if retry.down_statuses.contains(&status) {
-        return AttemptResult::Down(format!("status {status}{}", excerpt(body)));
+/// Puts the kind of a transport's failure before its cause.
+fn describe(failure: CallFailure, cause: &str) -> String {
+    match failure {
+        CallFailure::Unreachable => format!("no connection: {cause}"),
+        CallFailure::Refused => cause.to_owned(),
+        CallFailure::TimedOut => format!("no answer in time: {cause}"),
+        CallFailure::Hung => format!("the program hung, and was replaced: {cause}"),
+        CallFailure::Broken => format!("the connection broke: {cause}"),
+        CallFailure::TooLarge => format!("the answer is too long: {cause}"),
+        CallFailure::BadResponse => format!("the answer is not valid HTTP: {cause}"),
     }
-    match (status, content_type) {
-        (200..300, Some(content_type)) if content_type.eq_ignore_ascii_case(CONTENT_TYPE) => {
-            AttemptResult::Reply(body.clone())
-        }
-        (200..300, Some(other)) => AttemptResult::Failed(format!(
+}
+
+/// Fails unless the response has a reply.
+fn check_response(
+    status: u16,
+    content_type: Option<&str>,
+    body: &[u8],
+    retry: &RetryPolicy,
+) -> Result<(), Failure> {
+    if retry.down_statuses.contains(&status) {
+        return Err(Failure::new(CallFailure::Unreachable, format!("status {status}{}", excerpt(body))));
+    }
+    let text = match (status, content_type) {
+        (200..300, Some(content_type)) if content_type.eq_ignore_ascii_case(CONTENT_TYPE) => return Ok(()),
+        (200..300, Some(other)) => format!(
             "status {status} with content type `{}`, not `{CONTENT_TYPE}`{}",
             printable(other.as_bytes()),
             excerpt(body)
-        )),
-        (200..300, None) => AttemptResult::Failed(format!(
-            "status {status} without a content type; expected `{CONTENT_TYPE}`{}",
-            excerpt(body)
-        )),
-        (300..400, _) => AttemptResult::Failed(format!(
-            "status {status}, a redirection that is not followed{}",
-            excerpt(body)
-        )),
+        ),
+        (200..300, None) => {
+            format!("status {status} without a content type; expected `{CONTENT_TYPE}`{}", excerpt(body))
+        }
+        (300..400, _) => format!("status {status}, a redirection that is not followed{}", excerpt(body)),
         // A function's exception. Its text comes first, because `status` quotes only the beginning.
         (500, Some(content_type)) if content_type.starts_with("text/plain") && !body.is_empty() => {
-            AttemptResult::Failed(format!("{} (status 500)", printable(body)))
+            format!("{} (status 500)", printable(body))
         }
-        _ => AttemptResult::Failed(format!("status {status}{}", excerpt(body))),
-    }
+        _ => format!("status {status}{}", excerpt(body)),
+    };
+    Err(Failure::new(CallFailure::BadResponse, text))
 }
 
 /// Returns a colon and the start of the body, or an empty string if nothing in it is printable.
@@ -152,24 +135,29 @@ mod tests {
         judge(&outcome, &retry())
     }
 
+    fn reply(body: &'static [u8]) -> AttemptResult {
+        Ok(EncodedReply { body: Bytes::from_static(body), unix_us: None })
+    }
+
+    fn text_of_bad_response(result: AttemptResult) -> String {
+        let failure = result.unwrap_err();
+        assert_eq!(failure.kind, CallFailure::BadResponse, "{}", failure.text);
+        failure.text
+    }
+
     #[test]
     fn a_reply_is_2xx_with_the_content_type() {
         for (status, content_type) in
             [(200, CONTENT_TYPE), (201, CONTENT_TYPE), (299, "Application/OCTET-stream")]
         {
-            assert_eq!(
-                answered(status, Some(content_type), b"x"),
-                AttemptResult::Reply(Bytes::from_static(b"x"))
-            );
+            assert_eq!(answered(status, Some(content_type), b"x"), reply(b"x"));
         }
-        assert_eq!(answered(200, Some(CONTENT_TYPE), b""), AttemptResult::Reply(Bytes::new()));
+        assert_eq!(answered(200, Some(CONTENT_TYPE), b""), reply(b""));
         for content_type in
             [None, Some("text/html"), Some("application/octet-stream; charset=utf-8"), Some("")]
         {
             for body in [&b""[..], b"hello"] {
-                let AttemptResult::Failed(text) = answered(200, content_type, body) else {
-                    panic!("{content_type:?}");
-                };
+                let text = text_of_bad_response(answered(200, content_type, body));
                 assert!(text.contains("content type") && text.contains(CONTENT_TYPE), "{text}");
             }
         }
@@ -178,47 +166,43 @@ mod tests {
     #[test]
     fn down_and_failed_are_told_apart() {
         for status in DOWN_STATUSES {
-            assert!(matches!(answered(status, Some(CONTENT_TYPE), b""), AttemptResult::Down(_)), "{status}");
+            let failure = answered(status, Some(CONTENT_TYPE), b"").unwrap_err();
+            assert_eq!(failure.kind, CallFailure::Unreachable, "{status}");
         }
         for status in [100, 199, 300, 307, 400, 404, 409, 500, 501, 599, 999] {
-            assert!(
-                matches!(answered(status, Some(CONTENT_TYPE), b"x"), AttemptResult::Failed(_)),
-                "{status}"
-            );
+            let failure = answered(status, Some(CONTENT_TYPE), b"x").unwrap_err();
+            assert_eq!(failure.kind, CallFailure::BadResponse, "{status}");
         }
-        for (failure, result) in [
-            (CallFailure::Unreachable, AttemptResult::Down("no connection: why".into())),
-            (CallFailure::TimedOut, AttemptResult::Down("no answer in time: why".into())),
-            (CallFailure::Broken, AttemptResult::Broken("the connection broke: why".into())),
-            (CallFailure::TooLarge, AttemptResult::TooLong("the answer is too long: why".into())),
-            (CallFailure::BadResponse, AttemptResult::Failed("the answer is not valid HTTP: why".into())),
+        for (failure, is_down, text) in [
+            (CallFailure::Unreachable, true, "no connection: why"),
+            (CallFailure::TimedOut, true, "no answer in time: why"),
+            (CallFailure::Broken, false, "the connection broke: why"),
+            (CallFailure::TooLarge, false, "the answer is too long: why"),
+            (CallFailure::BadResponse, false, "the answer is not valid HTTP: why"),
         ] {
-            assert_eq!(judge(&CallOutcome::Failed { failure, text: "why".into() }, &retry()), result);
+            let outcome = CallOutcome::Failed { failure, text: "why".into() };
+            assert_eq!(judge(&outcome, &retry()), Err(Failure::new(failure, text)));
+            assert_eq!(failure.is_down(), is_down, "{failure:?}");
         }
     }
 
     #[test]
     fn an_error_is_reported_in_one_line() {
         let body = b"Traceback (most recent call last):\n\r\n   \x1b[31mValueError\xff: \x00 no\n";
-        let AttemptResult::Failed(text) = answered(500, Some("text/plain"), body) else { panic!() };
+        let text = text_of_bad_response(answered(500, Some("text/plain"), body));
         assert_eq!(text, "Traceback (most recent call last): [31mValueError: no (status 500)");
-        let AttemptResult::Failed(text) = answered(500, None, b"") else { panic!() };
+        let text = text_of_bad_response(answered(500, None, b""));
         assert_eq!(text, "status 500");
-        let AttemptResult::Failed(text) = answered(500, None, "é ".repeat(10_000).as_bytes()) else {
-            panic!()
-        };
+        let text = text_of_bad_response(answered(500, None, "é ".repeat(10_000).as_bytes()));
         assert_eq!(text.chars().count(), "status 500: ".len() + EXCERPT_CHARS + 1);
     }
 
     proptest! {
         #[test]
         fn what_is_reported_is_short_and_printable(status in 100_u16..1000, content_type: Option<String>, body: Vec<u8>) {
-            match answered(status, content_type.as_deref(), &body) {
-                AttemptResult::Reply(_) | AttemptResult::Broken(_) | AttemptResult::Hung(_) | AttemptResult::TooLong(_) => {}
-                AttemptResult::Down(text) | AttemptResult::Failed(text) => {
-                    prop_assert!(text.chars().count() <= 2 * EXCERPT_CHARS + 100);
-                    prop_assert!(!text.chars().any(char::is_control));
-                }
+            if let Err(Failure { text, .. }) = answered(status, content_type.as_deref(), &body) {
+                prop_assert!(text.chars().count() <= 2 * EXCERPT_CHARS + 100);
+                prop_assert!(!text.chars().any(char::is_control));
             }
         }
     }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::Context;
 use fogfun_core::function::effects::Effects;
-use fogfun_core::remote::blame::{self, Caller, Cause, Fault};
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::blame::{self, Caller, Fault};
+use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Failure, Trial};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{Extension, Stop, StopCause};
 use fogfun_core::remote::health::{Health, PATIENCE};
-use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::reply::{Reply, apply_reply};
 use fogfun_core::remote::request::{Recipient, encode_request_for, invocation_bytes};
 use fogfun_core::remote::specs::Specs;
@@ -239,12 +239,11 @@ impl Remote {
         outcome: &CallOutcome,
     ) -> Option<Next> {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
-        let is_timeout = matches!(outcome, CallOutcome::Failed { failure: CallFailure::TimedOut, .. });
         let asked = std::mem::replace(&mut self.asked, Asked::Messages(0, 0));
         let may_wait = !batch.is_late && self.restart_until.is_some_and(|until| now < until);
         let (count, why) = match (asked, judge(outcome, &self.config.retry)) {
-            (Asked::Messages(count, version), AttemptResult::Reply(body)) => {
-                match self.apply(now, batch, function, functions, (&body, count, version)) {
+            (Asked::Messages(count, version), Ok(reply)) => {
+                match self.apply(now, batch, function, functions, (&reply.body, count, version)) {
                     Ok(None) => return None,
                     Ok(Some(stop)) => (1, self.on_stop(batch, stop)?),
                     Err(why) => (count, why),
@@ -252,39 +251,43 @@ impl Remote {
             }
             // Fewer messages may be quick enough, and a program reveals a hang only to a suspect. That times
             // out only if the program may have hung before the call.
-            (Asked::Messages(count @ 1.., _), _) if is_timeout && (count > 1 || self.config.is_program()) => {
+            (Asked::Messages(count @ 1.., _), Err(Failure { kind: CallFailure::TimedOut, .. }))
+                if count > 1 || self.config.is_program() =>
+            {
                 self.is_split = true;
                 self.is_suspect = true;
                 return None;
             }
             // The probe shows whether the endpoint is down, or only this message takes too long.
-            (Asked::Messages(1, _), AttemptResult::Down(why)) if is_timeout => {
+            (Asked::Messages(1, _), Err(Failure { kind: CallFailure::TimedOut, text })) => {
                 self.is_suspect = true;
-                (1, why)
+                (1, text)
             }
-            (Asked::Messages(..), AttemptResult::Down(_)) if may_wait => {
+            (Asked::Messages(..), Err(failure)) if failure.kind.is_down() && may_wait => {
                 return Some(Next::Wait(RESTART_POLL));
             }
-            (Asked::Messages(..), AttemptResult::Down(why)) => return Some(Next::Unavailable(why)),
+            (Asked::Messages(..), Err(failure)) if failure.kind.is_down() => {
+                return Some(Next::Unavailable(failure.text));
+            }
             (Asked::Probe(count, why) | Asked::Pause(count, why), result) => {
-                return match Caller::Serve.fault(self.cause(), &result) {
+                let fault = Caller::Serve.fault(self.cause(), &result);
+                return match (fault, result) {
                     // After a 503 the attempts begin anew, so a message that ends its program would block
                     // forever.
-                    Fault::Endpoint if may_wait => {
+                    (Fault::Endpoint, _) if may_wait => {
                         self.asked = Asked::Pause(count, why);
                         Some(Next::Wait(RESTART_POLL))
                     }
-                    Fault::Endpoint => Some(Next::Unavailable(result.text().to_owned())),
-                    fault => self.blame(now, batch, function, count, why, fault),
+                    (Fault::Endpoint, Err(failure)) => Some(Next::Unavailable(failure.text)),
+                    _ => self.blame(now, batch, function, count, why, fault),
                 };
             }
-            (Asked::Messages(count, _), AttemptResult::Broken(why) | AttemptResult::Hung(why)) => {
-                self.is_suspect = true;
-                self.restart_until = Some(now + RESTART_TIME);
-                (count, why)
-            }
-            (Asked::Messages(count, _), AttemptResult::Failed(why) | AttemptResult::TooLong(why)) => {
-                (count, why)
+            (Asked::Messages(count, _), Err(failure)) => {
+                if matches!(failure.kind, CallFailure::Broken | CallFailure::Hung) {
+                    self.is_suspect = true;
+                    self.restart_until = Some(now + RESTART_TIME);
+                }
+                (count, failure.text)
             }
         };
         let last = function.last_failure.replace((batch.address.clone(), now));
@@ -351,8 +354,8 @@ impl Remote {
     }
 
     /// Once a call has broken or timed out, all further failures of the request count as such.
-    fn cause(&self) -> Cause {
-        if self.is_suspect { Cause::Broken } else { Cause::Error }
+    fn cause(&self) -> CallFailure {
+        if self.is_suspect { CallFailure::Broken } else { CallFailure::BadResponse }
     }
 
     /// Decides what becomes of `count` messages that have failed. `fault` is the result of the probe.

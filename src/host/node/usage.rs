@@ -21,7 +21,7 @@ use fogfun_core::admin::{
 use fogfun_core::remote::call::{CallFailure, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::declaration::Declaration;
-use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::value::TypeName;
 use fogfun_core::wiring::Binding;
 use fogfun_core::wiring::Wiring;
@@ -220,7 +220,7 @@ impl Survey {
         if matches!(outcome, CallOutcome::Failed { failure: CallFailure::Unreachable, .. }) {
             self.findings.depend_on_program.set(true);
         }
-        let AttemptResult::Reply(reply) = judge(&outcome, &config.retry) else { return None };
+        let reply = judge(&outcome, &config.retry).ok()?.body;
         Declaration::decode(&reply)
     }
 

@@ -36,16 +36,14 @@ pub(crate) fn declaration_call(
 
 fn judge_name(rename: &Rename, result: &AttemptResult) -> NameCheck {
     let has_name = match result {
-        AttemptResult::Reply(reply) => match Declaration::decode(reply) {
+        Ok(reply) => match Declaration::decode(&reply.body) {
             Some(Declaration::States(names)) => rename.name.is_none() || names.contains(&rename.to),
             Some(Declaration::NotServed) => false,
             None => true,
         },
         // An SDK answers with an error if it lacks the function.
-        AttemptResult::Failed(_) | AttemptResult::TooLong(_) => false,
-        AttemptResult::Down(_) | AttemptResult::Broken(_) | AttemptResult::Hung(_) => {
-            return NameCheck::Unanswered;
-        }
+        Err(failure) if failure.kind.has_response() => false,
+        Err(_) => return NameCheck::Unanswered,
     };
     if has_name { NameCheck::Passed } else { NameCheck::Failed }
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::backoff::{Backoff, ticks};
-use fogfun_core::remote::blame::{self, Caller, Cause, Fault};
+use fogfun_core::remote::blame::{self, Caller, Fault};
+use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::config::{EndpointConfig, OnFailure};
 use fogfun_core::remote::outcome::AttemptResult;
 use fogfun_core::state::base::BaseRead;
@@ -18,39 +19,42 @@ use crate::call_context::{CallContext, Next};
 use crate::permits::Pace;
 use crate::quarantine::Hang;
 
-/// A failure whose cause may be the messages or the endpoint.
+/// What a probe is to find out.
 #[derive(Debug)]
-pub(super) enum Failure {
-    /// The connection broke during the request.
-    Broken(String),
-    /// The program did not answer a single message, and was replaced.
-    Hung(String),
-    Error(String),
-    /// The reply or its effects exceed a limit, so that no retry can help.
-    TooLarge(String),
-    /// The URL is down, and a probe checks whether it still is.
-    Silence,
-}
-
-impl Failure {
-    /// Returns the cause and its text; `None` if no message can be at fault.
-    fn cause(&self) -> Option<(Cause, &str)> {
-        match self {
-            Self::Broken(reason) => Some((Cause::Broken, reason.as_str())),
-            Self::Hung(reason) => Some((Cause::Hung, reason.as_str())),
-            Self::Error(reason) | Self::TooLarge(reason) => Some((Cause::Error, reason.as_str())),
-            Self::Silence => None,
-        }
-    }
+pub(super) enum Probe {
+    /// Whether the URL is still down.
+    Availability,
+    /// Whether the messages or the endpoint have caused this failure.
+    CauseOf(Failure),
 }
 
 impl Remote {
-    /// The endpoint is down: schedules a retry of the same request.
-    pub(super) fn retry_while_down(
+    /// Decides what follows a failed call that had messages.
+    pub(super) fn handle_failure(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        text: &str,
+        failure: Failure,
     ) -> Next {
+        let batch = self.calls.batch(context.index);
+        match failure.kind {
+            CallFailure::Unreachable => self.retry_while_down(context, &failure.text),
+            CallFailure::Refused => self.wait_for_proxy(context, &failure.text),
+            CallFailure::TimedOut => {
+                batch.is_suspect = true;
+                self.halve(context, &failure.text)
+            }
+            CallFailure::Broken => {
+                // The call has ended its program, so the supervisor must keep it apart from the others.
+                batch.is_suspect |= self.types[batch.function.0].is_program();
+                self.fail(context, failure)
+            }
+            CallFailure::Hung | CallFailure::BadResponse => self.fail(context, failure),
+            CallFailure::TooLarge => self.ask_for_less(context, &failure.text),
+        }
+    }
+
+    /// The endpoint is down: schedules a retry of the same request.
+    fn retry_while_down(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
         self.hand_on_learning(context);
         let (policy, failed) = self.record_failure(context, text);
         let text = event_text(context, &failed, "");
@@ -59,11 +63,7 @@ impl Remote {
     }
 
     /// A proxy has refused the request, perhaps for the size of its batch. No message is at fault.
-    pub(super) fn wait_for_proxy(
-        &mut self,
-        context: &mut CallContext<'_, impl BaseRead>,
-        text: &str,
-    ) -> Next {
+    fn wait_for_proxy(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
         let next = self.halve(context, text);
         let batch = self.calls.batch(context.index);
         batch.refused.clone_from(&self.breakers[self.types[batch.function.0].breaker].last_error);
@@ -72,7 +72,7 @@ impl Remote {
 
     /// Schedules a retry with half of the request's messages. If a part meets the same fate, a program
     /// gets them one by one, because local calls are cheap and each timeout may stop all its functions.
-    pub(super) fn halve(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
+    fn halve(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
         let batch = self.calls.batch(context.index);
         if batch.envelopes == 1 {
             return self.retry_while_down(context, text);
@@ -126,49 +126,44 @@ impl Remote {
             self.return_permit(context);
             self.blame(context, &failure)
         } else {
-            batch.probe = Some(failure);
+            batch.probe = Some(Probe::CauseOf(failure));
             context.requeue()
         }
     }
 
-    /// Handles the result of the probe that followed `failure`.
     pub(super) fn handle_probe(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        failure: Failure,
+        probe: Probe,
         result: &AttemptResult,
     ) -> Next {
-        let Some((cause, reason)) = failure.cause() else {
+        let Probe::CauseOf(failure) = probe else {
             return match result {
-                AttemptResult::Broken(text) | AttemptResult::Down(text) => {
-                    self.retry_while_down(context, text)
+                Err(lost) if lost.kind.is_down() || lost.kind == CallFailure::Broken => {
+                    self.retry_while_down(context, &lost.text)
                 }
                 _ => context.requeue(),
             };
         };
-        match Caller::Node.fault(cause, result) {
-            Fault::Endpoint => {
-                self.calls.batch(context.index).probe = Some(failure);
-                self.retry_while_down(context, result.text())
+        match (Caller::Node.fault(failure.kind, result), result) {
+            (Fault::Endpoint, Err(lost)) => {
+                self.calls.batch(context.index).probe = Some(Probe::CauseOf(failure));
+                self.retry_while_down(context, &lost.text)
             }
-            Fault::Function => self.excuse(context, reason),
-            Fault::Messages => self.blame(context, &failure),
+            (Fault::Function, _) => self.excuse(context, &failure.text),
+            _ => self.blame(context, &failure),
         }
     }
 
     /// Blames the messages for a size, without a probe, because the function has answered.
     pub(super) fn refuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: String) -> Next {
         self.hand_on_learning(context);
-        self.blame(context, &Failure::TooLarge(reason))
+        self.blame(context, &Failure::new(CallFailure::TooLarge, reason))
     }
 
     /// The reply was too long. Repeats the call with more room, or else reduces the batch size for all
     /// addresses of the function.
-    pub(super) fn ask_for_less(
-        &mut self,
-        context: &mut CallContext<'_, impl BaseRead>,
-        reason: &str,
-    ) -> Next {
+    fn ask_for_less(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> Next {
         let batch = self.calls.batch(context.index);
         let config = &self.types[batch.function.0].config;
         let sizes = &context.config.limits.sizes;
@@ -195,13 +190,10 @@ impl Remote {
         if !context.storage.is_sound(context.instances.at(context.index).group) {
             return Next::WaitForRepair;
         }
-        let Some((cause, reason)) = failure.cause() else {
-            unreachable!("silence is not blamed on messages")
-        };
         if let Some(function) = context.instance().function {
             context.functions.counts(function).invocation_failures += 1;
         }
-        let (policy, mut failed) = self.record_failure(context, reason);
+        let (policy, mut failed) = self.record_failure(context, &failure.text);
         let batch = self.calls.batch(context.index);
         batch.note_failure(context.now);
         if batch.envelopes > 1 {
@@ -212,19 +204,19 @@ impl Remote {
             return context.requeue();
         }
         batch.failed = batch.failed.saturating_add(1);
-        match (failure, &batch.error) {
-            (Failure::Error(error) | Failure::TooLarge(error), _) => batch.error = Some(error.clone()),
+        if failure.kind.has_response() {
+            batch.error = Some(failure.text.clone());
+        } else if let Some(error) = &batch.error {
             // Another address may have ended the endpoint, which says nothing about this message.
-            (_, Some(error)) => failed.cause = format!("{}; an earlier attempt: {error}", failed.cause),
-            (_, None) => {}
+            failed.cause = format!("{}; an earlier attempt: {error}", failed.cause);
         }
-        let is_too_large = matches!(failure, Failure::TooLarge(_));
-        let is_last = is_too_large || batch.failed >= Caller::Node.attempts_max(cause, &policy.retry);
+        let is_too_large = failure.kind == CallFailure::TooLarge;
+        let is_last = is_too_large || batch.failed >= Caller::Node.attempts_max(failure.kind, &policy.retry);
         if !is_last || policy.on_failure == OnFailure::Block {
             let text = event_text(context, &failed, "");
             context.outputs.event(AlarmKind::InvocationFailed, text);
             match self.try_again(context, &policy) {
-                Next::Retry(wait) if is_too_large => Next::RetryTooLarge(wait, reason.to_owned()),
+                Next::Retry(wait) if is_too_large => Next::RetryTooLarge(wait, failure.text.clone()),
                 next => next,
             }
         } else if !is_too_large && self.fails_for_all(context) {
@@ -233,7 +225,7 @@ impl Remote {
         } else {
             let instance = context.instances.at(context.index);
             instance.failures += 1;
-            if matches!(failure, Failure::Hung(_)) {
+            if failure.kind == CallFailure::Hung {
                 instance.pace = Pace::Offender;
             }
             self.finish_batch(context, 1);
@@ -265,7 +257,7 @@ impl Remote {
         let tries = batch.tries;
         let (policy, failed) = self.record_failure(context, reason);
         if tries > ALONE * policy.retry.attempts_max && !self.others_fail(context) {
-            self.blame(context, &Failure::Error(reason.to_owned()))
+            self.blame(context, &Failure::new(CallFailure::BadResponse, reason))
         } else {
             self.wait_for_function(context, &policy, &failed)
         }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use fogfun_core::admin::Counter;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
+use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::extension::{Skip, Stop, StopCause, elapsed_us, skipped, skips, unread_answers};
 use fogfun_core::remote::reply::{Reply, ReplyError, apply_reply, read_result, results_by_message};
 use fogfun_core::remote::size::TimedSize;
@@ -13,7 +14,6 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::ANSWER_TYPENAME;
 use smol_str::SmolStr;
 
-use super::failures::Failure;
 use super::{Batch, Remote, RemoteType, SLOW};
 use crate::call_context::{CallContext, Next, Unapplied};
 use crate::instances::{InstanceIndex, Instances};
@@ -143,7 +143,7 @@ impl Remote {
                 } else if error.is_terminal() {
                     self.refuse(context, error.to_string())
                 } else {
-                    self.fail(context, Failure::Error(error.to_string()))
+                    self.fail(context, Failure::new(CallFailure::BadResponse, error.to_string()))
                 }
             }
             Ok(()) => {
@@ -179,7 +179,7 @@ impl Remote {
         // Otherwise each of many bad messages would cost a request with all that wait behind it.
         instance.timed_size = TimedSize::default();
         match stop.cause {
-            StopCause::Failure => self.fail(context, Failure::Error(stop.error)),
+            StopCause::Failure => self.fail(context, Failure::new(CallFailure::BadResponse, stop.error)),
             StopCause::Rejection => self.reject(context, &stop.error),
         }
     }

@@ -9,7 +9,7 @@ use fogfun_core::admin::Rename;
 use fogfun_core::function::effects::{Change, Mutation, StateValue};
 use fogfun_core::journal::{Entry, TIME_MS_MAX};
 use fogfun_core::remote::call::{Call, CallOutcome};
-use fogfun_core::remote::outcome::{AttemptResult, judge};
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::Envelope;
@@ -175,7 +175,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
 
     fn why_down(&self, call: &Call, outcome: &CallOutcome) -> Option<String> {
         match judge(outcome, &self.worker.config.application.endpoint(call.endpoint)?.retry) {
-            AttemptResult::Down(why) => Some(why),
+            Err(failure) if failure.kind.is_down() => Some(failure.text),
             _ => None,
         }
     }
