@@ -15,7 +15,7 @@ use super::call_context::{CallContext, Next, Unapplied};
 use super::functions::RemoteIndex;
 use super::instances::{InstanceIndex, Status};
 use super::offload::Offload;
-use super::remote::Remote;
+use super::remote::{Handled, Remote};
 use super::{FunctionIndex, Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -29,20 +29,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         effects: &mut Effects,
     ) {
         self.quick_calls.remove(&index);
-        let next = if let Some(body) = self.remote.reply(now, index, function, &mut self.instances) {
+        let next = if let Some(reply) = self.remote.reply(now, index, function, &mut self.instances) {
             let (context, remote, _) = &mut self.context(now, index);
-            let applied = match remote.read_reply(context, &body, effects) {
-                // The function has stopped at the first message.
-                Ok(Some(0)) => Ok(()),
-                Ok(Some(messages)) => self.apply(now, index, messages, effects),
+            let applied = match remote.read_reply(context, &reply, effects) {
+                Ok(Some(handled)) => self.apply_reply(now, index, handled, effects),
                 Ok(None) => return,
                 Err(error) => Err(Unapplied::Failed(error)),
             };
-            if applied.is_ok() {
-                self.keep_skipped_records(now, index);
-            }
             let (context, remote, _) = &mut self.context(now, index);
-            remote.finish_reply(context, applied, body.len())
+            remote.finish_reply(context, applied, reply.body.len())
         } else {
             let room = self.room_for_effects();
             let (context, remote, _) = &mut self.context(now, index);
@@ -55,8 +50,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.park(index);
     }
 
-    fn keep_skipped_records(&mut self, now: Instant, index: InstanceIndex) {
-        for (record, reason) in self.remote.take_kept_records(index) {
+    fn apply_reply(
+        &mut self,
+        now: Instant,
+        index: InstanceIndex,
+        mut handled: Handled,
+        effects: &mut Effects,
+    ) -> Result<Handled, Unapplied> {
+        // A function that has stopped at the first message has no effects.
+        if handled.messages > 0 {
+            self.apply(now, index, handled.messages, effects)?;
+        }
+        self.keep_skipped_records(now, index, &mut handled);
+        Ok(handled)
+    }
+
+    fn keep_skipped_records(&mut self, now: Instant, index: InstanceIndex, handled: &mut Handled) {
+        for (record, reason) in handled.take_kept_records() {
             let address = self.instances.at(index).address.clone();
             // The reason begins with the topic, which a dead letter shows by itself.
             let cause = record.topic().and_then(|topic| reason.strip_prefix(topic)?.strip_prefix(": "));

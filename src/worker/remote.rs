@@ -34,27 +34,29 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::reasons::FailedCall;
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Failure, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Failure};
 use fogfun_core::remote::config::EndpointConfig;
-use fogfun_core::remote::extension::{Extension, Stop};
+use fogfun_core::remote::extension::Extension;
 use fogfun_core::remote::health::Health;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::request::Recipient;
-use fogfun_core::remote::size::{BatchSize, Split};
+use fogfun_core::remote::size::BatchSize;
 use fogfun_core::remote::specs::Specs;
 use fogfun_core::remote::url::Url;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
-use methods::{Methods, SkippedRecord};
 
+use self::batch::{Batch, Phase, Probe, ReceivedReply, Validity};
 use self::breaker::{CircuitBreaker, Ended};
 use self::budget::CallBudget;
-use self::failures::Probe;
+use self::history::Suspicion;
+use self::methods::Methods;
+pub(super) use self::replies::Handled;
 use self::requests::NoRequest;
-use self::sizes::{CallSizes, ReplyBounds, ReplyGrowth};
+use self::sizes::{ReplyBounds, ReplyGrowth};
 use super::call_context::{CallContext, Next};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
@@ -63,10 +65,12 @@ use super::io::ShellRequest;
 use super::memory::Share;
 use crate::permits::{Pace, Permits};
 
+mod batch;
 mod breaker;
 mod budget;
 mod delays;
 mod failures;
+mod history;
 mod methods;
 mod replies;
 mod requests;
@@ -126,67 +130,6 @@ struct UrlBreaker {
     /// When a request other than a probe was last answered.
     answered: Option<Instant>,
     last_error: Option<FailedCall>,
-}
-
-/// The progress of an address's current call.
-#[derive(Debug)]
-struct Batch {
-    function: RemoteIndex,
-    /// How many leading messages the call carries; 0 until the request is built.
-    envelopes: u32,
-    split: Split,
-    sizes: CallSizes,
-    /// The time at which the states are read, so that a retry sends an identical request.
-    asked_at: Instant,
-    /// When the circuit breaker last admitted the call.
-    began: Instant,
-    /// Since when the messages wait for their turn or for an answer. An error is an answer too.
-    waits_since: Option<Instant>,
-    /// When the first of the latest consecutive attempts that timed out began.
-    timed_out_since: Option<Instant>,
-    /// Whether a request with the first message has timed out, or was broken by the end of its program.
-    is_suspect: bool,
-    /// Whether the node has replaced the program because it left this suspect unanswered.
-    is_prime_suspect: bool,
-    /// The duration of the latest call.
-    took: Duration,
-    /// The wall clock that the function was told in the latest call.
-    unix_us: Option<u64>,
-    /// The version of the declarations from which the request was built.
-    specs_version: u64,
-    /// Whether a reply has made the function declare its states again.
-    has_outdated_specs: bool,
-    /// Whether the operator has changed a state since the request was built.
-    is_outdated: bool,
-    /// Whether the operator has dropped the messages of the call in flight.
-    is_dropped: bool,
-    /// The pace under which the batch holds a permit of its function, if it holds one.
-    permit: Option<Pace>,
-    /// Whether the circuit breaker has admitted the call and counts it as in flight.
-    is_granted: bool,
-    /// If set, the next request is this probe.
-    probe: Option<Probe>,
-    /// Attempts that were answered with an error.
-    tries: u32,
-    /// When the second failed attempt ended.
-    failed_again: Option<Instant>,
-    /// Failed attempts that were blamed on the first message alone.
-    failed: u32,
-    /// The function's error in the latest of these attempts that it answered.
-    error: Option<String>,
-    /// The latest call, if a proxy has refused it.
-    refused: Option<FailedCall>,
-    is_in_flight: bool,
-    /// A reply that waits to be applied.
-    reply: Option<Bytes>,
-    /// Where that reply stops, if it is partial and has been read.
-    stop: Option<Stop>,
-    /// The records that the reply has skipped. They are counted once it is applied.
-    skipped: u32,
-    /// How many of the skipped messages are answers that came too late.
-    late_answers: u32,
-    /// Those of the skipped records whose method and reason are known.
-    skipped_records: Vec<SkippedRecord>,
 }
 
 impl Remote {
@@ -281,10 +224,11 @@ impl Remote {
         index: InstanceIndex,
         function: RemoteIndex,
         instances: &mut Instances,
-    ) -> Option<Bytes> {
+    ) -> Option<ReceivedReply> {
         let batch = self.calls.open(index, || Batch::new(function, now));
-        if batch.reply.is_none() || !batch.is_outdated {
-            return batch.reply.clone();
+        let Phase::Replied { reply, is_outdated } = &batch.phase else { return None };
+        if !is_outdated {
+            return Some(reply.clone());
         }
         self.discard_reply(index, instances);
         None
@@ -301,7 +245,9 @@ impl Remote {
         outcome: &CallOutcome,
     ) -> Next {
         let batch = self.calls.batch(context.index);
-        batch.is_in_flight = false;
+        let Phase::InFlight(validity) = batch.phase else {
+            unreachable!("only a call in flight has an outcome")
+        };
         let began = batch.began;
         let function = batch.function;
         let trial = batch.trial();
@@ -310,9 +256,7 @@ impl Remote {
         let result = judge(outcome, &function.config.retry);
         let failure = result.as_ref().err().map(|failure| failure.kind);
         let timed_out = failure.is_some_and(CallFailure::is_timeout);
-        batch.refused = None;
-        batch.took = context.now - began;
-        batch.timed_out_since = timed_out.then(|| batch.timed_out_since.unwrap_or(began));
+        batch.history.note_call(began, failure);
         self.budget.end(function.breaker, batch.sizes.budget_bytes());
         let is_down = self.breakers[function.breaker].breaker.is_down().is_some();
         let ended = match failure {
@@ -357,7 +301,7 @@ impl Remote {
             _ => self.return_permit(context),
         }
         self.release(context.now, breaker, context.instances);
-        if std::mem::take(&mut self.calls.batch(context.index).is_dropped) {
+        if validity == Validity::Dropped {
             self.discard_reply(context.index, context.instances);
             return context.requeue();
         }
@@ -369,8 +313,9 @@ impl Remote {
                 self.calls.hold(context.index, reply.body.len());
                 let batch = self.calls.batch(context.index);
                 self.types[batch.function.0].reply_growth.note(&batch.sizes, reply.body.len());
-                batch.unix_us = reply.unix_us;
-                batch.reply = Some(reply.body);
+                let reply =
+                    ReceivedReply { body: reply.body, unix_us: reply.unix_us, took: context.now - began };
+                batch.phase = Phase::Replied { reply, is_outdated: validity == Validity::Outdated };
                 context.requeue()
             }
             Err(failure) => self.handle_failure(context, failure),
@@ -388,7 +333,7 @@ impl Remote {
     fn leave_breaker(&mut self, context: &mut CallContext<'_, impl BaseRead>, ended: Ended) -> usize {
         let jitter = context.instances.jitter();
         let batch = self.calls.batch(context.index);
-        batch.is_granted = false;
+        batch.phase = Phase::Waiting;
         let function = batch.function.0;
         let began = batch.began;
         let breaker = self.types[function].breaker;
@@ -416,8 +361,9 @@ impl Remote {
 
     /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
     pub(super) fn abandon(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
-        let Some(&Batch { function, is_granted, .. }) = self.calls.get(context.index) else { return };
-        if is_granted {
+        let Some(batch) = self.calls.get(context.index) else { return };
+        let function = batch.function;
+        if batch.is_admitted() {
             self.leave(context);
         }
         self.return_permit(context);
@@ -468,25 +414,29 @@ impl Remote {
             let pace = match instance.pace {
                 _ if !function.is_program() => instance.pace,
                 _ if batch.probe.is_some() => Pace::Probe,
-                Pace::Quick | Pace::Unproven if batch.is_prime_suspect => Pace::PrimeSuspect,
-                Pace::Quick | Pace::Unproven if batch.is_suspect => Pace::Suspect,
+                Pace::Quick | Pace::Unproven => match batch.history.suspicion {
+                    Suspicion::None => instance.pace,
+                    Suspicion::Suspect => Pace::Suspect,
+                    Suspicion::PrimeSuspect => Pace::PrimeSuspect,
+                },
                 pace => pace,
             };
             batch.permit = function.permits.ask(context.now, context.index, pace);
         }
         if batch.permit == Some(Pace::Offender) {
-            batch.is_suspect = true;
+            batch.history.suspect();
             batch.envelopes = batch.envelopes.min(1);
         }
         let breaker = &mut self.breakers[function.breaker].breaker;
         breaker.afford(self.budget.window(function.breaker));
-        let may_go = batch.permit.is_some() && (batch.is_granted || breaker.ask(context.now, context.index));
+        let may_go =
+            batch.permit.is_some() && (batch.is_admitted() || breaker.ask(context.now, context.index));
         if !may_go {
             context.instances.set_status(context.index, Status::Held);
             return Next::Nothing;
         }
-        if !std::mem::replace(&mut batch.is_granted, true) {
-            batch.began = context.now;
+        if !batch.is_admitted() {
+            batch.admit(context.now);
         }
         if let Learning::Asking { leader, until } = &mut function.learning
             && *leader == context.index
@@ -517,7 +467,7 @@ impl Remote {
     fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> Next {
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
-        batch.is_in_flight = true;
+        batch.phase = Phase::InFlight(Validity::Current);
         context.instances.set_status(context.index, Status::Calling);
         context.instance().called_envelopes = batch.envelopes;
         let endpoint = function.endpoint;
@@ -563,7 +513,7 @@ impl Remote {
 
     /// The error with which the function has answered the address's first message, when it was sent alone.
     pub(super) fn error_of(&self, index: InstanceIndex) -> Option<String> {
-        self.calls.get(index).filter(|batch| batch.probe.is_none())?.error.clone()
+        self.calls.get(index).filter(|batch| batch.probe.is_none())?.history.error.clone()
     }
 
     /// How many leading messages the address's current call carries.
@@ -574,7 +524,7 @@ impl Remote {
     /// Makes an address repeat its current call instead of applying the reply.
     pub(super) fn outdate(&mut self, index: InstanceIndex) {
         if let Some(batch) = self.calls.get_mut(index) {
-            batch.is_outdated = true;
+            batch.outdate();
         }
     }
 
@@ -601,73 +551,6 @@ impl RemoteType {
         match self.learning {
             Learning::Asking { until, .. } if !self.held.is_empty() => until,
             Learning::Asking { .. } | Learning::Unknown | Learning::Known => None,
-        }
-    }
-}
-
-impl Batch {
-    fn new(function: RemoteIndex, now: Instant) -> Self {
-        Self {
-            function,
-            envelopes: 0,
-            split: Split::default(),
-            sizes: CallSizes::default(),
-            asked_at: now,
-            began: now,
-            waits_since: None,
-            timed_out_since: None,
-            is_suspect: false,
-            is_prime_suspect: false,
-            took: Duration::MIN,
-            unix_us: None,
-            specs_version: 0,
-            has_outdated_specs: false,
-            is_outdated: false,
-            is_dropped: false,
-            permit: None,
-            is_granted: false,
-            probe: None,
-            tries: 0,
-            failed_again: None,
-            failed: 0,
-            error: None,
-            refused: None,
-            is_in_flight: false,
-            reply: None,
-            stop: None,
-            skipped: 0,
-            late_answers: 0,
-            skipped_records: Vec::new(),
-        }
-    }
-
-    /// Forgets all about the first `envelopes` messages, which have left the mailbox.
-    fn pass(&mut self, envelopes: u32) {
-        self.split.consumed(envelopes);
-        self.envelopes = 0;
-        self.waits_since = None;
-        self.is_suspect = false;
-        self.is_prime_suspect = false;
-        self.has_outdated_specs = false;
-        self.tries = 0;
-        self.failed_again = None;
-        self.failed = 0;
-        self.error = None;
-    }
-
-    fn trial(&self) -> Trial {
-        match (&self.probe, self.is_suspect, self.envelopes) {
-            (Some(_), ..) => Trial::Probe,
-            (None, false, _) => Trial::Ordinary,
-            (None, true, 1) => Trial::Suspect,
-            (None, true, _) => Trial::Suspects,
-        }
-    }
-
-    fn note_failure(&mut self, now: Instant) {
-        self.tries = self.tries.saturating_add(1);
-        if self.tries == 2 {
-            self.failed_again = Some(now);
         }
     }
 }

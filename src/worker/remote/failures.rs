@@ -15,18 +15,11 @@ use fogfun_core::remote::outcome::AttemptResult;
 use fogfun_core::state::base::BaseRead;
 
 use super::Remote;
+use super::batch::Probe;
+use super::history::Suspicion;
 use crate::call_context::{CallContext, Next};
 use crate::permits::Pace;
 use crate::quarantine::Hang;
-
-/// What a probe is to find out.
-#[derive(Debug)]
-pub(super) enum Probe {
-    /// Whether the URL is still down.
-    Availability,
-    /// Whether the messages or the endpoint have caused this failure.
-    CauseOf(Failure),
-}
 
 impl Remote {
     /// Decides what follows a failed call that had messages.
@@ -40,12 +33,14 @@ impl Remote {
             CallFailure::Unreachable => self.retry_while_down(context, &failure.text),
             CallFailure::Refused => self.wait_for_proxy(context, &failure.text),
             CallFailure::TimedOut => {
-                batch.is_suspect = true;
+                batch.history.suspect();
                 self.halve(context, &failure.text)
             }
             CallFailure::Broken => {
                 // The call has ended its program, so the supervisor must keep it apart from the others.
-                batch.is_suspect |= self.types[batch.function.0].is_program();
+                if self.types[batch.function.0].is_program() {
+                    batch.history.suspect();
+                }
                 self.fail(context, failure)
             }
             CallFailure::Hung | CallFailure::BadResponse => self.fail(context, failure),
@@ -66,7 +61,7 @@ impl Remote {
     fn wait_for_proxy(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
         let next = self.halve(context, text);
         let batch = self.calls.batch(context.index);
-        batch.refused.clone_from(&self.breakers[self.types[batch.function.0].breaker].last_error);
+        batch.history.refused.clone_from(&self.breakers[self.types[batch.function.0].breaker].last_error);
         next
     }
 
@@ -88,8 +83,8 @@ impl Remote {
     pub(super) fn note_replacement(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
-        if function.is_program() && batch.is_suspect {
-            batch.is_prime_suspect = true;
+        if function.is_program() && batch.history.is_suspect() {
+            batch.history.suspicion = Suspicion::PrimeSuspect;
             function.permits.quarantine.replaced(ticks(function.config.transport.work_time_max()));
         }
     }
@@ -101,7 +96,7 @@ impl Remote {
         let workers = u32::try_from(context.config.placement.worker_count()).unwrap_or(u32::MAX);
         let timeout = function.config.transport.work_time_max().saturating_mul(workers);
         let hang = Hang {
-            is_first_of_message: batch.failed == 0,
+            is_first_of_message: batch.history.blamed_attempts == 0,
             is_of_offender: batch.permit == Some(Pace::Offender),
             timeout: ticks(timeout),
         };
@@ -195,7 +190,7 @@ impl Remote {
         }
         let (policy, mut failed) = self.record_failure(context, &failure.text);
         let batch = self.calls.batch(context.index);
-        batch.note_failure(context.now);
+        batch.history.note_failed_attempt(context.now);
         if batch.envelopes > 1 {
             batch.split.begin(batch.envelopes, 1);
             batch.envelopes = 0;
@@ -203,15 +198,16 @@ impl Remote {
             context.outputs.event(AlarmKind::BatchFailed, text);
             return context.requeue();
         }
-        batch.failed = batch.failed.saturating_add(1);
+        batch.history.blamed_attempts = batch.history.blamed_attempts.saturating_add(1);
         if failure.kind.has_response() {
-            batch.error = Some(failure.text.clone());
-        } else if let Some(error) = &batch.error {
+            batch.history.error = Some(failure.text.clone());
+        } else if let Some(error) = &batch.history.error {
             // Another address may have ended the endpoint, which says nothing about this message.
             failed.cause = format!("{}; an earlier attempt: {error}", failed.cause);
         }
         let is_too_large = failure.kind == CallFailure::TooLarge;
-        let is_last = is_too_large || batch.failed >= Caller::Node.attempts_max(failure.kind, &policy.retry);
+        let is_last = is_too_large
+            || batch.history.blamed_attempts >= Caller::Node.attempts_max(failure.kind, &policy.retry);
         if !is_last || policy.on_failure == OnFailure::Block {
             let text = event_text(context, &failed, "");
             context.outputs.event(AlarmKind::InvocationFailed, text);
@@ -220,7 +216,7 @@ impl Remote {
                 next => next,
             }
         } else if !is_too_large && self.fails_for_all(context) {
-            self.calls.batch(context.index).failed = 0;
+            self.calls.batch(context.index).history.blamed_attempts = 0;
             self.wait_for_function(context, &policy, &failed)
         } else {
             let instance = context.instances.at(context.index);
@@ -253,10 +249,10 @@ impl Remote {
     /// blamed instead, unless another address of the function fails too.
     fn excuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> Next {
         let batch = self.calls.batch(context.index);
-        batch.note_failure(context.now);
-        let tries = batch.tries;
+        batch.history.note_failed_attempt(context.now);
+        let failed_attempts = batch.history.failed_attempts;
         let (policy, failed) = self.record_failure(context, reason);
-        if tries > ALONE * policy.retry.attempts_max && !self.others_fail(context) {
+        if failed_attempts > ALONE * policy.retry.attempts_max && !self.others_fail(context) {
             self.blame(context, &Failure::new(CallFailure::BadResponse, reason))
         } else {
             self.wait_for_function(context, &policy, &failed)
@@ -269,7 +265,7 @@ impl Remote {
         let others_fail = self.others_fail(context);
         let batch = self.calls.batch(context.index);
         let function = batch.function;
-        let since = batch.failed_again.unwrap_or(batch.began);
+        let since = batch.history.failed_again.unwrap_or(batch.began);
         let health = &mut self.types[function.0].health;
         blame::fails_for_all(health, others_fail, since) && !health.gives_one_up(context.now)
     }
@@ -277,7 +273,7 @@ impl Remote {
     fn others_fail(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> bool {
         let function = self.calls.batch(context.index).function;
         let mut others = self.calls.iter().filter(|(other, _)| *other != context.index);
-        others.any(|(_, batch)| batch.function == function && batch.tries > 0)
+        others.any(|(_, batch)| batch.function == function && batch.history.has_failed())
     }
 
     fn wait_for_function(

@@ -1,6 +1,6 @@
 //! Reads the reply of a remote function, or discards it.
 
-use bytes::Bytes;
+use embassy_time::Duration;
 use fogfun_core::admin::Counter;
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::Effects;
@@ -14,28 +14,53 @@ use fogfun_core::state::value::Envelope;
 use fogfun_core::value::question::ANSWER_TYPENAME;
 use smol_str::SmolStr;
 
-use super::{Batch, Remote, RemoteType, SLOW};
+use super::batch::{Batch, Phase, ReceivedReply};
+use super::methods::SkippedRecord;
+use super::{Remote, RemoteType, SLOW};
 use crate::call_context::{CallContext, Next, Unapplied};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal::NextCall;
 
+/// The messages that a reply has handled. What they show is counted only once its effects are applied.
+pub(crate) struct Handled {
+    pub(crate) messages: u32,
+    /// The duration of the call.
+    took: Duration,
+    /// Where the reply stops, if it is partial.
+    stop: Option<Stop>,
+    skipped: u32,
+    /// How many of the skipped messages are answers that came too late.
+    late_answers: u32,
+    /// Those of the skipped records whose method and reason are known.
+    skipped_records: Vec<SkippedRecord>,
+}
+
+impl Handled {
+    /// Returns the skipped records that the node keeps, each with its reason.
+    pub(crate) fn take_kept_records(&mut self) -> impl Iterator<Item = (Envelope, SmolStr)> {
+        let skipped = self.skipped_records.iter_mut();
+        skipped.filter_map(|record| Some((record.kept.take()?, record.reason.clone())))
+    }
+}
+
 impl Remote {
-    /// Decodes a reply into effects, and returns how many messages they consume. If the reply declares
+    /// Decodes a reply into effects, and returns the messages that they consume. If the reply declares
     /// missing states instead, registers them and queues the address again. A value of another type than
     /// the declared one may come from a new version of the function, which then declares its states anew.
     pub(crate) fn read_reply(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        body: &Bytes,
+        received: &ReceivedReply,
         effects: &mut Effects,
-    ) -> Result<Option<u32>, FunctionError> {
-        let &mut Batch { function, envelopes, began, unix_us, specs_version, .. } =
-            self.calls.batch(context.index);
+    ) -> Result<Option<Handled>, FunctionError> {
+        let &ReceivedReply { ref body, unix_us, took } = received;
+        let &mut Batch { function, envelopes, began, specs_version, .. } = self.calls.batch(context.index);
         let specs = &mut self.types[function.0].specs;
         let reply = context.collect(effects, |invocation| apply_reply(body, specs, invocation));
         if matches!(reply, Err(ReplyError::StateType { .. }))
-            && !std::mem::replace(&mut self.calls.batch(context.index).has_outdated_specs, true)
+            && !self.calls.batch(context.index).history.has_outdated_specs
         {
+            self.calls.batch(context.index).history.has_outdated_specs = true;
             specs.outdate();
             self.free_reply(context.index);
             context.instances.requeue(context.index);
@@ -49,11 +74,10 @@ impl Remote {
                 let batch = self.calls.batch(context.index);
                 let RemoteType { config, specs, .. } = &self.types[function.0];
                 batch.sizes.check_states(context, config, specs, effects)?;
-                batch.stop = stop;
-                batch.skipped = skipped(body, handled);
-                let skips = if batch.skipped > 0 { skips(body, handled) } else { Vec::new() };
-                batch.late_answers = late_answers(context, &skips);
-                self.note_methods(context, body, handled, &skips);
+                let skipped = skipped(body, handled);
+                let skips = if skipped > 0 { skips(body, handled) } else { Vec::new() };
+                let late_answers = late_answers(context, &skips);
+                let skipped_records = self.note_methods(context, received, handled, &skips);
                 effects.round_delays_up();
                 context.check_tokens(effects)?;
                 if context.journal.is_recording(context.now) {
@@ -70,7 +94,7 @@ impl Remote {
                     };
                 }
                 context.journal.next_call().unread = unread_answers(body);
-                Ok(Some(handled))
+                Ok(Some(Handled { messages: handled, took, stop, skipped, late_answers, skipped_records }))
             }
             Reply::Missing(missing) => {
                 let new = specs.register(missing).map_err(|error| FunctionError::new(error.to_string()))?;
@@ -86,44 +110,39 @@ impl Remote {
     }
 
     /// Notes what a program's reply shows about the methods, while its messages are still in the mailbox.
+    /// Returns the skipped records whose method and reason are known.
     fn note_methods(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        body: &[u8],
+        received: &ReceivedReply,
         handled: u32,
         skips: &[Option<Skip>],
-    ) {
+    ) -> Vec<SkippedRecord> {
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
         if !function.is_program() {
-            return;
+            return Vec::new();
         }
         let instance = &*context.instances.at(context.index);
         let messages =
             || instance.mailbox.in_memory().take(handled as usize).map(|waiting| &waiting.envelope);
-        batch.skipped_records =
+        let skipped_records =
             function.methods.note_records(context.now, instance.address.id(), messages(), skips);
-        function.methods.note_unused_attributes(body);
+        function.methods.note_unused_attributes(&received.body);
         // The time in which a call has waited for a start, or behind other suspects, is not its method's.
-        if batch.took >= SLOW && batch.began >= function.serving_since && !batch.is_suspect {
-            function.methods.note_duration(messages(), batch.took);
+        if received.took >= SLOW && batch.began >= function.serving_since && !batch.history.is_suspect() {
+            function.methods.note_duration(messages(), received.took);
         }
-    }
-
-    /// Returns the skipped records of the applied reply that the node keeps, each with its reason.
-    pub(crate) fn take_kept_records(&mut self, index: InstanceIndex) -> Vec<(Envelope, SmolStr)> {
-        let skipped = self.calls.batch(index).skipped_records.iter_mut();
-        skipped.filter_map(|record| Some((record.kept.take()?, record.reason.clone()))).collect()
+        skipped_records
     }
 
     /// Continues after the worker has tried to apply a reply of `reply_bytes`.
     pub(crate) fn finish_reply(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        applied: Result<(), Unapplied>,
+        applied: Result<Handled, Unapplied>,
         reply_bytes: usize,
     ) -> Next {
-        let stop = self.calls.batch(context.index).stop.take();
         // The effects may not have been applied.
         context.journal.next_call().each_message.clear();
         match applied {
@@ -146,31 +165,36 @@ impl Remote {
                     self.fail(context, Failure::new(CallFailure::BadResponse, error.to_string()))
                 }
             }
-            Ok(()) => {
+            Ok(mut handled) => {
                 self.free_reply(context.index);
-                if let Some(stop) = stop {
-                    return self.stopped(context, stop);
+                if let Some(stop) = handled.stop.take() {
+                    return self.stopped(context, handled, stop);
                 }
-                self.consumed(context);
+                self.consumed(context, handled);
                 Next::Nothing
             }
         }
     }
 
-    fn consumed(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
+    fn consumed(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: Handled) {
         let &mut Batch { function, envelopes, .. } = self.calls.batch(context.index);
         context.instances.queue_next(context.index);
-        self.note_success(context, envelopes);
+        self.note_success(context, handled);
         self.finish_batch(context, envelopes);
         self.states_known(function.0, context.instances);
     }
 
     /// Continues after a partial reply. Its handled messages are consumed, so the failed one is the first.
-    fn stopped(&mut self, context: &mut CallContext<'_, impl BaseRead>, stop: Stop) -> Next {
+    fn stopped(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        handled: Handled,
+        stop: Stop,
+    ) -> Next {
         let function = self.calls.batch(context.index).function;
         self.states_known(function.0, context.instances);
         if stop.handled > 0 {
-            self.note_success(context, stop.handled);
+            self.note_success(context, handled);
             self.calls.batch(context.index).pass(stop.handled);
         }
         self.calls.batch(context.index).envelopes = 1;
@@ -184,9 +208,10 @@ impl Remote {
         }
     }
 
-    /// Learns from a call that has handled this many messages.
-    fn note_success(&mut self, context: &mut CallContext<'_, impl BaseRead>, envelopes: u32) {
-        let &mut Batch { function, took, skipped, late_answers, .. } = self.calls.batch(context.index);
+    /// Learns from a call that has handled at least one message.
+    fn note_success(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: Handled) {
+        let Handled { messages: envelopes, took, skipped, late_answers, skipped_records, .. } = handled;
+        let function = self.calls.batch(context.index).function;
         for _ in 0..late_answers {
             context.outputs.count(Counter::AnswersLate);
         }
@@ -194,7 +219,7 @@ impl Remote {
             context.outputs.count(Counter::RecordsSkipped);
         }
         let remote = &mut self.types[function.0];
-        for record in self.calls.batch(context.index).skipped_records.drain(..) {
+        for record in skipped_records {
             remote.methods.count_skipped(record);
         }
         let instance = context.instances.at(context.index);
@@ -222,15 +247,9 @@ impl Remote {
     /// ignored. The address keeps its position in whichever queue it waits. At its next turn it finds no
     /// message, and only then returns what it holds, so no queue needs a way to remove it.
     pub(crate) fn drop_batch(&mut self, index: InstanceIndex, instances: &mut Instances) {
-        let Some(&Batch { function, began, sizes, permit, is_granted, is_in_flight, .. }) =
-            self.calls.get(index)
-        else {
-            return;
-        };
-        let new = Batch::new(function, began);
-        *self.calls.batch(index) =
-            Batch { sizes, permit, is_granted, is_in_flight, is_dropped: is_in_flight, ..new };
-        if !is_in_flight {
+        let Some(batch) = self.calls.get_mut(index) else { return };
+        batch.drop_messages();
+        if !batch.is_in_flight() {
             self.discard_reply(index, instances);
         }
     }
@@ -242,7 +261,10 @@ impl Remote {
     }
 
     fn free_reply(&mut self, index: InstanceIndex) {
-        self.calls.batch(index).reply = None;
+        let batch = self.calls.batch(index);
+        if matches!(batch.phase, Phase::Replied { .. }) {
+            batch.phase = Phase::Waiting;
+        }
         self.calls.hold(index, 0);
     }
 }

@@ -61,7 +61,6 @@ impl Remote {
         batch.envelopes = batch.envelopes.min(mailbox.in_memory().count().try_into().unwrap_or(u32::MAX));
         batch.sizes.states_bytes = states_bytes;
         batch.specs_version = specs.version();
-        batch.is_outdated = false;
         let envelopes = mailbox.in_memory().take(batch.envelopes as usize).map(|waiting| &waiting.envelope);
         let named = specs.current().zip(&values).map(|(spec, value)| (spec.name.as_str(), value.as_ref()));
         Ok(encode_request_for(recipient, extension, address, named, envelopes))

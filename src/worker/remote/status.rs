@@ -4,7 +4,8 @@ use embassy_time::Instant;
 use fogfun_core::admin::{EndpointStatus, FailingFunction, MethodStatus};
 use fogfun_core::remote::url::Server;
 
-use super::{Batch, Remote, UrlBreaker};
+use super::batch::Batch;
+use super::{Remote, UrlBreaker};
 use crate::instances::{InstanceIndex, Instances};
 use crate::io::QUICK_CALL;
 
@@ -17,7 +18,8 @@ impl Remote {
             let failing: Vec<_> = functions().filter_map(|(function, _)| self.failing(function)).collect();
             let batches =
                 self.calls.iter().filter(|(_, batch)| self.types[batch.function.0].breaker == index);
-            let since = |batch: &Batch| batch.timed_out_since.or(batch.is_in_flight.then_some(batch.began));
+            let since =
+                |batch: &Batch| batch.history.timed_out_since.or(batch.is_in_flight().then_some(batch.began));
             let unanswered = batches.filter_map(|(instance, batch)| Some((since(batch)?, instance))).min();
             let programs = || functions().filter(|(_, function)| function.is_program());
             EndpointStatus {
@@ -37,7 +39,7 @@ impl Remote {
                 unanswered: unanswered
                     .and_then(|(_, index)| instances.peek(index))
                     .map(|instance| instance.address.to_string()),
-                refused: self.batches_at(index).find_map(|batch| batch.refused.clone()),
+                refused: self.batches_at(index).find_map(|batch| batch.history.refused.clone()),
                 answered_ms: programs().next().and(url.answered).map(|answered| answered.as_millis()),
                 methods: programs().flat_map(|(function, _)| self.methods(function, instances)).collect(),
                 unused_attributes: programs()
@@ -62,7 +64,7 @@ impl Remote {
     /// Whether the function has failed for this instance, or fails for all; `None` if there is no call.
     pub(crate) fn has_failed(&self, index: InstanceIndex) -> Option<bool> {
         let batch = self.calls.get(index)?;
-        Some(batch.tries > 0 || self.types[batch.function.0].health.fails_since().is_some())
+        Some(batch.history.has_failed() || self.types[batch.function.0].health.fails_since().is_some())
     }
 
     /// Whether the instance has a call in flight, and nothing suggests that its reply will be slow.
@@ -70,8 +72,8 @@ impl Remote {
         let Some(batch) = self.calls.get(index) else { return false };
         let function = &self.types[batch.function.0];
         let is_slow = function.per_message_us.iter().all(|us| *us > QUICK_CALL.as_micros());
-        let is_retry = batch.tries > 0 || batch.timed_out_since.is_some();
-        batch.is_in_flight && !is_slow && !is_retry && self.breakers[function.breaker].down_since.is_none()
+        let is_retry = batch.history.has_failed() || batch.history.timed_out_since.is_some();
+        batch.is_in_flight() && !is_slow && !is_retry && self.breakers[function.breaker].down_since.is_none()
     }
 
     /// Whether addresses wait for the permits of a function whose endpoint has just replied.
@@ -87,12 +89,16 @@ impl Remote {
     fn failing(&self, index: usize) -> Option<FailingFunction> {
         let function = &self.types[index];
         let since = function.health.fails_since()?;
-        let failed = self.calls.iter().filter(|(_, batch)| batch.function.0 == index && batch.tries > 0);
+        let failed =
+            self.calls.iter().filter(|(_, batch)| batch.function.0 == index && batch.history.has_failed());
         (failed.count() > usize::from(function.permits.quarantine.covers_all())).then(|| FailingFunction {
             function_type: function.name.to_string(),
             since_ms: since.as_millis(),
             error: function.last_error.clone().unwrap_or_default(),
-            has_bad_messages: self.calls.iter().any(|(_, it)| it.function.0 == index && it.error.is_some()),
+            has_bad_messages: self
+                .calls
+                .iter()
+                .any(|(_, it)| it.function.0 == index && it.history.error.is_some()),
         })
     }
 }

@@ -5,7 +5,8 @@ use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::program::ProcessIndex;
 
-use super::{Batch, Learning, Remote, RemoteType};
+use super::batch::Batch;
+use super::{Learning, Remote, RemoteType};
 use crate::instances::Instances;
 use crate::outputs::Outputs;
 
@@ -47,9 +48,7 @@ impl Remote {
     pub(super) fn release(&mut self, now: Instant, breaker: usize, instances: &mut Instances) {
         self.breakers[breaker].breaker.afford(self.budget.window(breaker));
         while let Some(index) = self.breakers[breaker].breaker.released(now) {
-            let batch = self.calls.batch(index);
-            batch.is_granted = true;
-            batch.began = now;
+            self.calls.batch(index).admit(now);
             instances.requeue(index);
         }
     }

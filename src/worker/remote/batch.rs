@@ -1,0 +1,157 @@
+//! The first messages of an address on their way through a remote function, in one call or in several.
+//!
+//! ```text
+//!            the breaker admits the call           the request is sent
+//!   Waiting ────────────────────────────▶ Admitted ───────────────────▶ InFlight
+//!     ▲  ▲                                                                 │
+//!     │  └────────── the call fails, was a probe, or was dropped ──────────┤
+//!     └── the reply is applied or discarded ── Replied ◀───────────────────┘
+//! ```
+//! The permit is not part of a phase, because an address may keep it from a failed call to its probe.
+
+use bytes::Bytes;
+use embassy_time::{Duration, Instant};
+use fogfun_core::remote::call::{Failure, Trial};
+use fogfun_core::remote::size::Split;
+
+use super::history::FailureHistory;
+use super::sizes::CallSizes;
+use crate::functions::RemoteIndex;
+use crate::permits::Pace;
+
+/// The progress of an address's current call.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) function: RemoteIndex,
+    pub(super) phase: Phase,
+    pub(super) history: FailureHistory,
+    /// If set, the next request or the one in flight is this probe.
+    pub(super) probe: Option<Probe>,
+    /// The pace under which the batch holds a permit of its function, if it holds one.
+    pub(super) permit: Option<Pace>,
+    /// How many leading messages the call carries; 0 until the request is built.
+    pub(super) envelopes: u32,
+    pub(super) split: Split,
+    pub(super) sizes: CallSizes,
+    /// The version of the declarations from which the request was built.
+    pub(super) specs_version: u64,
+    /// The time at which the states are read, so that a retry sends an identical request.
+    pub(super) asked_at: Instant,
+    /// When the circuit breaker last admitted the call.
+    pub(super) began: Instant,
+    /// Since when the messages wait for their turn or for an answer. An error is an answer too.
+    pub(super) waits_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub(super) enum Phase {
+    /// The address waits for its turn, its backoff, the type's states, memory, a permit or the breaker.
+    Waiting,
+    /// The circuit breaker counts the call as in flight, but the request has not been sent yet.
+    Admitted,
+    InFlight(Validity),
+    /// The reply waits for the address's turn. An outdated one is then discarded instead of applied.
+    Replied {
+        reply: ReceivedReply,
+        is_outdated: bool,
+    },
+}
+
+/// Whether the request in flight still matches the address's states and messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Validity {
+    Current,
+    /// The operator has changed a state. A failure still counts, but a reply is discarded.
+    Outdated,
+    /// The operator has dropped the messages, so neither a reply nor a failure concerns them.
+    Dropped,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ReceivedReply {
+    pub(crate) body: Bytes,
+    /// The wall clock that the function was told.
+    pub(super) unix_us: Option<u64>,
+    /// The duration of the call.
+    pub(super) took: Duration,
+}
+
+/// What a probe is to find out.
+#[derive(Debug)]
+pub(super) enum Probe {
+    /// Whether the URL is still down.
+    Availability,
+    /// Whether the messages or the endpoint have caused this failure.
+    CauseOf(Failure),
+}
+
+impl Batch {
+    pub(super) fn new(function: RemoteIndex, now: Instant) -> Self {
+        Self {
+            function,
+            phase: Phase::Waiting,
+            history: FailureHistory::default(),
+            probe: None,
+            permit: None,
+            envelopes: 0,
+            split: Split::default(),
+            sizes: CallSizes::default(),
+            specs_version: 0,
+            asked_at: now,
+            began: now,
+            waits_since: None,
+        }
+    }
+
+    /// Whether the call has a slot at the circuit breaker.
+    pub(super) fn is_admitted(&self) -> bool {
+        matches!(self.phase, Phase::Admitted | Phase::InFlight(_))
+    }
+
+    pub(super) fn is_in_flight(&self) -> bool {
+        matches!(self.phase, Phase::InFlight(_))
+    }
+
+    pub(super) fn trial(&self) -> Trial {
+        match (&self.probe, self.history.is_suspect(), self.envelopes) {
+            (Some(_), ..) => Trial::Probe,
+            (None, false, _) => Trial::Ordinary,
+            (None, true, 1) => Trial::Suspect,
+            (None, true, _) => Trial::Suspects,
+        }
+    }
+
+    /// Notes that the circuit breaker has admitted the call.
+    pub(super) fn admit(&mut self, now: Instant) {
+        self.phase = Phase::Admitted;
+        self.began = now;
+    }
+
+    /// Notes that a request which has been sent no longer has the address's states.
+    pub(super) fn outdate(&mut self) {
+        match &mut self.phase {
+            Phase::InFlight(validity @ Validity::Current) => *validity = Validity::Outdated,
+            Phase::Replied { is_outdated, .. } => *is_outdated = true,
+            Phase::Waiting | Phase::Admitted | Phase::InFlight(_) => {}
+        }
+    }
+
+    /// Forgets all about the first `envelopes` messages, which have left the mailbox.
+    pub(super) fn pass(&mut self, envelopes: u32) {
+        self.split.consumed(envelopes);
+        self.envelopes = 0;
+        self.waits_since = None;
+        self.history.forget_first_message();
+    }
+
+    /// Forgets all messages and a reply. The batch keeps its permit, its slot at the breaker and its memory.
+    pub(super) fn drop_messages(&mut self) {
+        let phase = match self.phase {
+            Phase::Waiting | Phase::Replied { .. } => Phase::Waiting,
+            Phase::Admitted => Phase::Admitted,
+            Phase::InFlight(_) => Phase::InFlight(Validity::Dropped),
+        };
+        *self =
+            Self { phase, permit: self.permit, sizes: self.sizes, ..Self::new(self.function, self.began) };
+    }
+}

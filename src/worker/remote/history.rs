@@ -1,0 +1,77 @@
+//! The failures of a batch so far, which decide how its next call is made and when a message is given up.
+//!
+//! This is the history of an address's first message across calls. The supervisor knows neither addresses nor
+//! messages. It learns of a suspect from the `Trial` of each call, and forgets it when that call ends.
+
+use embassy_time::Instant;
+use fogfun_core::admin::reasons::FailedCall;
+use fogfun_core::remote::call::CallFailure;
+
+#[derive(Default, Debug)]
+pub(super) struct FailureHistory {
+    /// When the first of the latest consecutive attempts that timed out began.
+    pub(super) timed_out_since: Option<Instant>,
+    /// The latest call, if a proxy has refused it.
+    pub(super) refused: Option<FailedCall>,
+    pub(super) suspicion: Suspicion,
+    /// The attempts that were blamed on the messages or on the function.
+    pub(super) failed_attempts: u32,
+    /// When the second failed attempt ended.
+    pub(super) failed_again: Option<Instant>,
+    /// The failed attempts that were blamed on the first message alone.
+    pub(super) blamed_attempts: u32,
+    /// The function's error in the latest of the blamed attempts that it answered.
+    pub(super) error: Option<String>,
+    /// Whether a reply has made the function declare its states again.
+    pub(super) has_outdated_specs: bool,
+}
+
+/// How likely it is that the first message hangs or ends its program.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(super) enum Suspicion {
+    #[default]
+    None,
+    /// A request with the message has timed out, was broken by the end of its program, or is an offender's.
+    Suspect,
+    /// The node has replaced the program because it left this suspect unanswered.
+    PrimeSuspect,
+}
+
+impl FailureHistory {
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed_attempts > 0
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        self.suspicion != Suspicion::None
+    }
+
+    pub(super) fn suspect(&mut self) {
+        if self.suspicion == Suspicion::None {
+            self.suspicion = Suspicion::Suspect;
+        }
+    }
+
+    /// Notes how a call or a probe has ended. `failure` is `None` for a reply.
+    pub(super) fn note_call(&mut self, began: Instant, failure: Option<CallFailure>) {
+        self.refused = None;
+        if failure.is_some_and(CallFailure::is_timeout) {
+            self.timed_out_since.get_or_insert(began);
+        } else {
+            self.timed_out_since = None;
+        }
+    }
+
+    pub(super) fn note_failed_attempt(&mut self, now: Instant) {
+        self.failed_attempts = self.failed_attempts.saturating_add(1);
+        if self.failed_attempts == 2 {
+            self.failed_again = Some(now);
+        }
+    }
+
+    /// Keeps only what `status` shows of the latest calls.
+    pub(super) fn forget_first_message(&mut self) {
+        *self =
+            Self { timed_out_since: self.timed_out_since, refused: self.refused.take(), ..Self::default() };
+    }
+}
