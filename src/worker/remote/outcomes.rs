@@ -1,0 +1,143 @@
+//! Ends a call: measures it, tells the circuit breaker and the permits, and passes its reply or failure on.
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::remote::call::{CallFailure, CallNumber, CallOutcome, Trial};
+use fogfun_core::remote::outcome::{AttemptResult, EncodedReply, judge};
+use fogfun_core::state::base::BaseRead;
+
+use super::batch::{Batch, Phase, Probe, ReceivedReply, Validity};
+use super::breaker::Ended;
+use super::{Remote, SLOW};
+use crate::call_context::{CallContext, Next};
+use crate::instances::InstanceIndex;
+use crate::permits::Pace;
+
+impl Remote {
+    /// Returns the address of a call that has ended. [`handle_outcome`](Self::handle_outcome) follows.
+    pub(crate) fn end_call(&mut self, number: CallNumber) -> InstanceIndex {
+        self.calls.end(number.0)
+    }
+
+    pub(crate) fn handle_outcome(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        outcome: &CallOutcome,
+    ) -> Next {
+        let batch = self.calls.batch(context.index);
+        let function = &self.types[batch.function.0];
+        let result = judge(outcome, &function.config.retry);
+        let call = EndedCall::of(context.now, batch, &result);
+        batch.history.note_call(batch.began, call.failure);
+        self.budget.end(function.breaker, batch.sizes.budget_bytes());
+        call.measure(context);
+        let breaker = self.update_breaker(context, &call);
+        self.update_permits(context, &call);
+        self.release(context.now, breaker, context.instances);
+        if call.validity == Validity::Dropped {
+            self.discard_reply(context.index, context.instances);
+            return context.requeue();
+        }
+        if let Some(probe) = self.calls.batch(context.index).probe.take() {
+            return self.handle_probe(context, probe, &result);
+        }
+        match result {
+            Ok(reply) => self.keep_reply(context, &call, reply),
+            Err(failure) => self.handle_failure(context, failure),
+        }
+    }
+
+    /// Tells the circuit breaker what the call shows about its URL, and returns the breaker's index.
+    fn update_breaker(&mut self, context: &mut CallContext<'_, impl BaseRead>, call: &EndedCall) -> usize {
+        let breaker = self.types[self.calls.batch(context.index).function.0].breaker;
+        let is_down = self.breakers[breaker].breaker.is_down().is_some();
+        let ended = match call.failure {
+            None | Some(CallFailure::Refused | CallFailure::TooLarge | CallFailure::BadResponse) => {
+                Ended::Answered
+            }
+            // The messages may have caused it. A probe will show.
+            Some(CallFailure::Broken | CallFailure::Hung) if call.has_messages() && !is_down => Ended::Unused,
+            Some(_) => Ended::Down,
+        };
+        self.leave_breaker(context, ended);
+        if ended == Ended::Answered && call.has_messages() {
+            self.breakers[breaker].answered = Some(context.now);
+            self.calls.batch(context.index).waits_since = None;
+        }
+        breaker
+    }
+
+    /// Updates the function's quarantine, and returns the address's permit unless its next call needs it.
+    fn update_permits(&mut self, context: &mut CallContext<'_, impl BaseRead>, call: &EndedCall) {
+        if call.failure.is_some_and(CallFailure::is_timeout) && call.trial.timeout_replaces_process() {
+            self.note_replacement(context);
+        }
+        let batch = self.calls.batch(context.index);
+        match (call.failure, &batch.probe) {
+            // The first address to time out is the likeliest cause. If it tries first, it is the one to rest.
+            (None, Some(Probe::Availability)) if batch.permit == Some(Pace::Suspect) => {}
+            // The address keeps its permit for the probe, which the next suspect could hang.
+            (Some(CallFailure::Hung), None) => self.note_hang(context),
+            (None, None) => {
+                self.note_reply(context);
+                self.return_permit(context);
+            }
+            _ => self.return_permit(context),
+        }
+    }
+
+    /// Keeps a reply until the address has its turn.
+    fn keep_reply(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        call: &EndedCall,
+        reply: EncodedReply,
+    ) -> Next {
+        let EncodedReply { body, unix_us } = reply;
+        self.calls.hold(context.index, body.len());
+        let batch = self.calls.batch(context.index);
+        self.types[batch.function.0].reply_growth.note(&batch.sizes, body.len());
+        let reply = ReceivedReply { body, unix_us, took: call.took };
+        batch.phase = Phase::Replied { reply, is_outdated: call.validity == Validity::Outdated };
+        context.requeue()
+    }
+}
+
+/// A call or a probe that has just ended.
+struct EndedCall {
+    /// How the call has failed, or `None` if it has a reply.
+    failure: Option<CallFailure>,
+    trial: Trial,
+    validity: Validity,
+    took: Duration,
+}
+
+impl EndedCall {
+    fn of(now: Instant, batch: &Batch, result: &AttemptResult) -> Self {
+        let Phase::InFlight(validity) = batch.phase else {
+            unreachable!("only a call in flight has an outcome")
+        };
+        let failure = result.as_ref().err().map(|failure| failure.kind);
+        Self { failure, trial: batch.trial(), validity, took: now - batch.began }
+    }
+
+    fn has_messages(&self) -> bool {
+        self.trial != Trial::Probe
+    }
+
+    /// Sets the address's pace, and counts the call for its function.
+    fn measure(&self, context: &mut CallContext<'_, impl BaseRead>) {
+        let is_reply = self.failure.is_none();
+        let instance = context.instances.at(context.index);
+        if instance.pace != Pace::Offender || is_reply && self.has_messages() {
+            instance.pace = if is_reply && self.took < SLOW { Pace::Quick } else { Pace::Unproven };
+        }
+        if !is_reply {
+            instance.called_envelopes = 0;
+        }
+        if let Some(function) = instance.function {
+            let counts = context.functions.counts(function);
+            counts.remote_invocation_latency.observe(self.took.as_micros());
+            counts.remote_invocation_failures += u64::from(!is_reply);
+        }
+    }
+}
