@@ -12,7 +12,7 @@ use fogfun::TypeName;
 use fogfun::engine::Delivery;
 use fogfun::host::event::Event;
 use fogfun::host::http::client::HttpClient;
-use fogfun::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex, Trial};
+use fogfun::remote::call::{Call, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun::worker::io::{WorkerIndex, WorkerInput};
 use fogfun_process::inbox::Inbox;
 
@@ -45,7 +45,7 @@ pub fn ask(port: u16, bodies: &[Bytes], warm_up: u64, calls: u64, mut told: impl
         endpoint: EndpointIndex(0),
         url: Arc::clone(&url),
         body: bodies.next().unwrap().clone(),
-        trial: Trial::Ordinary,
+        kind: CallKind::Ordinary,
     };
     let mut made = 0;
     let mut ended = 0;

@@ -75,7 +75,7 @@ struct Replica {
 
 impl Replica {
     async fn respond(&self, mut request: Request<Incoming>) -> Result<Response<Whole>, Refusal> {
-        let Asked::Call { endpoint, trial, reply_bytes_max } =
+        let Asked::Call { endpoint, kind, reply_bytes_max } =
             wire::read_request(&self.credentials, &request)?
         else {
             self.check_code()?;
@@ -91,7 +91,7 @@ impl Replica {
         let mut held = self.server.read_body(request.body_mut(), BODIES_BYTES_MAX).await?;
         // The supervisor chooses the process.
         let url = Arc::new(Url::of_process(Process { program: Arc::clone(program), index: ProcessIndex(0) }));
-        let call = Call { number: CallNumber(0), endpoint, url, body: held.bytes(), trial, reply_bytes_max };
+        let call = Call { number: CallNumber(0), endpoint, url, body: held.bytes(), kind, reply_bytes_max };
         self.check_code()?;
         let outcome = self.programs.perform(&call).await;
         // The call may have been repeated after a start.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fs, iter};
 
 use fogfun_core::admin::{NameCheck, Rename};
-use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, Trial};
+use fogfun_core::remote::call::{Call, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::request::encode_request;
@@ -97,7 +97,7 @@ async fn probe_targets(application: &Application, programs: &Programs) -> Result
         };
         let body = encode_request(&address, iter::empty(), iter::empty());
         let call =
-            Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe, reply_bytes_max: None };
+            Call { number: CallNumber(0), endpoint, url, body, kind: CallKind::Probe, reply_bytes_max: None };
         let outcome = programs.perform(&call).await;
         let why = match judge(&outcome, &config.retry) {
             Ok(_) => continue,

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::ticks;
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::config::EndpointConfig;
 
 use crate::io::{AttemptNumber, Caller, Output, Outputs, Peer, Place};
@@ -268,7 +268,7 @@ impl Pending {
     pub(crate) fn new(now: Instant, caller: Caller, config: Arc<EndpointConfig>, call: Call) -> Self {
         Self {
             caller,
-            is_suspect: matches!(call.trial, Trial::Suspect | Trial::Suspects),
+            is_suspect: matches!(call.kind, CallKind::Suspect | CallKind::Suspects),
             call,
             config,
             since: now,
@@ -280,7 +280,7 @@ impl Pending {
     }
 
     pub(crate) fn has_messages(&self) -> bool {
-        self.call.trial != Trial::Probe
+        self.call.kind != CallKind::Probe
     }
 
     pub(crate) fn timeout(&self) -> Duration {

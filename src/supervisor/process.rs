@@ -5,7 +5,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::status::ProgramStatus;
-use fogfun_core::remote::call::{CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 
 use crate::calls::{Attempt, Calls, Pending};
 use crate::io::{AttemptNumber, Output, Outputs, Place, Role};
@@ -203,10 +203,10 @@ impl Supervised {
         let is_silent = self.is_silent(now, &pending);
         let was_alone = self.calls.isolates || self.calls.attempts().next().is_none();
         // In a process that answers others, no other call can have blocked this one.
-        let is_cause = pending.call.trial == Trial::Suspect && is_fair && (was_alone || !is_silent);
+        let is_cause = pending.call.kind == CallKind::Suspect && is_fair && (was_alone || !is_silent);
         // The caller does not know that a failure of the process has made its ordinary call a suspect.
-        let was_interrupted = pending.call.trial == Trial::Ordinary && pending.is_suspect;
-        let shows_hang = pending.call.trial.timeout_replaces_process() || was_interrupted;
+        let was_interrupted = pending.call.kind == CallKind::Ordinary && pending.is_suspect;
+        let shows_hang = pending.call.kind.timeout_replaces_process() || was_interrupted;
         let hangs_again = is_silent && self.calls.isolates;
         self.has_abandoned = true;
         if shows_hang || hangs_again || self.life.role == Role::Replica {

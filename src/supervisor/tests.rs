@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::{
     BatchLimits, EndpointConfig, OnFailure, RetryPolicy, Served, Transport, UrlTemplate,
 };
@@ -62,7 +62,7 @@ impl Bench {
         self.drain();
     }
 
-    fn call(&mut self, number: u64, trial: Trial) {
+    fn call(&mut self, number: u64, kind: CallKind) {
         let url =
             Arc::new(Url::of_process(Process { program: Arc::clone(&self.program), index: ProcessIndex(0) }));
         let endpoint = EndpointIndex(0);
@@ -71,14 +71,14 @@ impl Bench {
             endpoint,
             url,
             body: Bytes::new(),
-            trial,
+            kind,
             reply_bytes_max: None,
         };
         self.tell(Input::Call(Caller::Shell, call));
     }
 
     fn calls(&mut self, numbers: &[u64]) {
-        numbers.iter().for_each(|number| self.call(*number, Trial::Ordinary));
+        numbers.iter().for_each(|number| self.call(*number, CallKind::Ordinary));
     }
 
     fn finish(&mut self, number: u64, outcome: CallOutcome) {

@@ -384,7 +384,7 @@ impl Remote {
         context.instance().called_envelopes = batch.envelopes;
         let endpoint = function.endpoint;
         let url = Arc::clone(&self.breakers[function.breaker].url);
-        let trial = batch.trial();
+        let kind = batch.call_kind();
         self.budget.begin(function.breaker, batch.sizes.budget_bytes());
         let reply_bytes_max = Some(batch.sizes.room_bytes);
         // Capped at the share reserved for a call, so that the account stays within its bound.
@@ -395,7 +395,7 @@ impl Remote {
             endpoint,
             url,
             body,
-            trial,
+            kind,
             reply_bytes_max,
         }));
         Next::Nothing

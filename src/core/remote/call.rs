@@ -23,14 +23,14 @@ pub struct Call {
     pub url: Arc<Url>,
     /// A `ToFunction` message.
     pub body: Bytes,
-    pub trial: Trial,
+    pub kind: CallKind,
     /// The longest response body, if it is not the transport's `payload_bytes_max`.
     pub reply_bytes_max: Option<usize>,
 }
 
 /// What a call can reveal about a program that hangs. Calls to a URL ignore it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trial {
+pub enum CallKind {
     Ordinary,
     /// The request has no messages, so only a program that hangs leaves it unanswered.
     Probe,
@@ -40,7 +40,7 @@ pub enum Trial {
     Suspect,
 }
 
-impl Trial {
+impl CallKind {
     /// Whether a timeout of the call shows that its process hangs, so that the supervisor replaces it.
     pub fn timeout_replaces_process(self) -> bool {
         matches!(self, Self::Probe | Self::Suspect)
@@ -76,7 +76,8 @@ pub enum CallFailure {
     Refused,
     /// The response was not complete in time.
     TimedOut,
-    /// A [`Trial::Suspect`] timed out in a program that was sound before, and the node replaces the program.
+    /// A [`CallKind::Suspect`] timed out in a program that was sound before, and the node replaces the
+    /// program.
     Hung,
     /// The connection broke before the response was complete. The message may have crashed the endpoint.
     Broken,

@@ -158,7 +158,7 @@ impl Pages {
         for place in at..page.bytes.len().min(at + MENDED_BYTES_MAX) {
             for bit in 0..8 {
                 page.bytes[place] ^= 1 << bit;
-                // A trial with a value in overflow pages would cost a read of the disk.
+                // An attempt with a value in overflow pages would cost a read of the disk.
                 let value = page.page().node(at).and_then(|node| node.value());
                 if matches!(value, Some(Value::Here(_))) && self.entry(page, at).is_some() {
                     return true;

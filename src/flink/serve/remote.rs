@@ -11,7 +11,9 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::function::Context;
 use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::blame::{self, Caller, Fault};
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, EndpointIndex, Failure, Trial};
+use fogfun_core::remote::call::{
+    Call, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex, Failure,
+};
 use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::extension::{Extension, Stop, StopCause};
 use fogfun_core::remote::health::{Health, PATIENCE};
@@ -194,10 +196,10 @@ impl Remote {
         let states = specs.current().map(|spec| (spec.name.as_str(), value_of(&spec.name)));
         let body = encode_request_for(recipient, &self.extension, &batch.address, states, messages.iter());
         self.asked = Asked::Messages(messages.len(), specs.version());
-        let trial = match messages.len() {
-            0 => Trial::Probe,
-            _ if self.is_suspect => Trial::Suspect,
-            _ => Trial::Ordinary,
+        let kind = match messages.len() {
+            0 => CallKind::Probe,
+            _ if self.is_suspect => CallKind::Suspect,
+            _ => CallKind::Ordinary,
         };
         match self.config.url.url_for(&batch.address) {
             Some(url) => Next::Call(Call {
@@ -205,7 +207,7 @@ impl Remote {
                 endpoint: self.endpoint,
                 url,
                 body,
-                trial,
+                kind,
                 reply_bytes_max: None,
             }),
             None => batch.refuse_all("its name is not valid in its endpoint's URL"),
@@ -224,7 +226,7 @@ impl Remote {
             endpoint: self.endpoint,
             url,
             body,
-            trial: Trial::Probe,
+            kind: CallKind::Probe,
             reply_bytes_max: None,
         }))
     }

@@ -1,7 +1,7 @@
 //! Asks a program what it declares for a function, and compares that with a rename.
 
 use fogfun_core::admin::{NameCheck, Rename};
-use fogfun_core::remote::call::{Call, CallNumber, EndpointIndex, Trial};
+use fogfun_core::remote::call::{Call, CallKind, CallNumber, EndpointIndex};
 use fogfun_core::remote::declaration::Declaration;
 use fogfun_core::remote::outcome::{AttemptResult, judge};
 use fogfun_core::value::{Address, TypeName};
@@ -31,7 +31,7 @@ pub(crate) fn declaration_call(
 ) -> Option<Call> {
     let url = application.endpoints[endpoint.0].url.url(&function_type)?;
     let body = Declaration::request(&Address::new(function_type, "check").ok()?);
-    Some(Call { number: CallNumber(0), endpoint, url, body, trial: Trial::Probe, reply_bytes_max: None })
+    Some(Call { number: CallNumber(0), endpoint, url, body, kind: CallKind::Probe, reply_bytes_max: None })
 }
 
 fn judge_name(rename: &Rename, result: &AttemptResult) -> NameCheck {

@@ -35,7 +35,7 @@ use std::time::Duration;
 use async_signal::{Signal, Signals};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::admin::{ProgramState, ReplicaStatus};
-use fogfun_core::remote::call::{Call, CallFailure, CallNumber, CallOutcome, Failure, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome, Failure};
 use fogfun_core::remote::url::{Server, Url};
 use fogfun_engine::Delivery;
 use fogfun_module::Application;
@@ -365,7 +365,7 @@ impl Programs {
     fn send(self: &Rc<Self>, number: AttemptNumber, place: Place, call: Call) {
         // A request without messages may ask for a declaration, which frames do not carry.
         if let Place::Process(process) = place
-            && call.trial != Trial::Probe
+            && call.kind != CallKind::Probe
             && let Some(link) = &mut *self.children[process.0].link.borrow_mut()
         {
             let reply_bytes_max = self.client.reply_bytes_max(&call);

@@ -8,7 +8,7 @@ use fogfun_core::value::credentials::Secret;
 use hyper::{Response, StatusCode};
 
 use super::Credentials;
-use super::wire::{self, Asked, FAILURES, TRIALS};
+use super::wire::{self, Asked, CALL_KINDS, FAILURES};
 use crate::Whole;
 use crate::server::answer;
 
@@ -37,15 +37,15 @@ fn received(response: Response<Whole>) -> CallOutcome {
 #[test]
 fn a_call_and_each_outcome_cross_the_wire_unchanged() {
     let own = credentials(1, Some("open"));
-    for (_, trial) in TRIALS {
+    for (_, kind) in CALL_KINDS {
         let endpoint = EndpointIndex(2);
         let reply_bytes_max = Some(9);
         let url = Arc::new(url());
-        let call = Call { number: CallNumber(0), endpoint, url, body: Bytes::new(), trial, reply_bytes_max };
+        let call = Call { number: CallNumber(0), endpoint, url, body: Bytes::new(), kind, reply_bytes_max };
         let request = wire::request(&own, &call.url, Some(&call)).unwrap();
         assert_eq!(
             wire::read_request(&own, &request).unwrap(),
-            Asked::Call { endpoint, trial, reply_bytes_max }
+            Asked::Call { endpoint, kind, reply_bytes_max }
         );
     }
     let failures = FAILURES.iter().map(|&(_, failure)| CallOutcome::Failed { failure, text: "why".into() });

@@ -14,7 +14,7 @@
 //! 400 to 499 is about that request alone, and any other about the replica.
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, EndpointIndex, Failure, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallOutcome, EndpointIndex, Failure};
 use fogfun_core::remote::outcome::printable;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::is_same;
@@ -37,7 +37,7 @@ pub fn request(credentials: &Credentials, url: &Url, call: Option<&Call>) -> Res
         request = request
             .method(Method::POST)
             .header(ENDPOINT, call.endpoint.0)
-            .header(TRIAL, name_of(&TRIALS, call.trial));
+            .header(CALL_KIND, name_of(&CALL_KINDS, call.kind));
         if let Some(bytes) = call.reply_bytes_max {
             request = request.header(REPLY_BYTES, bytes);
         }
@@ -50,7 +50,7 @@ pub fn request(credentials: &Credentials, url: &Url, call: Option<&Call>) -> Res
 #[derive(Debug, PartialEq, Eq)]
 pub enum Asked {
     Probe,
-    Call { endpoint: EndpointIndex, trial: Trial, reply_bytes_max: Option<usize> },
+    Call { endpoint: EndpointIndex, kind: CallKind, reply_bytes_max: Option<usize> },
 }
 
 /// Reads the head of a request. Only a node with the replica's own credentials gets through.
@@ -74,11 +74,11 @@ pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Resul
         return Ok(Asked::Probe);
     }
     let endpoint = number(headers, ENDPOINT).map(EndpointIndex);
-    let trial = text(headers, TRIAL).and_then(|name| named(&TRIALS, name));
-    let (Some(endpoint), Some(trial)) = (endpoint, trial) else {
+    let kind = text(headers, CALL_KIND).and_then(|name| named(&CALL_KINDS, name));
+    let (Some(endpoint), Some(kind)) = (endpoint, kind) else {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
     };
-    Ok(Asked::Call { endpoint, trial, reply_bytes_max: number(headers, REPLY_BYTES) })
+    Ok(Asked::Call { endpoint, kind, reply_bytes_max: number(headers, REPLY_BYTES) })
 }
 
 /// The response of a replica whose programs serve.
@@ -151,11 +151,11 @@ fn named<T: Copy>(names: &[(&'static str, T)], name: &str) -> Option<T> {
     names.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
 }
 
-pub(super) const TRIALS: [(&str, Trial); 4] = [
-    ("ordinary", Trial::Ordinary),
-    ("probe", Trial::Probe),
-    ("suspects", Trial::Suspects),
-    ("suspect", Trial::Suspect),
+pub(super) const CALL_KINDS: [(&str, CallKind); 4] = [
+    ("ordinary", CallKind::Ordinary),
+    ("probe", CallKind::Probe),
+    ("suspects", CallKind::Suspects),
+    ("suspect", CallKind::Suspect),
 ];
 pub(super) const FAILURES: [(&str, CallFailure); 7] = [
     ("unreachable", CallFailure::Unreachable),
@@ -169,7 +169,7 @@ pub(super) const FAILURES: [(&str, CallFailure); 7] = [
 
 const VERSION: &str = "fogfun-version";
 const ENDPOINT: &str = "fogfun-endpoint";
-const TRIAL: &str = "fogfun-trial";
+const CALL_KIND: &str = "fogfun-trial";
 const REPLY_BYTES: &str = "fogfun-reply-bytes";
 const OUTCOME: &str = "fogfun-outcome";
 const TIME: &str = "fogfun-time";

@@ -4,7 +4,7 @@
 //! all. Sickness never strikes at a suspect's call, because no rule could tell that from a bad message.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::UrlTemplate;
 use fogfun_supervisor::{AttemptNumber, Caller, Input, Output, Place, ProcessNumber, Role, Supervisor};
 use fogfun_worker::io::{Broadcast, WorkerIndex, WorkerInput};
@@ -45,8 +45,8 @@ impl Simulation {
             self.start_programs(host, Role::NodeWithReplicas);
             self.find_replicas(board);
         }
-        if self.plan.sabotage == Sabotage::BlamesBystanders && call.trial != Trial::Probe {
-            call.trial = Trial::Ordinary;
+        if self.plan.sabotage == Sabotage::BlamesBystanders && call.kind != CallKind::Probe {
+            call.kind = CallKind::Ordinary;
         }
         self.supervise(host, Input::Call(Caller::Worker(worker), call));
     }
@@ -186,7 +186,9 @@ impl Simulation {
         if self.process(host, number).is_blocked {
             return;
         }
-        if self.plan.faults.programs_sicken && call.trial == Trial::Ordinary && self.next_sickness <= self.now
+        if self.plan.faults.programs_sicken
+            && call.kind == CallKind::Ordinary
+            && self.next_sickness <= self.now
         {
             return self.sicken(host, number);
         }

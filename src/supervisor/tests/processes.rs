@@ -2,7 +2,7 @@
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::call::CallFailure::{Broken, Hung, TimedOut, Unreachable};
-use fogfun_core::remote::call::{CallNumber, Trial};
+use fogfun_core::remote::call::{CallKind, CallNumber};
 
 use super::{Bench, CONNECT_MS, HEAD_START_MS, TIMEOUT_MS, failed};
 use crate::{Input, Place, ProcessNumber, Role};
@@ -96,7 +96,7 @@ fn during_a_long_pause_calls_fail_with_the_cause() {
 fn an_end_is_blamed_on_the_only_call_with_messages() {
     let mut bench = serving(Role::Node);
     bench.calls(&[1]);
-    bench.call(2, Trial::Probe);
+    bench.call(2, CallKind::Probe);
     bench.break_connection(1);
     bench.restart();
     assert_eq!(bench.outcomes[&1], failed(Broken, "the program ended: signal: 11"));
@@ -225,19 +225,21 @@ fn a_slow_suspect_holds_others_up_for_a_head_start_that_doubles_if_they_break_it
 #[test]
 fn a_message_is_blamed_for_a_hang_only_in_a_process_that_was_sound() {
     let mut bench = serving(Role::Node);
-    for (number, trial, ends) in [(1, Trial::Ordinary, 0), (2, Trial::Suspects, 0), (3, Trial::Suspect, 1)] {
-        bench.call(number, trial);
+    for (number, kind, ends) in
+        [(1, CallKind::Ordinary, 0), (2, CallKind::Suspects, 0), (3, CallKind::Suspect, 1)]
+    {
+        bench.call(number, kind);
         bench.pass(TIMEOUT_MS);
         assert_eq!((bench.failures().pop(), bench.ends), (Some((number, TimedOut)), ends));
     }
     bench.restart();
-    bench.call(4, Trial::Suspect);
+    bench.call(4, CallKind::Suspect);
     bench.pass(TIMEOUT_MS);
     assert_eq!(bench.failures().pop(), Some((4, Hung)));
     let hangs = |bench: &Bench| bench.supervisor.process_status(bench.now, FIRST).unwrap().hangs_in_a_row;
     assert_eq!(hangs(&bench), 2);
     bench.restart();
-    bench.call(5, Trial::Probe);
+    bench.call(5, CallKind::Probe);
     bench.answer(5);
     assert_eq!(hangs(&bench), 0);
 }
@@ -246,7 +248,7 @@ fn a_message_is_blamed_for_a_hang_only_in_a_process_that_was_sound() {
 fn the_calls_that_a_replacement_interrupts_are_suspects_only_if_the_whole_process_hangs() {
     for (answers, repeated) in [(true, vec![2, 3]), (false, vec![2])] {
         let mut bench = serving(Role::Node);
-        bench.call(1, Trial::Probe);
+        bench.call(1, CallKind::Probe);
         bench.pass(TIMEOUT_MS - 1);
         bench.calls(&[2, 3, 4]);
         if answers {
@@ -262,7 +264,7 @@ fn the_calls_that_a_replacement_interrupts_are_suspects_only_if_the_whole_proces
 fn a_suspect_is_not_blamed_if_another_call_may_have_blocked_it() {
     for (answers, failure) in [(true, Hung), (false, TimedOut)] {
         let mut bench = serving(Role::Node);
-        bench.call(1, Trial::Suspect);
+        bench.call(1, CallKind::Suspect);
         bench.pass(1);
         bench.calls(&[2]);
         bench.pass(TIMEOUT_MS - 2);

@@ -11,7 +11,7 @@
 
 use bytes::Bytes;
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{Failure, Trial};
+use fogfun_core::remote::call::{CallKind, Failure};
 use fogfun_core::remote::size::Split;
 
 use super::history::FailureHistory;
@@ -112,12 +112,12 @@ impl Batch {
         matches!(self.phase, Phase::InFlight(_))
     }
 
-    pub(super) fn trial(&self) -> Trial {
+    pub(super) fn call_kind(&self) -> CallKind {
         match (&self.probe, self.history.is_suspect(), self.envelopes) {
-            (Some(_), ..) => Trial::Probe,
-            (None, false, _) => Trial::Ordinary,
-            (None, true, 1) => Trial::Suspect,
-            (None, true, _) => Trial::Suspects,
+            (Some(_), ..) => CallKind::Probe,
+            (None, false, _) => CallKind::Ordinary,
+            (None, true, 1) => CallKind::Suspect,
+            (None, true, _) => CallKind::Suspects,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The failures of a batch so far, which decide how its next call is made and when a message is given up.
 //!
 //! This is the history of an address's first message across calls. The supervisor knows neither addresses nor
-//! messages. It learns of a suspect from the `Trial` of each call, and forgets it when that call ends.
+//! messages. It learns of a suspect from the `CallKind` of each call, and forgets it when that call ends.
 
 use embassy_time::Instant;
 use fogfun_core::admin::reasons::FailedCall;

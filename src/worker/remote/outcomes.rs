@@ -1,7 +1,7 @@
 //! Ends a call: measures it, tells the circuit breaker and the permits, and passes its reply or failure on.
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::remote::call::{CallFailure, CallNumber, CallOutcome, Trial};
+use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome};
 use fogfun_core::remote::outcome::{AttemptResult, EncodedReply, judge};
 use fogfun_core::state::base::BaseRead;
 
@@ -68,7 +68,7 @@ impl Remote {
 
     /// Updates the function's quarantine, and returns the address's permit unless its next call needs it.
     fn update_permits(&mut self, context: &mut CallContext<'_, impl BaseRead>, call: &EndedCall) {
-        if call.failure.is_some_and(CallFailure::is_timeout) && call.trial.timeout_replaces_process() {
+        if call.failure.is_some_and(CallFailure::is_timeout) && call.kind.timeout_replaces_process() {
             self.note_replacement(context);
         }
         let batch = self.calls.batch(context.index);
@@ -106,7 +106,7 @@ impl Remote {
 struct EndedCall {
     /// How the call has failed, or `None` if it has a reply.
     failure: Option<CallFailure>,
-    trial: Trial,
+    kind: CallKind,
     validity: Validity,
     took: Duration,
 }
@@ -117,11 +117,11 @@ impl EndedCall {
             unreachable!("only a call in flight has an outcome")
         };
         let failure = result.as_ref().err().map(|failure| failure.kind);
-        Self { failure, trial: batch.trial(), validity, took: now - batch.began }
+        Self { failure, kind: batch.call_kind(), validity, took: now - batch.began }
     }
 
     fn has_messages(&self) -> bool {
-        self.trial != Trial::Probe
+        self.kind != CallKind::Probe
     }
 
     /// Sets the address's pace, and counts the call for its function.

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fogfun_core::remote::call::{CallFailure, CallNumber, CallOutcome, EndpointIndex, Trial};
+use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::{BatchLimits, OnFailure, RetryPolicy, Served, Transport, UrlTemplate};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
@@ -79,7 +79,7 @@ impl Client {
                 endpoint,
                 url: Arc::clone(&url),
                 body: body.clone(),
-                trial: Trial::Ordinary,
+                kind: CallKind::Ordinary,
                 reply_bytes_max: None,
             };
             self.http.call(WorkerIndex(3), call);

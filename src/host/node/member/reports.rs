@@ -21,9 +21,9 @@ use crate::compute::Compute;
 use crate::connections::listener::relay::Relay;
 use crate::event::Event;
 use crate::node::aside;
+use crate::node::prober::Prober;
 use crate::node::start::Services;
 use crate::node::threads::StoreJob;
-use crate::node::trial::Prober;
 use crate::node::wall_clock::WallClockReader;
 use crate::notes::NotesFile;
 

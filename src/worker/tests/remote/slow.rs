@@ -1,7 +1,7 @@
 //! Functions that are slow or hang.
 
 use fogfun_core::fake::endpoint::wire::ToFunction;
-use fogfun_core::remote::call::Trial;
+use fogfun_core::remote::call::CallKind;
 use prost::Message as _;
 
 use super::*;
@@ -80,20 +80,23 @@ fn a_message_that_hangs_its_program_three_times_is_a_dead_letter() {
     for text in ["count", "hangs", "count"] {
         bench.send(&address("remote/a", "x"), text);
     }
-    let mut trials = Vec::new();
+    let mut kinds = Vec::new();
     for _ in 0..50 {
         bench.pass_time(Duration::from_secs(1));
         bench.settle();
-        let Some(trial) = bench.calls.first().map(|(_, call)| call.trial) else { continue };
+        let Some(kind) = bench.calls.first().map(|(_, call)| call.kind) else { continue };
         bench.end_call(|body| {
             if !says(body, "hangs") {
                 return endpoint.answer(body);
             }
-            trials.push(trial);
-            failed(if trial == Trial::Suspect { CallFailure::Hung } else { CallFailure::TimedOut })
+            kinds.push(kind);
+            failed(if kind == CallKind::Suspect { CallFailure::Hung } else { CallFailure::TimedOut })
         });
     }
-    assert_eq!(trials, [Trial::Ordinary, Trial::Ordinary, Trial::Suspect, Trial::Suspect, Trial::Suspect]);
+    assert_eq!(
+        kinds,
+        [CallKind::Ordinary, CallKind::Ordinary, CallKind::Suspect, CallKind::Suspect, CallKind::Suspect]
+    );
     let letters = bench.events_of("dead-letter");
     assert!(letters.len() == 1 && letters[0].contains("the program hung"), "{letters:?}");
     assert_eq!(count(&mut bench, "x"), long(3));
