@@ -13,8 +13,8 @@
 //! A seed determines its run, so a failure names the seed, and [`seed`](Run::seed) repeats it. The failure
 //! also shows the last records, calls, results and faults.
 
-mod journal;
 mod outcome;
+mod transcript;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -31,8 +31,8 @@ use fogfun_core::value::Value;
 use fogfun_module::{Application, LoadErrors, Module, Specification};
 use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::config::Qos;
-use journal::Journal;
 pub use outcome::Outcome;
+use transcript::Transcript;
 
 use super::client::Client;
 use super::device::{Device, Habits};
@@ -86,7 +86,7 @@ pub struct Run {
     allows_dead_letters: bool,
     without: BTreeSet<Trouble>,
     sabotage: Sabotage,
-    journal: Journal,
+    transcript: Transcript,
 }
 
 enum Step {
@@ -104,8 +104,8 @@ impl Run {
     /// Returns the errors that `fogfun check` would report.
     pub fn new(module: Module, yaml: &str) -> Result<Self, LoadErrors> {
         let specification = Specification::parse("module.yaml", &module.with_wiring(yaml), &|_| None)?;
-        let journal = Journal::default();
-        let observer = journal.clone();
+        let transcript = Transcript::default();
+        let observer = transcript.clone();
         let module = module.map_functions(move |function| observer.observe(function));
         let application = Arc::new(Application::link(module, specification)?);
         Ok(Self {
@@ -116,7 +116,7 @@ impl Run {
             allows_dead_letters: false,
             without: BTreeSet::new(),
             sabotage: Sabotage::None,
-            journal,
+            transcript,
         })
     }
 
@@ -261,14 +261,14 @@ impl Run {
         let Err(reason) = attempt(None) else {
             return Ok(());
         };
-        let journal = self.journal.clone();
+        let transcript = self.transcript.clone();
         let recorder = Recorder::of_remarks(move |now, fault| {
-            journal.add(|| format!("--- at {}: {fault}", seconds(now)));
+            transcript.add(|| format!("--- at {}: {fault}", seconds(now)));
         });
-        self.journal.start();
+        self.transcript.start();
         let again = attempt(Some(recorder));
         let reason = if again.is_ok() { format!("{reason} (but not when repeated)") } else { reason };
-        Err(RunFailure { seed, reason, events: self.journal.finish() })
+        Err(RunFailure { seed, reason, events: self.transcript.finish() })
     }
 
     /// Runs a range of seeds. Each takes a few milliseconds.
@@ -301,8 +301,8 @@ impl Run {
             let pause = match step {
                 Step::Publish { topic, payload, qos } => {
                     let now = simulation.now();
-                    self.journal.add(|| {
-                        format!("record   {topic} {} at {}", journal::payload(payload), seconds(now))
+                    self.transcript.add(|| {
+                        format!("record   {topic} {} at {}", transcript::payload(payload), seconds(now))
                     });
                     if self.application.at_listener.iter().any(|it| it.pattern_of(topic).is_some()) {
                         simulation.device(PUBLISHER).publish(topic, payload.clone(), *qos);
@@ -325,12 +325,12 @@ impl Run {
         settled
     }
 
-    /// Writes the results that have arrived since the last call into the journal.
+    /// Writes the results that have arrived since the last call into the transcript.
     fn note_results(&self, simulation: &mut Simulation, noted: &mut NotedResults) {
         let note = |received: &[Publish], count: &mut usize| {
             for result in received.iter().skip(*count) {
-                let topic = journal::payload(&result.topic);
-                self.journal.add(|| format!("result   {topic} {}", journal::payload(&result.payload)));
+                let topic = transcript::payload(&result.topic);
+                self.transcript.add(|| format!("result   {topic} {}", transcript::payload(&result.payload)));
             }
             *count = received.len();
         };
@@ -385,7 +385,7 @@ impl fmt::Debug for Run {
     }
 }
 
-/// How many of the subscribers' records the journal has.
+/// How many of the subscribers' records the transcript has.
 #[derive(Default)]
 struct NotedResults {
     at_broker: usize,

@@ -11,7 +11,7 @@ use fogfun_core::state::base::BaseRead;
 use super::delayed::Timers;
 use super::functions::Functions;
 use super::instances::{Instance, InstanceIndex, Instances};
-use super::journal::Journal;
+use super::journal_buffer::JournalBuffer;
 use super::memory::Account;
 use super::outputs::Outputs;
 use super::storage::Storage;
@@ -27,7 +27,7 @@ pub(super) struct CallContext<'a, B> {
     pub(super) storage: &'a mut Storage<B>,
     pub(super) timers: &'a mut Timers,
     pub(super) functions: &'a mut Functions,
-    pub(super) journal: &'a mut Journal,
+    pub(super) journal: &'a mut JournalBuffer,
     pub(super) notes: &'a dyn Notes,
     pub(super) outputs: &'a mut Outputs,
 }

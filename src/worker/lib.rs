@@ -54,7 +54,7 @@ mod functions;
 mod instances;
 mod invoke;
 pub mod io;
-mod journal;
+mod journal_buffer;
 mod lateness;
 mod lifecycle;
 mod logged;
@@ -112,7 +112,7 @@ use foldhash::fast::FixedState;
 use functions::Functions;
 use instances::{Instance, InstanceIndex, Instances};
 use io::{Activity, Broadcast, ShellRequest, WorkerInput, WorkerOutput};
-use journal::Journal;
+use journal_buffer::JournalBuffer;
 use lateness::Lateness;
 use lifecycle::Lifecycle;
 use memory::Account;
@@ -253,7 +253,7 @@ pub struct Worker<B, N> {
     /// The addresses that wait for a higher limit until their next turn, each with the reason.
     too_large: BTreeMap<InstanceIndex, String>,
     offload: Offload,
-    journal: Journal,
+    journal: JournalBuffer,
     expiry: Expiry,
     downtime: Option<Box<Downtime>>,
     passes: Passes,
@@ -316,7 +316,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             quick_calls: HashSet::default(),
             too_large: BTreeMap::new(),
             offload: Offload::default(),
-            journal: Journal::new(config.placement.worker_count()),
+            journal: JournalBuffer::new(config.placement.worker_count()),
             expiry: Expiry::default(),
             downtime: None,
             passes: Passes::default(),

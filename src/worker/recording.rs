@@ -18,7 +18,7 @@ use fogfun_core::value::message::{EgressRecord, Message};
 use super::admin::Search;
 use super::call_context::CallContext;
 use super::instances::Instance;
-use super::journal::NextCall;
+use super::journal_buffer::NextCall;
 use super::{Notes, Worker};
 
 /// The most bytes of states in a baseline (chosen: an address that has them costs 12 MB a day).

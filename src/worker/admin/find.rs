@@ -24,7 +24,7 @@ use fogfun_core::wiring::Wiring;
 use crate::damage::unless_damaged;
 use crate::dead_letters::DeadLetters;
 use crate::instances::{Instance, Instances};
-use crate::journal::Journal;
+use crate::journal_buffer::JournalBuffer;
 use crate::overlay::seek_with_newer;
 use crate::storage::Storage;
 
@@ -194,7 +194,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         after: &[u8],
         ids_max: usize,
         dead_letters: &DeadLetters,
-        journal: &Journal,
+        journal: &JournalBuffer,
     ) -> Result<AdminReply, String> {
         let mut found = BTreeMap::<Vec<u8>, Found>::new();
         let mut until = self.visit_states(wanted, after, EndsAfter::Address, &mut |key, value| {

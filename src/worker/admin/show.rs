@@ -13,7 +13,7 @@ use crate::REPLAYED;
 use crate::dead_letters::DeadLetters;
 use crate::delayed::{Delayed, TimerKey, Timers};
 use crate::instances::{Instance, Instances, Status};
-use crate::journal::Journal;
+use crate::journal_buffer::JournalBuffer;
 
 /// Waiting messages that are shown per id.
 const WAITING_SHOWN_MAX: usize = 10;
@@ -26,7 +26,7 @@ const TIMERS_LOOKED_AT_MAX: Limit<usize> = Limit { real: 2_000, tiny: 10 };
 pub(super) fn why(
     calls: IdCalls,
     address: &Address,
-    journal: &Journal,
+    journal: &JournalBuffer,
     instances: &Instances,
     dead_letters: &DeadLetters,
 ) -> IdCalls {

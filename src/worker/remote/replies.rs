@@ -19,7 +19,7 @@ use super::methods::SkippedRecord;
 use super::{Remote, RemoteType, SLOW};
 use crate::call_context::{CallContext, Next, Unapplied};
 use crate::instances::{InstanceIndex, Instances};
-use crate::journal::NextCall;
+use crate::journal_buffer::NextCall;
 
 /// The messages that a reply has handled. What they show is counted only once its effects are applied.
 pub(crate) struct Handled {

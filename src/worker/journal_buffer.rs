@@ -31,7 +31,7 @@ const ADDRESSES_MAX: Limit<usize> = Limit { real: 7_000, tiny: 100 };
 /// Fired timers that are tracked until their invocation. Beyond this, the oldest appear as ordinary messages.
 const FIRED_MAX: usize = 64;
 
-pub(crate) struct Journal {
+pub(crate) struct JournalBuffer {
     working: JournalEntries,
     in_flight: JournalEntries,
     workers: u64,
@@ -74,7 +74,7 @@ pub(crate) struct NextCall {
     pub(crate) unread: Vec<Unread>,
 }
 
-impl Journal {
+impl JournalBuffer {
     pub(crate) fn new(workers: usize) -> Self {
         Self {
             working: JournalEntries::default(),

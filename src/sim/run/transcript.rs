@@ -1,4 +1,4 @@
-//! The journal of a [`Run`](super::Run): its records, calls, results and faults, in the application's terms.
+//! The records, calls, results and faults of a [`Run`](super::Run), in the application's terms.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -12,16 +12,16 @@ use fogfun_core::value::{Builtin, TypedValue};
 const LINES_MAX: usize = 60;
 const VALUE_CHARACTERS_MAX: usize = 120;
 
-/// Clones share the lines. The journal is off, and costs nothing, until a failed seed is repeated.
+/// Clones share the lines. The transcript is off, and costs nothing, until a failed seed is repeated.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Journal(Arc<Mutex<Option<VecDeque<String>>>>);
+pub(super) struct Transcript(Arc<Mutex<Option<VecDeque<String>>>>);
 
-impl Journal {
+impl Transcript {
     pub(super) fn start(&self) {
         *self.lines() = Some(VecDeque::new());
     }
 
-    /// Turns the journal off, and returns its last lines.
+    /// Turns the transcript off, and returns its last lines.
     pub(super) fn finish(&self) -> Vec<String> {
         self.lines().take().unwrap_or_default().into()
     }
@@ -35,12 +35,12 @@ impl Journal {
         }
     }
 
-    /// Returns a function that behaves like `function`, and writes each of its calls into the journal.
+    /// Returns a function that behaves like `function`, and writes each of its calls into the transcript.
     pub(super) fn observe(&self, mut function: Box<dyn StatefulFunction>) -> Box<dyn StatefulFunction> {
-        let journal = self.clone();
+        let transcript = self.clone();
         Box::new(move |context: &mut Context<'_>, message: &TypedValue| {
             let result = function.invoke(context, message);
-            journal.add(|| call(context, message, &result));
+            transcript.add(|| call(context, message, &result));
             result
         })
     }
