@@ -19,7 +19,8 @@
 //! - An outage shorter than [`OUTAGE_MIN`] is no obstacle.
 //!
 //! Left to other modules: the probes, gossip, the transfer, and the handover of a leader that lacks only its
-//! brokers ([`reach`](super::reach)). docs/internals/protocols/replica.md has the schedules.
+//! brokers ([`broker_failover`](super::broker_failover)). docs/internals/protocols/replica.md has the
+//! schedules.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
@@ -27,9 +28,9 @@ use std::collections::{BTreeSet, VecDeque};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FaultKind;
 
+use super::broker_failover::{BrokerFailover, View};
 use super::members::BoardId;
 use super::peer_info::{Fault, Table};
-use super::reach::{Reach, View};
 
 /// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
 pub struct Fitness {
@@ -122,10 +123,11 @@ impl Fitness {
         probes.obstacles = if has_lasted { obstacles } else { Vec::new() };
     }
 
-    /// Advances the protocol. Call it at each round of gossip. `reach` keeps the pause between moves.
-    pub fn handle_turn(&mut self, now: Instant, view: &View<'_>, reach: &mut Reach) {
+    /// Advances the protocol. Call it at each round of gossip. `broker_failover` keeps the pause between
+    /// moves.
+    pub fn handle_turn(&mut self, now: Instant, view: &View<'_>, broker_failover: &mut BrokerFailover) {
         let is_leader = view.leader == Some(view.own);
-        self.is_connected = reach.is_connected();
+        self.is_connected = broker_failover.is_connected();
         let is_unreachable =
             has(&self.probes.obstacles, &FaultKind::NoFunctions) || has(&self.seen, &FaultKind::NoFunctions);
         self.is_failure_explained =
@@ -141,7 +143,7 @@ impl Fitness {
         let furthest = |board: &BoardId| Reverse(view.table.of(*board).map(|row| row.synced));
         let fitter = fitter(view.own, view.table, &view.successors).into_iter().min_by_key(furthest);
         match fitter {
-            Some(to) if is_leader => self.depart(now, to, view, reach),
+            Some(to) if is_leader => self.depart(now, to, view, broker_failover),
             _ => self.departure = Departure::Stays,
         }
     }
@@ -189,7 +191,7 @@ impl Fitness {
         }
     }
 
-    fn depart(&mut self, now: Instant, to: BoardId, view: &View<'_>, reach: &mut Reach) {
+    fn depart(&mut self, now: Instant, to: BoardId, view: &View<'_>, broker_failover: &mut BrokerFailover) {
         let [own, other] = [view.own, to].map(|board| Handicap::of(view.table, board));
         if (Handicap { brokers: 0, ..own }) <= (Handicap { brokers: 0, ..other }) {
             self.departure = Departure::Stays;
@@ -199,7 +201,9 @@ impl Fitness {
             Departure::Leaves { again_at } => again_at <= now,
             // Damage is this board's own and outlasts a restart, so it cannot pass leadership back and forth.
             _ if other.damage < own.damage => true,
-            Departure::Waits { since } => now >= since + PATIENCE && reach.begin_move(view.runtime_ms),
+            Departure::Waits { since } => {
+                now >= since + PATIENCE && broker_failover.begin_move(view.runtime_ms)
+            }
             Departure::Stays => {
                 self.departure = Departure::Waits { since: now };
                 false

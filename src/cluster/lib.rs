@@ -9,7 +9,7 @@
 //! - [`raft`] is the Raft core inside that, in three parts: election, follower and leader.
 //! - [`message`] defines Raft's messages, [`members`] its configuration, and [`log`] the log in memory.
 //! - [`peer_info`] is the gossip table, and [`checkpoint`] compares the boards' bases.
-//! - [`fitness`] and [`reach`] move leadership to a board that can serve, and reaches the brokers.
+//! - [`fitness`] and [`broker_failover`] move leadership to a board that can serve, and reaches the brokers.
 //! - [`repair`] decides when a damaged board copies another's base.
 //! - [`twins`] shuts out one of two processes that run with copies of one data directory.
 //!
@@ -21,6 +21,7 @@
 
 fogfun_core::tiny_limits_in_tests!();
 
+pub mod broker_failover;
 pub mod checkpoint;
 mod committed;
 mod disk;
@@ -34,7 +35,6 @@ pub mod membership;
 pub mod message;
 pub mod peer_info;
 pub mod raft;
-pub mod reach;
 pub mod repair;
 pub mod replicated;
 pub mod runtime;

@@ -4,7 +4,7 @@
 //!            ┌ Member ──────────────────────────────────────────────┐
 //!  frames ─▶ │ Membership ⊃ ReplicatedStore ⊃ Raft                  │ ─▶ frames, commands for the store
 //!  node   ─▶ │      ▲ hand over · pass on · repair                  │ ─▶ answers for the node
-//!  probes ─▶ │ Reach, Fitness, Repair, Leaving ◀── gossip table     │ ─▶ leads · restart · may stop
+//!  probes ─▶ │ BrokerFailover, Fitness, Repair, Leaving ◀── gossip  │ ─▶ leads · restart · may stop
 //!            └──────────────────────────────────────────────────────┘
 //! ```
 //! Once a second it runs a round of gossip, and then decides from the table whether to hand over or to
@@ -34,13 +34,13 @@ use self::lag::Lag;
 use self::leaving::Leaving;
 pub use self::life_watch::LifeWatch;
 use self::takeovers::Takeovers;
+use super::broker_failover::{BrokerFailover, BrokerFailoverOutput, View};
 use super::fitness::{Fitness, FitnessOutput, fitter, obstacles_of};
 use super::frame::Frame;
 use super::members::{BoardId, MEMBERS_MAX, Members};
 use super::membership::{self, Membership, MembershipInput, MembershipOutput, Stage};
 use super::peer_info::{Fault, PeerInfo, Table};
 use super::raft::{RaftEvent, RaftInput};
-use super::reach::{Reach, ReachOutput, View};
 use super::repair::{Repair, RepairOutput, RepairView, Repairs};
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput};
 
@@ -68,7 +68,7 @@ pub struct Member {
     membership: Membership,
     about: PeerInfo,
     table: Table,
-    reach: Reach,
+    broker_failover: BrokerFailover,
     fitness: Fitness,
     repair: Repair,
     leaving: Leaving,
@@ -97,7 +97,7 @@ impl Member {
             table: Table::new(now, start.raft.id, wall_ms, about.clone()),
             membership: Membership::new(now, start, membership),
             about,
-            reach: Reach::new(sessions),
+            broker_failover: BrokerFailover::new(sessions),
             fitness: Fitness::new(now, failure),
             repair: Repair::new(repairs),
             leaving: Leaving::default(),
@@ -120,9 +120,11 @@ impl Member {
             MemberInput::Received { from, frame } => self.on_frame(now, from, frame),
             MemberInput::Replicated(input) => self.on_replicated(now, input),
             MemberInput::Session { session, is_reached } => {
-                self.reach.handle_session(now, session, is_reached)
+                self.broker_failover.handle_session(now, session, is_reached)
             }
-            MemberInput::Probed { asked_ms, sessions } => self.reach.handle_probed(asked_ms, sessions),
+            MemberInput::Probed { asked_ms, sessions } => {
+                self.broker_failover.handle_probed(asked_ms, sessions)
+            }
             MemberInput::Unreachable(obstacles) => self.fitness.handle_probed(now, obstacles),
             MemberInput::Seen(obstacles) => self.fitness.handle_seen(obstacles),
             MemberInput::Code(code) => self.about.code = Some(code),
@@ -337,7 +339,7 @@ impl Member {
                 self.note_fitter(now);
             }
             ReplicatedInput::Built => {
-                self.reach.handle_built(now);
+                self.broker_failover.handle_built(now);
                 self.fitness.handle_built();
                 self.pass(now, input);
             }
@@ -361,7 +363,7 @@ impl Member {
         let status = self.membership.status();
         let successor = self.choose_successor(now, status.as_ref());
         let hears = self.membership.connected().clone();
-        let mut row = PeerInfo { hears, reach: self.reach.peer_info(), ..self.about.clone() };
+        let mut row = PeerInfo { hears, reach: self.broker_failover.peer_info(), ..self.about.clone() };
         if let Some(status) = &status {
             self.lag.handle_round(status, |board| self.membership.is_here(board));
             row.synced = status.synced.get(&self.own).copied().unwrap_or(0);
@@ -413,7 +415,8 @@ impl Member {
         self.fitness.obstacles(found.or(differs.then_some("this board's state differs from the majority's")))
     }
 
-    /// Advances [`Reach`] and [`Fitness`]. Returns the board to hand over to after this round, and why.
+    /// Advances [`BrokerFailover`] and [`Fitness`]. Returns the board to hand over to after this round, and
+    /// why.
     fn choose_successor(&mut self, now: Instant, status: Option<&MemberStatus>) -> Option<(BoardId, String)> {
         let mut successors = self.candidates();
         successors.retain(|board| status.is_some_and(|status| status.has_all(*board)));
@@ -421,13 +424,15 @@ impl Member {
         let own = self.own;
         let leader = self.membership.leader();
         let view = View { own, leader, runtime_ms, table: &self.table, successors };
-        self.reach.handle_turn(now, &view);
-        self.fitness.handle_turn(now, &view, &mut self.reach);
+        self.broker_failover.handle_turn(now, &view);
+        self.fitness.handle_turn(now, &view, &mut self.broker_failover);
         let mut successor = None;
-        while let Some(output) = self.reach.poll_output() {
+        while let Some(output) = self.broker_failover.poll_output() {
             match output {
-                ReachOutput::Probe { asked_ms } => self.emit(MemberOutput::ProbeBrokers { asked_ms }),
-                ReachOutput::HandOver { to } => {
+                BrokerFailoverOutput::Probe { asked_ms } => {
+                    self.emit(MemberOutput::ProbeBrokers { asked_ms })
+                }
+                BrokerFailoverOutput::HandOver { to } => {
                     successor = Some((to, "it reaches a broker that this board cannot reach".to_owned()));
                 }
             }

@@ -249,7 +249,8 @@ pub struct ComputeInfo {
     pub failure: Option<String>,
 }
 
-/// A board's part in the [`reach`](super::reach) protocol, as a CBOR array in its [`PeerInfo`].
+/// A board's part in the [`broker_failover`](super::broker_failover) protocol, as a CBOR array in its
+/// [`PeerInfo`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct ReachInfo {
     /// Identifies the question that the leader asks or a follower answers, by the runtime time at which it

@@ -20,8 +20,8 @@ use fogfun_core::state::frame::encode_record;
 use fogfun_core::state::key::{Key, describe, group_number};
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_store::audit::{Damage, SUM_DIFFERS, unseal};
+use fogfun_store::coverage::LogCoverage;
 use fogfun_store::part::Part;
-use fogfun_store::reach::Reach;
 use fogfun_store::{Base, Disk, Mark, OpenError};
 
 use self::pages::{Entries, Pages};
@@ -59,7 +59,7 @@ pub enum SalvageError {
 
 impl Salvage {
     /// Reads the whole file. Returns `None` if the base is sound.
-    pub fn survey<D: Disk>(file: &Path, log: &mut Reach<'_, D>) -> Result<Option<Self>, SalvageError> {
+    pub fn survey<D: Disk>(file: &Path, log: &mut LogCoverage<'_, D>) -> Result<Option<Self>, SalvageError> {
         let pages = Pages::open(file)?;
         if pages.is_of_other_word_size() {
             return Err(SalvageError::OtherWordSize);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fogfun_store::Degraded;
-use fogfun_store::reach::Reach;
+use fogfun_store::coverage::LogCoverage;
 
 use super::base::DATA;
 use super::files::FileDisk;
@@ -26,7 +26,7 @@ pub struct Survey {
 
 /// Reads the whole base and log, and changes nothing.
 pub fn survey(data: &Path, disk: &mut FileDisk) -> Result<Survey, SalvageError> {
-    let mut log = Reach::read(disk)?;
+    let mut log = LogCoverage::read(disk)?;
     let salvage = Salvage::survey(&data.join("base").join(DATA), &mut log)?;
     let has_members = salvage.as_ref().is_some_and(|salvage| !salvage.mark().members.is_empty());
     let boards = if has_members || log.is_shared()? { Boards::Several } else { Boards::One };

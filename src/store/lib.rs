@@ -16,6 +16,7 @@ fogfun_core::tiny_limits_in_tests!();
 pub mod audit;
 mod commit_note;
 mod compression;
+pub mod coverage;
 mod entry;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
@@ -24,7 +25,6 @@ pub mod io;
 mod log;
 mod manifest;
 pub mod part;
-pub mod reach;
 mod recovery;
 pub mod sealed;
 mod segment;

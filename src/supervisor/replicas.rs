@@ -30,7 +30,7 @@ pub(crate) struct Replicas {
 
 struct Replica {
     peer: Arc<Peer>,
-    reach: Reach,
+    availability: Availability,
     probe: Probe,
     /// Whether its host's name no longer has its address. It then only finishes its calls.
     is_retired: bool,
@@ -41,7 +41,7 @@ struct Replica {
     strikes: Option<Strikes>,
 }
 
-enum Reach {
+enum Availability {
     Unprobed,
     Up,
     Down { why: String, since: Instant },
@@ -73,7 +73,9 @@ impl Replicas {
             while let Some(pending) = self.calls.next(now) {
                 self.send(now, pending, outputs);
             }
-        } else if !self.all.is_empty() && !self.all.iter().any(|it| matches!(it.reach, Reach::Unprobed)) {
+        } else if !self.all.is_empty()
+            && !self.all.iter().any(|it| matches!(it.availability, Availability::Unprobed))
+        {
             // The callers would send the broken calls side by side again, and end the next replica too.
             for pending in self.calls.withdraw(&|pending| pending.breaks == 0) {
                 self.give_up(pending, outputs);
@@ -206,7 +208,7 @@ impl Replicas {
                 calls: replica.calls,
                 in_flight: replica.attempts(&self.calls).count() as u64,
                 oldest_call_ms: replica.attempts(&self.calls).next().map(|it| (now - it.began).as_millis()),
-                is_down: matches!(replica.reach, Reach::Down { .. }),
+                is_down: matches!(replica.availability, Availability::Down { .. }),
                 trouble,
                 trouble_ms: since.map_or(0, |since| (now - since).as_millis()),
             }
@@ -287,7 +289,7 @@ impl Replicas {
 
     fn on_up(&mut self, now: Instant, at: usize, outputs: &mut Outputs) {
         let replica = &mut self.all[at];
-        if let Reach::Down { .. } = std::mem::replace(&mut replica.reach, Reach::Up) {
+        if let Availability::Down { .. } = std::mem::replace(&mut replica.availability, Availability::Up) {
             log::info!("the replica {} serves", replica.peer.url);
             self.owes_notice = true;
         }
@@ -314,7 +316,7 @@ impl Replica {
     fn new(now: Instant, peer: Peer) -> Self {
         Self {
             peer: Arc::new(peer),
-            reach: Reach::Unprobed,
+            availability: Availability::Unprobed,
             probe: Probe::Due(now),
             is_retired: false,
             calls: 0,
@@ -338,7 +340,7 @@ impl Replica {
 
     fn is_usable(&self, now: Instant) -> bool {
         let rests = self.sickness().is_some_and(|strikes| now < strikes.latest + REST);
-        matches!(self.reach, Reach::Up) && !self.is_retired && !rests
+        matches!(self.availability, Availability::Up) && !self.is_retired && !rests
     }
 
     fn sickness(&self) -> Option<&Strikes> {
@@ -346,7 +348,7 @@ impl Replica {
     }
 
     fn trouble(&self) -> Option<(String, Instant)> {
-        if let Reach::Down { why, since } = &self.reach {
+        if let Availability::Down { why, since } = &self.availability {
             return Some((why.clone(), *since));
         }
         let strikes = self.sickness()?;
@@ -354,12 +356,12 @@ impl Replica {
     }
 
     fn take_down(&mut self, now: Instant, why: String, outputs: &mut Outputs) {
-        if let Reach::Down { why: known, .. } = &mut self.reach {
+        if let Availability::Down { why: known, .. } = &mut self.availability {
             *known = why;
             return;
         }
         self.report(AlarmKind::ReplicaDown, &why, outputs);
-        self.reach = Reach::Down { why, since: now };
+        self.availability = Availability::Down { why, since: now };
     }
 
     fn strike(&mut self, FirstFailure { began, ended, error, .. }: FirstFailure) {

@@ -16,7 +16,7 @@ struct Cluster {
 
 struct Board {
     table: Table,
-    reach: Reach,
+    failover: BrokerFailover,
     fitness: Fitness,
     /// The kind of obstacle that a probe finds.
     probed: Option<FaultKind>,
@@ -37,7 +37,7 @@ impl Cluster {
         let now = Instant::from_secs(100);
         let board = |at| Board {
             table: Table::new(now, id(at), 1, PeerInfo::default()),
-            reach: Reach::new(0),
+            failover: BrokerFailover::new(0),
             fitness: Fitness::new(now, None),
             probed: None,
             fails: false,
@@ -46,7 +46,7 @@ impl Cluster {
         };
         let mut cluster =
             Self { now, leader: 0, boards: ALL.map(board).into(), moves: Vec::new(), loses_moves: false };
-        cluster.boards[0].reach.handle_built(now);
+        cluster.boards[0].failover.handle_built(now);
         cluster.pass(5);
         cluster
     }
@@ -75,8 +75,8 @@ impl Cluster {
         let leader = Some(id(self.leader));
         let successors = others.clone();
         let view = View { own: id(at), leader, runtime_ms: now.as_millis(), table: &board.table, successors };
-        board.reach.handle_turn(now, &view);
-        board.fitness.handle_turn(now, &view, &mut board.reach);
+        board.failover.handle_turn(now, &view);
+        board.fitness.handle_turn(now, &view, &mut board.failover);
         let mut successor = None;
         while let Some(output) = board.fitness.poll_output() {
             match output {
@@ -90,7 +90,7 @@ impl Cluster {
             }
         }
         let obstacles = Some(board.fitness.obstacles(board.is_damaged.then_some("a bit")));
-        let reach = board.reach.peer_info();
+        let reach = board.failover.peer_info();
         let synced = board.synced;
         let row = PeerInfo { hears: others, obstacles, reach, synced, ..PeerInfo::default() };
         board.table.handle_timeout(now, row, &Members::of(ALL.map(id)));
@@ -105,9 +105,9 @@ impl Cluster {
         }
         let old = &mut self.boards[std::mem::replace(&mut self.leader, to)];
         old.fitness = Fitness::new(self.now, old.fitness.failure().map(str::to_owned));
-        old.reach = Reach::new(0);
+        old.failover = BrokerFailover::new(0);
         self.boards[to].fitness.handle_built();
-        self.boards[to].reach.handle_built(self.now);
+        self.boards[to].failover.handle_built(self.now);
     }
 
     /// The kinds of each board's obstacles, which all boards must agree on.

@@ -13,7 +13,7 @@
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
-use fogfun_store::reach::Reach;
+use fogfun_store::coverage::LogCoverage;
 use fogfun_store::{Disk, Mark, OpenError};
 
 use super::pages::Pages;
@@ -49,7 +49,10 @@ struct Found {
 
 impl Plan {
     /// Returns `None` if the base is sound.
-    pub(super) fn make<D: Disk>(pages: &Pages, log: &mut Reach<'_, D>) -> Result<Option<Self>, OpenError> {
+    pub(super) fn make<D: Disk>(
+        pages: &Pages,
+        log: &mut LogCoverage<'_, D>,
+    ) -> Result<Option<Self>, OpenError> {
         let headers = pages.headers();
         let newest = Version::read(pages, headers.first());
         if let ([new, old], Some(Record { mark, sums })) = (&headers[..], &newest.meta.record)
@@ -177,7 +180,11 @@ impl Found {
 
     /// Records that the log supplies: the base as it was at the last clean stop, and the empty base of a log
     /// that is complete.
-    fn stand_ins<D: Disk>(&self, log: &mut Reach<'_, D>, latest: &Mark) -> Result<Vec<Record>, OpenError> {
+    fn stand_ins<D: Disk>(
+        &self,
+        log: &mut LogCoverage<'_, D>,
+        latest: &Mark,
+    ) -> Result<Vec<Record>, OpenError> {
         let mut records = Vec::new();
         if let Some((entry, at_stop)) = log.base_at_stop()
             && let Some((_, sums)) = self.views.iter().find(|(_, sums)| digest(sums) == at_stop)

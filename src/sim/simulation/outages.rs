@@ -1,7 +1,7 @@
 //! The routes from the boards to the broker and the endpoint, and the probes of them.
 //!
 //! A board may reach its peers but not the broker, for a while or permanently. Another board must then take
-//! over ([`reach`](fogfun_cluster::reach), [`fitness`](fogfun_cluster::fitness)).
+//! over ([`broker_failover`](fogfun_cluster::broker_failover), [`fitness`](fogfun_cluster::fitness)).
 
 use std::collections::BTreeMap;
 

@@ -12,8 +12,8 @@ use fogfun_disk::base::{DATA, LmdbBase, LmdbReader};
 use fogfun_disk::files::{FileDisk, PathError};
 use fogfun_process::clock::wall_ms;
 use fogfun_process::notify::Supervisor;
+use fogfun_store::coverage::LogCoverage;
 use fogfun_store::part::truncate_contradicted;
-use fogfun_store::reach::Reach;
 use fogfun_store::{Base, Recovered, Store};
 
 use super::ClusterOptions;
@@ -89,7 +89,7 @@ fn open_store(
         Err(why) => why,
     };
     let is_log_lost = FileDisk::open_read_only(&start.data.join("log"))
-        .is_ok_and(|mut log| Reach::read(&mut log).is_ok_and(|log| log.is_lost()));
+        .is_ok_and(|mut log| LogCoverage::read(&mut log).is_ok_and(|log| log.is_lost()));
     if is_log_lost {
         replace_lost_log(start, others, supervisor, why)?;
     } else if (others.needs_copy)(&start.data) {
@@ -139,7 +139,7 @@ fn fetch_copy(
     let own = BoardId(fogfun_store::identity(locked).map_err(RunError::Log)?);
     let links = Links::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)
         .map_err(RunError::Part)?;
-    let begins = Reach::read(locked).and_then(|mut log| log.beginning());
+    let begins = LogCoverage::read(locked).and_then(|mut log| log.beginning());
     // Without a log, the copy must have the first entry at least, which names the members.
     let begins = begins.map_err(RunError::Log)?.unwrap_or(1);
     let map_bytes = start::map_bytes(&start.board);

@@ -12,7 +12,7 @@ use super::segment::{Listing, SegmentHeader};
 use super::{Ballot, Degraded, Disk, Mark, OpenError};
 
 /// A log that is read without its base. Nothing is written.
-pub struct Reach<'d, D> {
+pub struct LogCoverage<'d, D> {
     disk: &'d mut D,
     numbers: Vec<u64>,
     /// The entries that the segments follow, ascending.
@@ -23,7 +23,7 @@ pub struct Reach<'d, D> {
     degraded: Option<Degraded>,
 }
 
-impl<'d, D: Disk> Reach<'d, D> {
+impl<'d, D: Disk> LogCoverage<'d, D> {
     pub fn read(disk: &'d mut D) -> Result<Self, OpenError> {
         let listing = Listing::read(disk)?;
         let manifest = Manifest::load_if_any(disk, &listing)?;

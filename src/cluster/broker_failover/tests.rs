@@ -21,7 +21,7 @@ struct Cluster {
 
 struct Board {
     table: Table,
-    reach: Reach,
+    failover: BrokerFailover,
     /// For each session, whether the board reaches its broker.
     reaches: Vec<bool>,
     /// A false result for the board's probes while it follows.
@@ -44,11 +44,11 @@ impl Cluster {
         let board = |(id, reaches): (BoardId, &&[bool])| {
             let mut table = Table::new(now, id, 1_000, PeerInfo::default());
             ids().filter(|other| *other != id).for_each(|other| table.handle_opened(other));
-            let reach = Reach::new(sessions);
+            let failover = BrokerFailover::new(sessions);
             let reaches = reaches.to_vec();
             let board = Board {
                 table,
-                reach,
+                failover,
                 reaches,
                 false_probe: None,
                 probes_succeed: false,
@@ -70,7 +70,7 @@ impl Cluster {
 
     fn lead(&mut self, board: u64) {
         self.leader = board;
-        self.boards.get_mut(&board).unwrap().reach.handle_built(self.now);
+        self.boards.get_mut(&board).unwrap().failover.handle_built(self.now);
     }
 
     /// Changes which brokers a board reaches.
@@ -102,14 +102,14 @@ impl Cluster {
         let board = self.boards.get_mut(&id).unwrap();
         if leader == id {
             for (session, is_reached) in board.reaches.iter().enumerate() {
-                board.reach.handle_session(now, session, *is_reached);
+                board.failover.handle_session(now, session, *is_reached);
             }
         }
         let reached = board.reaches.iter().filter(|is_reached| **is_reached).count();
         let reached = if leader == id { reached } else { board.false_probe.unwrap_or(reached) };
         let reached = if board.probes_succeed { board.reaches.len() } else { reached };
         for (_, asked_ms) in board.probed.extract_if(.., |(at, _)| *at <= now) {
-            board.reach.handle_probed(asked_ms, reached);
+            board.failover.handle_probed(asked_ms, reached);
         }
         let view = View {
             own,
@@ -118,24 +118,24 @@ impl Cluster {
             table: &board.table,
             successors,
         };
-        board.reach.handle_turn(now, &view);
+        board.failover.handle_turn(now, &view);
         let mut successor = None;
-        while let Some(output) = board.reach.poll_output() {
+        while let Some(output) = board.failover.poll_output() {
             match output {
-                ReachOutput::Probe { asked_ms } => {
+                BrokerFailoverOutput::Probe { asked_ms } => {
                     self.probes += 1;
                     board.probed.push((now + self.probe_time, asked_ms));
                 }
-                ReachOutput::HandOver { to } => successor = Some(to.0),
+                BrokerFailoverOutput::HandOver { to } => successor = Some(to.0),
             }
         }
         let hears = here.iter().filter(|other| **other != id).map(|other| BoardId(*other)).collect();
-        let reach = if board.is_old { None } else { board.reach.peer_info() };
+        let reach = if board.is_old { None } else { board.failover.peer_info() };
         board.table.handle_timeout(now, PeerInfo { hears, reach, ..PeerInfo::default() }, &self.members);
         if let Some(successor) = successor.filter(|successor| here.contains(successor)) {
             self.moves.push((now, successor));
             // A deposed leader restarts.
-            self.boards.get_mut(&id).unwrap().reach = Reach::new(self.sessions);
+            self.boards.get_mut(&id).unwrap().failover = BrokerFailover::new(self.sessions);
             self.lead(successor);
         }
     }

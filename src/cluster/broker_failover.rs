@@ -37,20 +37,20 @@ pub struct View<'a> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReachOutput {
-    /// Probe the broker of each session, then call [`Reach::handle_probed`].
+pub enum BrokerFailoverOutput {
+    /// Probe the broker of each session, then call [`BrokerFailover::handle_probed`].
     Probe { asked_ms: u64 },
     /// Transfer leadership to this board, after sending the current round of gossip.
     HandOver { to: BoardId },
 }
 
 /// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
-pub struct Reach {
+pub struct BrokerFailover {
     /// The number of the module's MQTT sessions and Kafka connectors.
     sessions: usize,
     lead: Option<Lead>,
     info: ReachInfo,
-    outputs: VecDeque<ReachOutput>,
+    outputs: VecDeque<BrokerFailoverOutput>,
 }
 
 /// The state that exists only while this board leads.
@@ -65,7 +65,7 @@ struct Lead {
     asks_at: Instant,
 }
 
-impl Reach {
+impl BrokerFailover {
     pub fn new(sessions: usize) -> Self {
         Self { sessions, lead: None, info: ReachInfo::default(), outputs: VecDeque::new() }
     }
@@ -84,7 +84,8 @@ impl Reach {
         }
     }
 
-    /// Takes the result of [`ReachOutput::Probe`]: the number of sessions whose broker this board reaches.
+    /// Takes the result of [`BrokerFailoverOutput::Probe`]: the number of sessions whose broker this board
+    /// reaches.
     pub fn handle_probed(&mut self, asked_ms: u64, sessions: usize) {
         if self.info.asked_ms != asked_ms {
             return;
@@ -129,7 +130,7 @@ impl Reach {
         Some(self.info).filter(|info| *info != ReachInfo::default())
     }
 
-    pub fn poll_output(&mut self) -> Option<ReachOutput> {
+    pub fn poll_output(&mut self) -> Option<BrokerFailoverOutput> {
         self.outputs.pop_front()
     }
 
@@ -141,7 +142,7 @@ impl Reach {
             self.info.asked_ms = question;
             self.info.sessions = None;
             if question != 0 {
-                self.outputs.push_back(ReachOutput::Probe { asked_ms: question });
+                self.outputs.push_back(BrokerFailoverOutput::Probe { asked_ms: question });
             }
         }
     }
@@ -165,7 +166,7 @@ impl Reach {
                 lead.asked = Some(now);
                 lead.probed = None;
                 self.info.asked_ms = asked_ms;
-                self.outputs.push_back(ReachOutput::Probe { asked_ms });
+                self.outputs.push_back(BrokerFailoverOutput::Probe { asked_ms });
             }
             return;
         };
@@ -194,7 +195,7 @@ impl Reach {
         let reached = reached.max(lead.probed.unwrap_or(0));
         if let Some((_, Reverse(to))) = best.filter(|(sessions, _)| reached < *sessions) {
             self.info.note_move(view.runtime_ms);
-            self.outputs.push_back(ReachOutput::HandOver { to });
+            self.outputs.push_back(BrokerFailoverOutput::HandOver { to });
         }
     }
 }
