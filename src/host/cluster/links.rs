@@ -24,6 +24,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+pub use clone_check::StateConflict;
 use fogfun_advice::judgement::THIS_BOARD;
 use fogfun_cluster::BoardId;
 use fogfun_cluster::twins::Twins;
@@ -34,7 +35,6 @@ use fogfun_core::limits::Limit;
 use fogfun_process::bell::Bell;
 use fogfun_process::clock;
 use fogfun_process::inbox::Inbox;
-pub use rivals::Rival;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ClientConfig, ServerConfig};
 
@@ -63,7 +63,7 @@ pub struct Links {
     own_address: Option<SocketAddr>,
     twins: Twins,
     /// The twins that were last refused, by address.
-    refused: BTreeMap<SocketAddr, rivals::Refused>,
+    refused: BTreeMap<SocketAddr, clone_check::Refused>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     listener: TcpListener,
@@ -83,7 +83,7 @@ pub struct Links {
     /// Counts incoming connections that did not have the key.
     foreign_peers: u64,
     /// Set during the startup check for duplicates of this board's state.
-    rival_check: Option<rivals::RivalCheck>,
+    clone_check: Option<clone_check::CloneCheck>,
     buffer: Vec<u8>,
 }
 
@@ -198,7 +198,7 @@ impl Links {
             met: BTreeMap::new(),
             events: VecDeque::new(),
             foreign_peers: 0,
-            rival_check: None,
+            clone_check: None,
             buffer: vec![0; READ_BYTES],
         })
     }
@@ -679,6 +679,6 @@ const KNOWN_TIME: Duration = Duration::from_secs(300);
 /// The number of remembered addresses. Further addresses are dialled repeatedly.
 const KNOWN_MAX: usize = 64;
 
-mod rivals;
+mod clone_check;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 pub(super) mod accept;
 pub(super) mod age;
 pub mod broker_probe;
+pub(super) mod broker_watch;
 pub(super) mod dial;
 pub mod driver;
 pub mod listener;
@@ -13,7 +14,6 @@ pub(crate) mod pubrec;
 pub mod reactor;
 pub(super) mod relay_probe;
 pub(super) mod relaying;
-pub(super) mod rivals;
 pub(super) mod session_cleanup;
 pub(super) mod stream;
 pub mod timeout;

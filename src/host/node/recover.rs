@@ -16,7 +16,7 @@ use fogfun_process::{failpoint, spawn_thread};
 use smol::channel::Sender;
 
 use crate::cluster::member::Order;
-use crate::connections::rivals::{BrokerWatch, Finding};
+use crate::connections::broker_watch::{BrokerWatch, WatchResult};
 use crate::operator::admin;
 
 /// Begins the watch, and returns at once.
@@ -54,19 +54,19 @@ impl Recovery {
         loop {
             std::thread::sleep(CHECK_EVERY);
             let is_over = until <= Instant::now();
-            let finding = brokers.as_mut().map_or(Finding::Nothing, BrokerWatch::poll);
+            let finding = brokers.as_mut().map_or(WatchResult::Nothing, BrokerWatch::poll);
             self.check_boards(Some(boards.clone()))?;
             if self.answer.is_closed() {
                 return Err("the command was interrupted".to_owned());
             }
             match finding {
-                Finding::InUse { client_id } => {
+                WatchResult::InUse { client_id } => {
                     return Err(format!(
                         "another board is active: it uses the client id `{client_id}` at the broker. Repair the network between the boards"
                     ));
                 }
-                Finding::Nothing if is_over => return Ok(()),
-                Finding::Nothing | Finding::Pending => {}
+                WatchResult::Nothing if is_over => return Ok(()),
+                WatchResult::Nothing | WatchResult::Pending => {}
             }
         }
     }

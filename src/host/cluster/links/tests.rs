@@ -276,7 +276,7 @@ fn a_clone_that_has_missed_the_original_at_its_start_is_shut_out_when_they_meet(
         let mut original = Board::start(9, 3, 0, &[]);
         let peers = if clone_dials { vec![original.port()] } else { Vec::new() };
         let mut clone = Board::start(9, 2, 0, &peers);
-        assert_eq!(clone.links.check_rivals(None, Duration::from_millis(100)), None);
+        assert_eq!(clone.links.check_for_clones(None, Duration::from_millis(100)), None);
         if !clone_dials {
             let address = format!("127.0.0.1:{}", clone.port());
             original.links.peers.push(Peer::parse(&address, Instant::now()).unwrap());
@@ -314,7 +314,7 @@ fn a_peer_that_accepts_connections_and_sends_no_handshake_is_stalled() {
 }
 
 /// Runs the startup check on `first` while driving `second`. Returns the result, and `second`.
-fn check_rivals(first: &mut Board, second: Board, brings: Option<u64>) -> (Option<Rival>, Board) {
+fn check_for_clones(first: &mut Board, second: Board, brings: Option<u64>) -> (Option<StateConflict>, Board) {
     let is_over = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         let other = scope.spawn(|| {
@@ -325,7 +325,7 @@ fn check_rivals(first: &mut Board, second: Board, brings: Option<u64>) -> (Optio
             let [second] = boards;
             second
         });
-        let found = first.links.check_rivals(brings, PATIENCE);
+        let found = first.links.check_for_clones(brings, PATIENCE);
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
         (found, other.join().unwrap())
     })
@@ -337,9 +337,9 @@ fn a_board_looks_whether_another_one_goes_on_with_what_it_has() {
     lives.links.join(5);
     let port = lives.port();
     let found = |board, brings, lives| {
-        let (found, lives) = check_rivals(&mut Board::start(board, 1, 0, &[port]), lives, brings);
+        let (found, lives) = check_for_clones(&mut Board::start(board, 1, 0, &[port]), lives, brings);
         assert_eq!(lives.events, [], "it hears nothing of that");
-        let why = found.map(|(Rival::Twin { why } | Rival::Cluster { why })| why);
+        let why = found.map(|(StateConflict::Twin { why } | StateConflict::Cluster { why })| why);
         (why.map(|text| text.split_once(' ').unwrap().1.to_owned()), lives)
     };
     let copy = Some("is running with a copy of this data directory".to_owned());
@@ -352,7 +352,7 @@ fn a_board_looks_whether_another_one_goes_on_with_what_it_has() {
 
     // After the check, links open normally.
     let mut next = Board::new(7, &[port]);
-    let (found, lives) = check_rivals(&mut next, lives, None);
+    let (found, lives) = check_for_clones(&mut next, lives, None);
     assert_eq!(found, None);
     turn_until("a link", &mut [next, lives], |boards| boards.iter().all(|board| board.linked().len() == 1));
 }
@@ -369,7 +369,7 @@ fn of_two_copies_that_begin_together_one_goes_on() {
                 std::thread::spawn(move || {
                     std::thread::sleep(Duration::from_millis(after_ms));
                     let mut board = Board::start(9, start, port, &ports);
-                    let found = board.links.check_rivals(None, PATIENCE);
+                    let found = board.links.check_for_clones(None, PATIENCE);
                     decided.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     while found.is_none() && decided.load(std::sync::atomic::Ordering::Relaxed) < 2 {
                         board.turn();
@@ -389,7 +389,7 @@ fn a_copy_that_was_to_give_way_and_went_on_is_found() {
     let port = lower[0].port();
     lower[0].links.twins.begin_check();
     let greater =
-        std::thread::spawn(move || Board::start(9, 2, 0, &[port]).links.check_rivals(None, PATIENCE));
+        std::thread::spawn(move || Board::start(9, 2, 0, &[port]).links.check_for_clones(None, PATIENCE));
     // The other board may already have dialled again.
     turn_until("a first answer", &mut lower, |lower| {
         (lower[0].links.connections.len() as u64) < lower[0].links.connections_made

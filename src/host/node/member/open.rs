@@ -18,7 +18,7 @@ use fogfun_store::{Base, Recovered, Store};
 
 use super::ClusterOptions;
 use crate::cluster::copy;
-use crate::cluster::links::{Links, Rival};
+use crate::cluster::links::{Links, StateConflict};
 use crate::cluster::member::rescue::fetch_base;
 use crate::cluster::outside::{self, LEFT_BEHIND, TWIN};
 use crate::connections::listener::Ports;
@@ -168,18 +168,18 @@ fn open_links(
     let mut left_behind = std::fs::read_to_string(&behind).ok().map(Exclusion::from);
     if left_behind.is_none() {
         let (brings, wait_max) = match recovered.is_shared {
-            true => (None, RIVAL_CHECK_TIME_MAX),
-            false => (Some(recovered.identity), FIRST_RIVAL_CHECK_TIME_MAX),
+            true => (None, CLONE_CHECK_TIME_MAX),
+            false => (Some(recovered.identity), FIRST_CLONE_CHECK_TIME_MAX),
         };
         links.join(
             MemberStart::new(recovered, store.shared_log(), 0).ok_or(RunError::NewerMembers)?.cluster(),
         );
-        left_behind = match links.check_rivals(brings, wait_max) {
-            Some(Rival::Twin { why }) => {
+        left_behind = match links.check_for_clones(brings, wait_max) {
+            Some(StateConflict::Twin { why }) => {
                 outside::note_twin(data, &why);
                 Some(Exclusion::MayHaveOwnData(why))
             }
-            Some(Rival::Cluster { why }) => {
+            Some(StateConflict::Cluster { why }) => {
                 outside::note(&behind, &why);
                 Some(Exclusion::MayHaveOwnData(why))
             }
@@ -213,6 +213,6 @@ pub(super) fn seconds(recovered: &Recovered) -> u32 {
 }
 
 /// How long the startup check waits for silent boards. A twin that answers later is found then.
-const RIVAL_CHECK_TIME_MAX: Duration = Duration::from_millis(500);
+const CLONE_CHECK_TIME_MAX: Duration = Duration::from_millis(500);
 /// How long the startup check waits when a board first brings its own state into a cluster.
-const FIRST_RIVAL_CHECK_TIME_MAX: Duration = Duration::from_secs(3);
+const FIRST_CLONE_CHECK_TIME_MAX: Duration = Duration::from_secs(3);

@@ -25,7 +25,7 @@ pub(crate) struct BrokerWatch {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub(crate) enum WatchResult {
     Pending,
     InUse {
         client_id: String,
@@ -49,11 +49,11 @@ impl BrokerWatch {
         Self { in_use, gives_up_at: until + OVERTIME_MAX }
     }
 
-    pub(crate) fn poll(&mut self) -> Finding {
+    pub(crate) fn poll(&mut self) -> WatchResult {
         match self.in_use.try_recv() {
-            Ok(client_id) => Finding::InUse { client_id },
-            Err(TryRecvError::Empty) if Instant::now() < self.gives_up_at => Finding::Pending,
-            Err(TryRecvError::Empty | TryRecvError::Closed) => Finding::Nothing,
+            Ok(client_id) => WatchResult::InUse { client_id },
+            Err(TryRecvError::Empty) if Instant::now() < self.gives_up_at => WatchResult::Pending,
+            Err(TryRecvError::Empty | TryRecvError::Closed) => WatchResult::Nothing,
         }
     }
 }
@@ -147,7 +147,7 @@ mod tests {
         drop(run(mock.accept()));
         let (peer, _) = run(mock.answer(RESUMED));
         std::thread::sleep(HOLD_MIN + Duration::from_millis(500));
-        assert_eq!(watch.poll(), Finding::Pending);
+        assert_eq!(watch.poll(), WatchResult::Pending);
         drop(peer);
         assert_eq!(client_id_in_use(&watch), "out0");
     }

@@ -5,7 +5,7 @@
 //! vote twice. So the board that starts later stays out.
 //!
 //! A board checks that before it takes part: it says so in its handshakes, and gets no link yet. The check
-//! misses a rival that does not answer, so every later handshake goes through [`Twins`] too.
+//! misses a board that does not answer, so every later handshake goes through [`Twins`] too.
 //!
 //! [`Twins`]: fogfun_cluster::twins::Twins
 
@@ -22,7 +22,7 @@ use crate::cluster::handshake::Handshake;
 
 /// Why a board must not run with its state.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Rival {
+pub enum StateConflict {
     /// Another board runs with the same identity.
     Twin { why: String },
     /// A cluster runs with the state that this board brings.
@@ -30,10 +30,10 @@ pub enum Rival {
 }
 
 /// The state of the check.
-pub(super) struct RivalCheck {
+pub(super) struct CloneCheck {
     /// The identity at the brokers of a state that this board brings into a cluster.
     brings: Option<u64>,
-    rival: Option<Rival>,
+    conflict: Option<StateConflict>,
     undecided: Option<Undecided>,
 }
 
@@ -52,13 +52,13 @@ pub(super) struct Refused {
 impl Links {
     /// Returns the reason if this board must not run with its state. `brings` is its identity at the brokers
     /// if it has run alone so far. Blocks until all peers have been tried, or for `wait_max`.
-    pub fn check_rivals(&mut self, brings: Option<u64>, wait_max: Duration) -> Option<Rival> {
+    pub fn check_for_clones(&mut self, brings: Option<u64>, wait_max: Duration) -> Option<StateConflict> {
         let until = Instant::now() + wait_max;
         self.twins.begin_check();
-        self.rival_check = Some(RivalCheck { brings, rival: None, undecided: None });
+        self.clone_check = Some(CloneCheck { brings, conflict: None, undecided: None });
         loop {
             let now = Instant::now();
-            let undecided = self.rival_check.as_ref()?.undecided.as_ref();
+            let undecided = self.clone_check.as_ref()?.undecided.as_ref();
             let until = undecided.map_or(until, |undecided| undecided.until);
             if until <= now || self.is_checked() {
                 break;
@@ -68,7 +68,7 @@ impl Links {
         self.twins.end_check();
         let now = Instant::now();
         self.peers.iter_mut().for_each(|peer| peer.reset_backoff(now));
-        self.rival_check.take()?.rival
+        self.clone_check.take()?.conflict
     }
 
     /// The twins that this board keeps refusing, because their version cannot stay out by itself. Each comes
@@ -102,11 +102,11 @@ impl Links {
     }
 
     fn is_checked(&self) -> bool {
-        let Some(RivalCheck { rival, undecided, .. }) = &self.rival_check else { return true };
+        let Some(CloneCheck { conflict, undecided, .. }) = &self.clone_check else { return true };
         let is_asked = |contact: &Contact| {
             matches!((contact.stage, contact.origin), (Stage::Handshake(_), Origin::Dialled(_)))
         };
-        rival.is_some()
+        conflict.is_some()
             || undecided.as_ref().is_none_or(|undecided| self.has_left(undecided.address))
                 && self.peers.iter().all(|peer| peer.was_tried())
                 && !self.connections.values().any(is_asked)
@@ -120,21 +120,21 @@ impl Links {
 
     /// Notes what the handshake of a board with another id means for the check.
     fn note_in_check(&mut self, at: SocketAddr, other: &Handshake) {
-        if self.rival_check.is_none() || other.board == self.own.board {
+        if self.clone_check.is_none() || other.board == self.own.board {
             return;
         }
         let name = self.name_at(at);
-        let Some(check) = &mut self.rival_check else { return };
+        let Some(check) = &mut self.clone_check else { return };
         // A twin that has yielded connects under a random id.
         check.undecided.take_if(|undecided| undecided.address == at);
         if check.brings == Some(other.cluster) {
             let why = format!("{name} is still running with the state from which this one was copied");
-            check.rival.get_or_insert(Rival::Cluster { why });
+            check.conflict.get_or_insert(StateConflict::Cluster { why });
         }
     }
 
     fn await_decision(&mut self, now: Instant, address: SocketAddr) {
-        let Some(check) = &mut self.rival_check else { return };
+        let Some(check) = &mut self.clone_check else { return };
         check.undecided = Some(Undecided { address, until: now + DECISION_TIME_MAX });
         for peer in self.peers.iter_mut().filter(|peer| peer.addresses.contains(&address)) {
             peer.trouble = None;
@@ -171,8 +171,8 @@ impl Links {
         } else {
             format!("{name} knows another board that is running with a copy of this data directory")
         };
-        match &mut self.rival_check {
-            Some(check) => check.rival = Some(Rival::Twin { why }),
+        match &mut self.clone_check {
+            Some(check) => check.conflict = Some(StateConflict::Twin { why }),
             None => self.events.push_back(LinkEvent::ShutOut { why }),
         }
     }
