@@ -50,7 +50,7 @@ use programs::of_programs;
 use serde::Serialize;
 
 use crate::methods::only_skipping;
-use crate::problems::quoted;
+use crate::problems::in_backticks;
 use crate::sites::{self, Health};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
@@ -252,7 +252,7 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let behind = || status.functions().find(|function| function.lag_seconds.saturating_mul(1000) >= GRACE_MS);
     let retried = || status.functions().find(|it| it.ids_failing > 0 && it.num_backlog > 0);
     let skipping = || sites::of(status)?.into_iter().find(|site| site.health() == Health::Skipping);
-    let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref().map(quoted);
+    let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref().map(in_backticks);
     let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
     let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
     moving
@@ -271,7 +271,8 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
         })
         .or_else(|| only_skipping(status).map(|method| format!("a record that {method} does not skip")))
         .or_else(|| {
-            skipping().map(|site| format!("a record of the site {} that is not skipped", quoted(site.name)))
+            skipping()
+                .map(|site| format!("a record of the site {} that is not skipped", in_backticks(site.name)))
         })
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::wording::grouped;
 use fogfun_core::admin::{EndpointStatus, MethodStatus, Status};
 
-use crate::problems::{first_of, quoted};
+use crate::problems::{first_of, in_backticks};
 
 /// Describes each method that has skipped all its recent records, or all those of an id. That is no problem
 /// of the node: a button's method rightly skips all reports until the next press, and a lamp has no
@@ -23,7 +23,7 @@ pub fn describe_skips(status: &Status) -> Vec<String> {
         } else {
             let skipped =
                 || method.skipped_ids.iter().filter(|it| it.records >= MethodStatus::RECENT_RECORDS);
-            let ids: Vec<_> = skipped().map(|it| quoted(&it.id)).collect();
+            let ids: Vec<_> = skipped().map(|it| in_backticks(&it.id)).collect();
             let reason = skipped().next()?.reason.as_str();
             (format!("{recent} of {}", first_of(&ids, IDS_NAMED_MAX, ", ")), reason)
         };

@@ -41,7 +41,7 @@ impl Problem {
             add(Cause::QueueFilling, format!("has a queue that is {} % full", session.percent()));
         }
         if let Some(topic) = session.unreadable.first() {
-            add(Cause::Unreadable, format!("may not read its declared topic {}", quoted(topic)));
+            add(Cause::Unreadable, format!("may not read its declared topic {}", in_backticks(topic)));
         }
         if let Some(rival) = &session.rival {
             let text = || format!("two boards, at {} and {}", rival.holder_address, rival.address);
@@ -54,11 +54,14 @@ impl Problem {
         if let Some(topic) = &session.unrouted {
             add(
                 Cause::Unrouted,
-                format!("sends to {}, which no ingress and no subscriber takes", quoted(topic)),
+                format!("sends to {}, which no ingress and no subscriber takes", in_backticks(topic)),
             );
         }
         if let Some(topic) = &session.unwritable {
-            add(Cause::Unwritable, format!("sends to {}, which the access list refuses", quoted(topic)));
+            add(
+                Cause::Unwritable,
+                format!("sends to {}, which the access list refuses", in_backticks(topic)),
+            );
         }
         if let Some(refusal) = &session.refusal {
             add(Cause::LoginRefused, format!("cannot log in: {refusal}"));
@@ -83,9 +86,9 @@ impl Problem {
 
     /// `declared` is a client id that the pattern gives to the site.
     pub(crate) fn of_other_id(client: &ClientStatus, declared: &str) -> Self {
-        let id = quoted(&client.id);
+        let id = in_backticks(&client.id);
         let text = match client.address {
-            Some(_) => format!("connects as {id}, but `sites` declares {}", quoted(declared)),
+            Some(_) => format!("connects as {id}, but `sites` declares {}", in_backticks(declared)),
             None => format!("has {} queued for the undeclared id {id}", count(client.queued, "record")),
         };
         Self { cause: Cause::OtherId, text }
@@ -162,7 +165,7 @@ impl Cause {
 }
 
 /// Quotes a name or a topic that a client has chosen.
-pub(crate) fn quoted(text: &str) -> String {
+pub(crate) fn in_backticks(text: &str) -> String {
     format!("`{}`", text.escape_debug().take(QUOTED_CHARS_MAX).collect::<String>())
 }
 

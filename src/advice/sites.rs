@@ -10,7 +10,7 @@ use fogfun_core::admin::{ClientStatus, DeclaredStatus, MethodStatus, SiteReport,
 use serde_json::{Value, json};
 
 use crate::methods;
-use crate::problems::{Cause, Problem, first_of, quoted};
+use crate::problems::{Cause, Problem, first_of, in_backticks};
 
 #[derive(Debug, Default)]
 pub struct Site<'s> {
@@ -99,7 +99,7 @@ pub fn summary(sites: &[Site<'_>]) -> String {
             many => text += &format!(", {} {more}", grouped(many)),
         }
     }
-    let sick: Vec<_> = with(Health::Sick).map(|site| quoted(site.name)).collect();
+    let sick: Vec<_> = with(Health::Sick).map(|site| in_backticks(site.name)).collect();
     text + &first_of(&sick, NAMED_MAX, ", ")
 }
 

@@ -96,19 +96,19 @@ fn module(
     read: &dyn Fn(&Path) -> io::Result<String>,
 ) -> io::Result<String> {
     let call = deployment.call_seconds();
-    let url = quoted(url);
+    let url = json_string(url);
     let mut documents = Vec::new();
     for namespace in deployment.outline.namespaces.iter().map(String::as_str).chain([DOOR.namespace()]) {
         documents.push(format!(
             "kind: io.statefun.endpoints.v2/http\nspec:\n  functions: {}\n  urlPathTemplate: {url}\n  \
              maxNumBatchRequests: 100\n  transport:\n    type: io.statefun.transports.v1/async\n    \
              call: {call}s\n    pool_size: 16\n    payload_max_bytes: {PAYLOAD_BYTES_MAX}\n",
-            quoted(&format!("{namespace}/*"))
+            json_string(&format!("{namespace}/*"))
         ));
     }
     let head = |direction: &str, id: &str, cluster: &Cluster, first: &str| {
-        let id = quoted(id);
-        let address = quoted(&cluster.place());
+        let id = json_string(id);
+        let address = json_string(&cluster.place());
         let properties = properties(cluster, read)?;
         io::Result::Ok(format!(
             "kind: io.statefun.kafka.v1/{direction}\nspec:\n  id: {id}\n  address: {address}\n  \
@@ -174,12 +174,12 @@ fn reading(ingress: &Ingress, job: &str) -> String {
     };
     let mut text = format!(
         "  consumerGroupId: {}\n  autoOffsetResetPosition: {}\n  startupPosition: {{type: {start}}}\n  topics:\n",
-        quoted(ingress.group.as_deref().unwrap_or(job)),
+        json_string(ingress.group.as_deref().unwrap_or(job)),
         end(ingress.reset)
     );
     for topic in &ingress.topics {
         let name = &topic.name;
-        let targets = topic.targets.iter().map(|target| quoted(target.as_str()));
+        let targets = topic.targets.iter().map(|target| json_string(target.as_str()));
         let targets = targets.collect::<Vec<_>>().join(", ");
         text += &format!("    - {{topic: \"{name}\", valueType: {RECORD_OF}{name}, targets: [{targets}]}}\n");
     }
@@ -189,7 +189,7 @@ fn reading(ingress: &Ingress, job: &str) -> String {
 /// The properties with which Java's client logs in. They hold the contents of the files, so Flink needs none.
 fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> io::Result<String> {
     let mut text = String::new();
-    let mut set = |name: &str, value: &str| text += &format!("    - {name}: {}\n", quoted(value));
+    let mut set = |name: &str, value: &str| text += &format!("    - {name}: {}\n", json_string(value));
     let protocols = [["PLAINTEXT", "SSL"], ["SASL_PLAINTEXT", "SASL_SSL"]];
     set(
         "security.protocol",
@@ -201,8 +201,8 @@ fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> 
         let password =
             password.or(login.password.as_ref().map(|secret| secret.0.as_str())).unwrap_or_default();
         let module = if login.mechanism == Mechanism::Plain { "plain.Plain" } else { "scram.Scram" };
-        let user = quoted(&login.user);
-        let password = quoted(password);
+        let user = json_string(&login.user);
+        let password = json_string(password);
         set("sasl.mechanism", login.mechanism.name());
         set(
             "sasl.jaas.config",
@@ -228,7 +228,7 @@ fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> 
 }
 
 /// A string of JSON, which is one of YAML too.
-fn quoted(text: &str) -> String {
+fn json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 

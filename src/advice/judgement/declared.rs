@@ -4,7 +4,7 @@ use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{ClientStatus, ListenerStatus, LostResult};
 
 use super::{AlarmKind, Need, Status};
-use crate::problems::{Cause, Problem, first_of, quoted};
+use crate::problems::{Cause, Problem, first_of, in_backticks};
 use crate::sites;
 
 pub(super) fn of_sites(status: &Status) -> Vec<Need> {
@@ -26,7 +26,7 @@ pub(super) fn of_sites(status: &Status) -> Vec<Need> {
 pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Need> {
     let describe = |lost: &LostResult| {
         let age_ms = now_ms.saturating_sub(lost.at_ms);
-        (age_ms <= LOST_SHOWN_MS).then(|| format!("{} ({} ago)", quoted(&lost.topic), duration(age_ms)))
+        (age_ms <= LOST_SHOWN_MS).then(|| format!("{} ({} ago)", in_backticks(&lost.topic), duration(age_ms)))
     };
     let lost = &listener.sites.as_ref()?.lost_results;
     let topics: Vec<_> = lost.iter().filter_map(describe).take(DESCRIBED_MAX).collect();
@@ -50,8 +50,8 @@ pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Need> {
     let is_of_site =
         |client: &ClientStatus| listener.declared.iter().any(|it| it.is_site && it.user == client.user);
     let name = |client: &ClientStatus| match client.queued {
-        0 => quoted(&client.id),
-        queued => format!("{} ({queued} queued)", quoted(&client.id)),
+        0 => in_backticks(&client.id),
+        queued => format!("{} ({queued} queued)", in_backticks(&client.id)),
     };
     let names: Vec<_> = listener.undeclared.iter().filter(|client| !is_of_site(client)).map(name).collect();
     if names.is_empty() {
@@ -73,7 +73,7 @@ fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<Problem>)>) -> Vec<Need> {
     let need = |cause: Cause| {
         let describe = |(name, problems): &(&str, Vec<Problem>)| {
             let problem = problems.iter().find(|problem| problem.cause == cause)?;
-            Some(format!("{} {}", quoted(name), problem.text))
+            Some(format!("{} {}", in_backticks(name), problem.text))
         };
         let texts: Vec<_> = subjects.iter().filter_map(describe).collect();
         Need::new(

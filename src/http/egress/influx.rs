@@ -100,12 +100,12 @@ fn push_tag(key: &str, value: &Value, line: &mut String) -> Result<(), String> {
 
 fn push_field(key: &str, value: &Value, line: &mut String) -> Result<(), String> {
     if key.contains('"') {
-        return Err(format!("the key of the field {} has a quotation mark", quoted(key)));
+        return Err(format!("the key of the field {} has a quotation mark", excerpt_in_backticks(key)));
     }
     push_key(key, line)?;
     match value {
         Value::String(text) if text.contains('\n') => {
-            return Err(format!("the field {} has a line break", quoted(key)));
+            return Err(format!("the field {} has a line break", excerpt_in_backticks(key)));
         }
         Value::String(text) => {
             line.push('"');
@@ -140,7 +140,7 @@ fn push_name(what: &str, name: &str, escaped: &[char], line: &mut String) -> Res
         push_escaped(name, escaped, line);
         return Ok(());
     };
-    Err(format!("{what} {} {fault}", quoted(name)))
+    Err(format!("{what} {} {fault}", excerpt_in_backticks(name)))
 }
 
 fn push_escaped(text: &str, escaped: &[char], line: &mut String) {
@@ -162,7 +162,7 @@ fn nanoseconds(time: &Value) -> Result<i64, String> {
         },
         _ => time.as_f64().map(seconds_to_ns),
     };
-    let text = || quoted(&time.as_str().map_or_else(|| time.to_string(), str::to_owned));
+    let text = || excerpt_in_backticks(&time.as_str().map_or_else(|| time.to_string(), str::to_owned));
     let nanoseconds = nanoseconds.ok_or_else(|| {
         format!("the time {} is neither Unix seconds nor text with an offset, such as `2026-01-01T12:00:00+01:00`", text())
     })?;
@@ -171,10 +171,13 @@ fn nanoseconds(time: &Value) -> Result<i64, String> {
 }
 
 fn nested(what: &str, key: &str) -> String {
-    format!("the {what} {} is a list or an object, and not a number, a string or a bool", quoted(key))
+    format!(
+        "the {what} {} is a list or an object, and not a number, a string or a bool",
+        excerpt_in_backticks(key)
+    )
 }
 
-fn quoted(text: &str) -> String {
+fn excerpt_in_backticks(text: &str) -> String {
     format!("`{}`", text[..text.floor_char_boundary(QUOTED_BYTES_MAX)].escape_debug())
 }
 

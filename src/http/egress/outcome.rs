@@ -95,7 +95,7 @@ impl Outcome {
         }
         let headers = response.headers();
         let location = if status.is_redirection() { header(headers, &LOCATION) } else { None };
-        let text = quoted(response, &body, mask);
+        let text = describe_response(response, &body, mask);
         let is_listed = meaning.refused.contains(status);
         let (cause, text) = match (status.as_u16(), location) {
             _ if is_listed => (Cause::Listed, text),
@@ -133,7 +133,7 @@ impl Outcome {
             failure.may_have_effect = false;
         } else if response.status().is_redirection() && failure.cause != Cause::Listed {
             failure.cause = Cause::Refused;
-            failure.text = format!("{}. {QUESTION_NOT_FOLLOWED}", quoted(response, b"", mask));
+            failure.text = format!("{}. {QUESTION_NOT_FOLLOWED}", describe_response(response, b"", mask));
         }
         Self::Failed(failure)
     }
@@ -227,7 +227,7 @@ impl Cause {
 }
 
 /// Tells the status, and the target of a redirect or else the beginning of the body.
-fn quoted(response: &Response<Bytes>, body: &[u8], mask: &Mask) -> String {
+fn describe_response(response: &Response<Bytes>, body: &[u8], mask: &Mask) -> String {
     let status = response.status();
     let detail = match header(response.headers(), &LOCATION) {
         // A query may carry a secret of the server, such as a signed login.
