@@ -237,7 +237,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     }
     print(&format!("valid: {name}"));
     print_contents(&application);
-    for obstacle in &application.flink_obstacles {
+    for obstacle in &application.flink_incompatibilities {
         print(&format!("It cannot move to Flink: {obstacle}"));
     }
     print_next_ticks(&application);

@@ -65,7 +65,7 @@ pub struct Outline {
     /// The namespaces of all functions.
     pub namespaces: Vec<String>,
     /// Why the application cannot run on Flink.
-    pub obstacles: Vec<String>,
+    pub incompatibilities: Vec<String>,
 }
 
 /// An application as it runs on Flink.
@@ -83,9 +83,9 @@ pub struct Deployment {
 
 /// All that keeps an application from running on Flink.
 #[derive(Debug, thiserror::Error)]
-#[error("The application cannot run on Flink:\n- {}", obstacles.join("\n- "))]
+#[error("The application cannot run on Flink:\n- {}", incompatibilities.join("\n- "))]
 pub struct UnfitForFlink {
-    pub obstacles: Vec<String>,
+    pub incompatibilities: Vec<String>,
 }
 
 /// Where records enter and leave.

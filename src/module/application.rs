@@ -26,9 +26,9 @@ mod bind;
 mod dry_run;
 #[cfg(feature = "flink")]
 mod flink;
+mod flink_compatibility;
 mod handlers;
 mod objects;
-mod obstacles;
 mod wiring;
 
 pub use objects::{BuiltIn, Objects};
@@ -150,7 +150,7 @@ pub struct Application {
     /// Whether this is a dry run, in which no result leaves the node.
     pub is_dry: bool,
     /// Why an application with a gateway cannot move to Flink.
-    pub flink_obstacles: Vec<String>,
+    pub flink_incompatibilities: Vec<String>,
 }
 
 impl Deref for Application {

@@ -326,7 +326,7 @@ fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<F
 /// Names what Flink cannot run of a module with its document. Only a running node says if it has moved.
 fn for_flink(specification: &Specification, status: &Status) -> Vec<Finding> {
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
-    let obstacles = specification.gateway.iter().flat_map(|_| specification.obstacles_in_documents());
+    let obstacles = specification.gateway.iter().flat_map(|_| specification.incompatibilities_in_documents());
     let finding = |text| match has_left {
         true => Finding::fail("flink", text, "the node has moved, and does not start with this module"),
         false => Finding::warn("flink", text, "a move is refused, and a moved node does not start with this"),

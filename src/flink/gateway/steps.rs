@@ -183,8 +183,8 @@ impl Move {
         self.trouble = None;
         self.enter(now, Step::Check);
         let config = Arc::clone(&self.config);
-        self.progress.findings.clone_from(&config.outline.obstacles);
-        self.step.is_refused = !config.outline.obstacles.is_empty();
+        self.progress.findings.clone_from(&config.outline.incompatibilities);
+        self.step.is_refused = !config.outline.incompatibilities.is_empty();
         for function_type in &config.outline.functions {
             self.send_states(
                 now,

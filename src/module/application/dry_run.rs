@@ -27,7 +27,7 @@ impl Application {
         module.listener = None;
         module.metrics = None;
         module.gateway = None;
-        self.flink_obstacles.clear();
+        self.flink_incompatibilities.clear();
         self.egresses = self.connectors_of(Direction::Out);
         self.is_dry = true;
         Ok(())

@@ -22,15 +22,15 @@ impl Application {
         let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
             Some((_, flink)) => (flink.name.clone(), Edge::Node(flink)),
             None => {
-                outline.obstacles.extend(self.needs_of_node());
+                outline.incompatibilities.extend(self.needs_of_node());
                 let kafka: Vec<Arc<KafkaConfig>> = self.of_kind().into_iter().map(|(_, it)| it).collect();
                 let first = kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
                 let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
                 (name, Edge::Kafka(kafka))
             }
         };
-        if !outline.obstacles.is_empty() {
-            return Err(UnfitForFlink { obstacles: outline.obstacles });
+        if !outline.incompatibilities.is_empty() {
+            return Err(UnfitForFlink { incompatibilities: outline.incompatibilities });
         }
         let board = BoardProfile::default();
         let retry = RetryPolicy {
@@ -54,7 +54,7 @@ impl Application {
             return;
         };
         let outline = self.outline();
-        self.flink_obstacles.clone_from(&outline.obstacles);
+        self.flink_incompatibilities.clone_from(&outline.incompatibilities);
         Arc::make_mut(&mut gateway.config).outline = outline;
         self.specification.gateway = Some(gateway.erase());
     }
@@ -81,19 +81,20 @@ impl Application {
             names.iter().fold(0, |hash, name| hash ^ xxh3_64_with_seed(name.as_bytes(), seed))
         };
         let fingerprint = names.iter().zip(0..).map(hash).fold(0, |all, hash| all ^ hash);
-        Outline { fingerprint, functions, namespaces, obstacles: self.obstacles() }
+        Outline { fingerprint, functions, namespaces, incompatibilities: self.incompatibilities() }
     }
 
-    fn obstacles(&self) -> Vec<String> {
-        let mut obstacles = self.obstacles_in_documents();
+    fn incompatibilities(&self) -> Vec<String> {
+        let mut incompatibilities = self.incompatibilities_in_documents();
         // Flink names a state after its function, with a dot for the slash.
         let dotted: Vec<_> = self.functions.keys().map(|name| name.as_str().replace('/', ".")).collect();
         for (position, name) in dotted.iter().enumerate() {
             if dotted[..position].contains(name) {
-                obstacles.push(format!("two functions would share the state of `{name}`: rename one"));
+                incompatibilities
+                    .push(format!("two functions would share the state of `{name}`: rename one"));
             }
         }
-        obstacles
+        incompatibilities
     }
 
     /// Names what only a node can run.

@@ -85,7 +85,7 @@ impl Wiring for Application {
     }
 
     fn why_not_on_flink(&self) -> Option<&String> {
-        self.flink_obstacles.first()
+        self.flink_incompatibilities.first()
     }
 
     fn endpoint(&self, index: EndpointIndex) -> Option<Arc<EndpointConfig>> {

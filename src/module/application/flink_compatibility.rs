@@ -7,10 +7,10 @@ use crate::Specification;
 
 impl Specification {
     /// Names what Flink cannot run, as far as module.yaml alone shows it.
-    pub fn obstacles_in_documents(&self) -> Vec<String> {
-        let mut obstacles = Vec::new();
+    pub fn incompatibilities_in_documents(&self) -> Vec<String> {
+        let mut incompatibilities = Vec::new();
         for (_, config) in self.of_kind::<SchedulesConfig>() {
-            obstacles
+            incompatibilities
                 .extend(config.schedules.iter().filter(|schedule| schedule.id.is_none()).map(|schedule| {
                 let name = &schedule.name;
                 format!(
@@ -23,10 +23,10 @@ impl Specification {
                 Served::Function(name) => name.to_string(),
                 Served::Namespace(name) => format!("{name}/*"),
             };
-            obstacles.push(format!(
+            incompatibilities.push(format!(
                 "the endpoint of {name} has `onFailure: block`, which would stop the whole job"
             ));
         }
-        obstacles
+        incompatibilities
     }
 }
