@@ -8,7 +8,7 @@
 
 use fogfun_core::admin::{AlarmKind, Status};
 
-use super::judgement::{Judgement, Need};
+use super::judgement::{Judgement, Problem};
 
 /// Checks a node that serves, or is a board of a cluster. A degraded node passes.
 pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> {
@@ -22,16 +22,16 @@ pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> 
             return Err(FailedCheck::Hangs(program.program.clone()));
         }
     }
-    let counts = |need: &&Need| match need.kind {
+    let counts = |problem: &&Problem| match problem.kind {
         // A restart ends neither of these stalls.
         AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted => false,
         // The messages of a failing function fill the node sooner or later, and a restart keeps them.
         AlarmKind::NothingComesIn | AlarmKind::DeadLetter if is_broker => false,
         // The node itself replaces a program that answers nothing.
         kind if kind.is_of_remote_functions() => false,
-        _ => need.halts,
+        _ => problem.halts,
     };
-    match judgement.needs.iter().find(counts) {
+    match judgement.problems.iter().find(counts) {
         Some(stall) if status.node.serving => Err(FailedCheck::Stalled(stall.text.clone())),
         _ => Ok(()),
     }

@@ -50,7 +50,7 @@ use programs::of_programs;
 use serde::Serialize;
 
 use crate::methods::only_skipping;
-use crate::problems::in_backticks;
+use crate::session_problems::in_backticks;
 use crate::sites::{self, Health};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
@@ -58,18 +58,19 @@ pub struct Judgement {
     /// The answer in one sentence, without a full stop.
     pub headline: String,
     /// The problems that need the operator. Those that halt the node come first.
-    pub needs: Vec<Need>,
+    #[serde(rename = "needs")]
+    pub problems: Vec<Problem>,
 }
 
 impl Judgement {
     /// Whether input does not get in, or results do not get out, until a problem is fixed.
     pub fn is_stalled(&self) -> bool {
-        self.needs.iter().any(|need| need.halts)
+        self.problems.iter().any(|problem| problem.halts)
     }
 }
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
-pub struct Need {
+pub struct Problem {
     pub kind: AlarmKind,
     /// Whether input does not get in, or results do not get out, until the problem is fixed.
     pub halts: bool,
@@ -88,7 +89,7 @@ pub struct Need {
     pub connector: Option<String>,
 }
 
-impl Need {
+impl Problem {
     fn new(kind: AlarmKind, text: String, advice: &'static str) -> Self {
         Self { kind, text, advice, halts: false, since_ms: None, link: None, command: None, connector: None }
     }
@@ -135,67 +136,66 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     let clock = Clock::of(node, wall_ms);
     let alone = ClusterStatus::default();
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
-    let mut needs = of_faults(cluster, &node.platform);
+    let mut problems = of_faults(cluster, &node.platform);
     // Avoids reporting a storage fault twice.
     let has_own_faults = has_own(cluster);
-    // A gap has a need of its own.
+    // A gap has a problem of its own.
     let is_gap = status.gap().is_some_and(|text| node.degraded.as_ref() == Some(text));
-    needs.extend(
-        of_storage(node)
-            .into_iter()
-            .filter(|need| !is_gap || need.kind != AlarmKind::Degraded)
-            .filter(|need| !has_own_faults || !matches!(need.kind, AlarmKind::Latched | AlarmKind::Degraded)),
+    problems.extend(
+        of_storage(node).into_iter().filter(|problem| !is_gap || problem.kind != AlarmKind::Degraded).filter(
+            |problem| !has_own_faults || !matches!(problem.kind, AlarmKind::Latched | AlarmKind::Degraded),
+        ),
     );
-    needs.extend(brokers::of_gaps(status));
-    needs.extend(damage::of_stopped_groups(status));
-    needs.extend(boards::of_refused(cluster));
-    needs.extend(boards::of_twins(cluster));
-    needs.extend(boards::of_takeovers(cluster));
-    needs.extend(boards::of_stuck(cluster));
-    needs.extend(of_other_number(cluster).or_else(|| of_boards(cluster, &node.platform)));
-    needs.extend(of_snapshots(node.snapshots.as_ref(), wall_ms));
-    needs.extend(helpers::of_helpers(node));
-    needs.extend(of_certificates(node, wall_ms));
+    problems.extend(brokers::of_gaps(status));
+    problems.extend(damage::of_stopped_groups(status));
+    problems.extend(boards::of_refused(cluster));
+    problems.extend(boards::of_twins(cluster));
+    problems.extend(boards::of_takeovers(cluster));
+    problems.extend(boards::of_stuck(cluster));
+    problems.extend(of_other_number(cluster).or_else(|| of_boards(cluster, &node.platform)));
+    problems.extend(of_snapshots(node.snapshots.as_ref(), wall_ms));
+    problems.extend(helpers::of_helpers(node));
+    problems.extend(of_certificates(node, wall_ms));
     if node.serving {
-        needs.extend(of_intake(status, &clock));
-        needs.extend(of_brokers(status, &clock));
-        needs.extend(flink::of_flink(status, &clock));
-        needs.extend(of_subscriptions(status));
-        needs.extend(schedules::of_schedules(status));
-        needs.extend(of_problems(status, &clock));
-        needs.extend(status.connectors().filter_map(backlogs::of_backlog));
-        needs.extend(listener::of_listener(status));
-        needs.extend(former::of_former_sessions(node));
-        needs.extend(former::of_removed_egresses(status));
+        problems.extend(of_intake(status, &clock));
+        problems.extend(of_brokers(status, &clock));
+        problems.extend(flink::of_flink(status, &clock));
+        problems.extend(of_subscriptions(status));
+        problems.extend(schedules::of_schedules(status));
+        problems.extend(of_problems(status, &clock));
+        problems.extend(status.connectors().filter_map(backlogs::of_backlog));
+        problems.extend(listener::of_listener(status));
+        problems.extend(former::of_former_sessions(node));
+        problems.extend(former::of_removed_egresses(status));
         let stalls = stalls::find(status, &clock);
-        needs.extend(of_endpoints(status, &clock, &stalls));
-        needs.extend(programs::of_stalls(node, &clock, &stalls));
-        needs.extend(of_programs(node, &stalls));
-        needs.extend(programs::of_replicas(node));
-        needs.extend(programs::of_refused_call(status));
-        needs.extend(of_failing(status, &clock));
-        needs.extend(questions::of_questions(status, &clock));
+        problems.extend(of_endpoints(status, &clock, &stalls));
+        problems.extend(programs::of_stalls(node, &clock, &stalls));
+        problems.extend(of_programs(node, &stalls));
+        problems.extend(programs::of_replicas(node));
+        problems.extend(programs::of_refused_call(status));
+        problems.extend(of_failing(status, &clock));
+        problems.extend(questions::of_questions(status, &clock));
     }
-    needs.extend(obstacles::of_obstacles(cluster, &needs));
-    needs.extend(obstacles::of_other_code(cluster, &node.platform));
-    needs.extend(listener::of_other_users(cluster));
-    needs.extend(listener::of_relays(cluster));
-    needs.extend(of_dead_letters(status, &clock));
-    needs.extend(of_unbound(status));
-    needs.extend(of_too_large(status));
-    needs.extend(states::of_states(status));
+    problems.extend(obstacles::of_obstacles(cluster, &problems));
+    problems.extend(obstacles::of_other_code(cluster, &node.platform));
+    problems.extend(listener::of_other_users(cluster));
+    problems.extend(listener::of_relays(cluster));
+    problems.extend(of_dead_letters(status, &clock));
+    problems.extend(of_unbound(status));
+    problems.extend(of_too_large(status));
+    problems.extend(states::of_states(status));
     if node.serving {
-        needs.extend(progress::of_progress(status, &clock, &needs));
-        needs.extend(declared::of_sites(status));
-        needs.extend(symptoms::of_symptoms(status, &clock, &needs));
+        problems.extend(progress::of_progress(status, &clock, &problems));
+        problems.extend(declared::of_sites(status));
+        problems.extend(symptoms::of_symptoms(status, &clock, &problems));
     }
-    listener::mention_qos_0(status, &mut needs);
-    let (mut needs, others): (Vec<_>, Vec<_>) = needs.into_iter().partition(|need| need.halts);
-    needs.extend(others);
-    Judgement { headline: headline(status, cluster, &needs, &clock), needs }
+    listener::mention_qos_0(status, &mut problems);
+    let (mut problems, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(|problem| problem.halts);
+    problems.extend(others);
+    Judgement { headline: headline(status, cluster, &problems, &clock), problems }
 }
 
-fn headline(status: &Status, cluster: &ClusterStatus, needs: &[Need], clock: &Clock) -> String {
+fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], clock: &Clock) -> String {
     let node = &status.node;
     let serves = cluster.serves.as_deref().filter(|name| *name != THIS_BOARD);
     let (idle, but) = match serves {
@@ -211,7 +211,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, needs: &[Need], clock: &Cl
     let is_new = node.control.as_ref().is_some_and(|control| control.epoch_committed == 0)
         && status.listener().is_none_or(|listener| listener.received == 0);
     let holds_timers = status.workers.iter().any(|worker| worker.timers_held);
-    let summary = match needs.len() {
+    let summary = match problems.len() {
         0 if !node.serving => return idle,
         0 if holds_timers => return "Running, but timers are held until the node has caught up".to_owned(),
         0 if is_new => {
@@ -221,7 +221,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, needs: &[Need], clock: &Cl
             return awaited(status, clock)
                 .map_or_else(|| "All is well".to_owned(), |what| format!("Running, and waiting for {what}"));
         }
-        _ if needs.iter().all(Need::is_of_update) => {
+        _ if problems.iter().all(Problem::is_of_update) => {
             "the boards differ, as they do during an update".to_owned()
         }
         1 => "one thing needs you".to_owned(),
@@ -231,7 +231,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, needs: &[Need], clock: &Cl
         }
     };
     let summary = if holds_timers { format!("{summary}, and timers are held") } else { summary };
-    match needs.first() {
+    match problems.first() {
         Some(first) if first.halts => format!("Stalled: {summary}"),
         _ if !node.serving => format!("{idle}, {but} {summary}"),
         _ => format!("Running, but {summary}"),
@@ -276,43 +276,43 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
         })
 }
 
-fn of_storage(node: &HostStatus) -> Vec<Need> {
-    let mut needs = Vec::new();
+fn of_storage(node: &HostStatus) -> Vec<Problem> {
+    let mut problems = Vec::new();
     let control = node.control.as_ref();
     if let Some(why) = node.write_blocked() {
         let text = format!("Cannot write to storage: {}", short(why));
         let advice = "Check whether the disk is full, read-only or broken. The node retries. Meanwhile brokers or devices must keep their messages; those with QoS 0 may be lost.";
-        needs.push(Need {
+        problems.push(Problem {
             command: kernel_log(&node.platform),
-            ..Need::new(AlarmKind::Latched, text, advice).halting()
+            ..Problem::new(AlarmKind::Latched, text, advice).halting()
         });
     }
     let is_full = control.is_some_and(|control| control.log_full);
     if let Some(why) = control.and_then(|control| control.not_folded.as_ref()) {
         let text = format!("The log keeps growing, because it cannot be compacted: {why}");
         let advice = "Nothing is lost, but the node stops accepting messages when the log is full.";
-        needs.push(Need {
+        problems.push(Problem {
             halts: is_full,
-            ..Need::new(AlarmKind::NotFolded, text, advice).with_command("fogfun doctor")
+            ..Problem::new(AlarmKind::NotFolded, text, advice).with_command("fogfun doctor")
         });
     } else if is_full {
         let text = "Storage cannot keep up with incoming messages".to_owned();
         let advice = "The node resumes by itself. If this happens often, use a faster SD card or an SSD.";
-        needs.push(Need::new(AlarmKind::LogFull, text, advice).halting().with_command("fogfun doctor"));
+        problems.push(Problem::new(AlarmKind::LogFull, text, advice).halting().with_command("fogfun doctor"));
     }
-    if let Some(need) = faults::of_own_damage(node) {
-        needs.push(need);
+    if let Some(problem) = faults::of_own_damage(node) {
+        problems.push(problem);
     } else if let Some(lost) = &node.degraded {
         let text = format!("Storage has lost data: {}", short(lost));
         let advice = "Check your data and replace the disk. Then restore a snapshot, or accept the loss.";
-        needs.push(Need::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept"));
+        problems.push(Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept"));
     }
-    needs
+    problems
 }
 
-fn of_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Need> {
+fn of_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Problem> {
     let warnings = node.certificates.iter().filter_map(move |certificate| certificate.warning(wall_ms));
-    warnings.map(|text| Need::new(AlarmKind::CertificateExpires, text, CertificateStatus::ADVICE))
+    warnings.map(|text| Problem::new(AlarmKind::CertificateExpires, text, CertificateStatus::ADVICE))
 }
 
 /// The command that shows the errors of a disk. An image has none.
@@ -321,7 +321,7 @@ fn kernel_log(platform: &Platform) -> Option<String> {
 }
 
 /// Judges scheduled snapshots by their age too, because one that hangs reports no error.
-fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Need> {
+fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Problem> {
     let &SnapshotsStatus { every_ms, age_ms, ref error } = snapshots?;
     let error = error.as_deref().unwrap_or_default();
     let is_late = age_ms > every_ms.saturating_mul(2).saturating_add(SNAPSHOT_LASTS_MS);
@@ -330,14 +330,14 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Nee
         "Check that the destination is reachable and has free space. The node keeps running, and retries.";
     let since_ms = Some(wall_ms.saturating_sub(age_ms));
     (is_late || !error.is_empty())
-        .then(|| Need { since_ms, ..Need::new(AlarmKind::SnapshotFailed, text, advice) })
+        .then(|| Problem { since_ms, ..Problem::new(AlarmKind::SnapshotFailed, text, advice) })
 }
 
-/// Returns one need per group of dead letters, summed over the workers.
-fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Need> {
+/// Returns one problem per group of dead letters, summed over the workers.
+fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
-    // A site may send records that no method wants. It has a need of its own if it sends only those.
+    // A site may send records that no method wants. It has a problem of its own if it sends only those.
     for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;
@@ -353,7 +353,7 @@ fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Need> {
 }
 
 /// `kind` is empty for a function's dead letters.
-fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> Need {
+fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> Problem {
     let is_function = kind.is_empty();
     let newest = group.newest.as_ref();
     let messages = if group.letters == 1 { "message" } else { "messages" };
@@ -385,7 +385,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> N
     } else {
         (format!("--id {of} --reason {kind}"), "letters".to_owned())
     };
-    Need {
+    Problem {
         kind: AlarmKind::DeadLetter,
         halts,
         text: followed_by(summary, &reason),
@@ -558,7 +558,7 @@ mod tests {
     }
 
     fn texts(judgement: &Judgement) -> Vec<&str> {
-        judgement.needs.iter().map(|need| &need.text[..]).collect()
+        judgement.problems.iter().map(|problem| &problem.text[..]).collect()
     }
 
     #[test]
@@ -566,7 +566,7 @@ mod tests {
         let well =
             WorkerStatus { connectors: vec![connector("a/in", "connected", None)], ..Default::default() };
         let judgement = judged(NodeStatus::default(), vec![well]);
-        assert_eq!(judgement, Judgement { headline: "All is well".to_owned(), needs: Vec::new() });
+        assert_eq!(judgement, Judgement { headline: "All is well".to_owned(), problems: Vec::new() });
         let new = json!({ "node": { "serving": true, "control": NodeStatus::default() } });
         assert_eq!(judge(&new.into(), 0).headline, "Running, and waiting for a first message");
         assert_eq!(judge(&Status::default(), 0).headline, "The node is starting or stopping");
@@ -581,7 +581,7 @@ mod tests {
                 vec![WorkerStatus { connectors: connectors.into(), ..Default::default() }],
             )
         };
-        assert_eq!(away(999_000).needs, []);
+        assert_eq!(away(999_000).problems, []);
         assert_eq!(away(999_000).headline, "Running, and waiting for a connection to attic:1883");
         let judgement = away(940_000);
         assert_eq!(judgement.headline, "Running, but one thing needs you");
@@ -589,7 +589,7 @@ mod tests {
             texts(&judgement),
             ["There is no connection to the broker attic:1883: Connection refused"]
         );
-        assert_eq!(judgement.needs[0].since_ms, Some(WALL_MS - 60_000));
+        assert_eq!(judgement.problems[0].since_ms, Some(WALL_MS - 60_000));
     }
 
     #[test]
@@ -623,7 +623,7 @@ mod tests {
         };
         assert_eq!(behind(4).headline, "All is well");
         assert_eq!(behind(5).headline, "Running, and waiting for a/f to catch up");
-        assert_eq!(behind(250).needs, [], "a backlog may be draining");
+        assert_eq!(behind(250).problems, [], "a backlog may be draining");
     }
 
     #[test]
@@ -646,14 +646,14 @@ mod tests {
                 "The broker attic:1883 does not let a/doors subscribe to home/+/door"
             ]
         );
-        assert!(judgement.needs[0].advice.starts_with("Check the user name and password."));
+        assert!(judgement.problems[0].advice.starts_with("Check the user name and password."));
     }
 
     #[test]
     fn the_advice_for_a_broker_follows_the_kind_of_its_error_and_not_the_wording() {
         let advice = |connector| {
             let worker = WorkerStatus { connectors: vec![connector], ..Default::default() };
-            judged(NodeStatus::default(), vec![worker]).needs[0].advice
+            judged(NodeStatus::default(), vec![worker]).problems[0].advice
         };
         let away = connector("a/in", "waiting", Some(0));
         assert!(advice(ConnectorStatus { has_tls_failed: true, ..away.clone() }).contains("certificate"));
@@ -684,7 +684,7 @@ mod tests {
                 "7 messages of a/in are set aside: home/attic: `y` is no number"
             ]
         );
-        let [bill, readings] = &judgement.needs[..] else { panic!("{judgement:?}") };
+        let [bill, readings] = &judgement.problems[..] else { panic!("{judgement:?}") };
         assert_eq!(bill.link.as_deref(), Some("why/a/bill/a%20b%2Fc"));
         assert_eq!(bill.command.as_deref(), Some("fogfun dlq list --type a/bill"));
         assert_eq!(readings.command.as_deref(), Some("fogfun dlq list --id a/in --reason not-number"));
@@ -696,7 +696,7 @@ mod tests {
         let reason = "the reading of 08:00 is late, and no retry can count it: `w` has closed the window";
         let dead_letter_piles = vec![group("a/f", "", 1, reason, 5_000)];
         let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
-        let advice = judged(NodeStatus::default(), vec![worker]).needs[0].advice;
+        let advice = judged(NodeStatus::default(), vec![worker]).problems[0].advice;
         assert!(advice.ends_with("drop the messages if they are bad or late."), "{advice}");
     }
 
@@ -704,7 +704,7 @@ mod tests {
     fn only_a_machine_is_sent_to_its_journal() {
         let command = |platform: &str| {
             let node = json!({ "platform": platform, "control": { "latched": "no space" } });
-            judge(&json!({ "node": node }).into(), 0).needs.remove(0).command
+            judge(&json!({ "node": node }).into(), 0).problems.remove(0).command
         };
         assert_eq!(command("machine").as_deref(), Some("journalctl -k"));
         assert_eq!([command("container"), command("pod")], [None, None]);
@@ -715,7 +715,7 @@ mod tests {
         let text = |reason: &str| {
             let dead_letter_piles = vec![group("a/f", "", 1, reason, 5_000)];
             let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
-            judged(NodeStatus::default(), vec![worker]).needs.remove(0).text
+            judged(NodeStatus::default(), vec![worker]).problems.remove(0).text
         };
         let remedy = "; if its struct has changed, use serde's `default` or `alias`, or name the earlier form in `json_value!`";
         let long = format!("state `s`: {}{remedy}", "ü".repeat(150));
@@ -735,7 +735,7 @@ mod tests {
     fn snapshots_that_fail_or_never_end_are_told() {
         let of = |age_ms: u64, error: Option<&str>| {
             let snapshots = json!({ "every_ms": 3_600_000, "age_ms": age_ms, "error": error });
-            judge(&json!({ "node": { "snapshots": snapshots } }).into(), WALL_MS).needs
+            judge(&json!({ "node": { "snapshots": snapshots } }).into(), WALL_MS).problems
         };
         assert_eq!(of(7_000_000, None), []);
         assert_eq!(of(8_000_000, None)[0].since_ms, Some(WALL_MS - 8_000_000));
@@ -773,8 +773,8 @@ mod tests {
         };
         let judgement = judged(NodeStatus::default(), vec![worker]);
         assert_eq!(judgement.headline, "Stalled: three things need you");
-        assert_eq!(judgement.needs[0].kind, "dead-letter");
-        assert_eq!(judgement.needs[1].text, "Functions do not answer: refused: no (at http://b/f)");
+        assert_eq!(judgement.problems[0].kind, "dead-letter");
+        assert_eq!(judgement.problems[1].text, "Functions do not answer: refused: no (at http://b/f)");
         let write_blocked = NodeStatus { write_blocked: Some("no space".to_owned()), ..Default::default() };
         assert_eq!(judged(write_blocked, Vec::new()).headline, "Stalled: one thing needs you");
     }
@@ -791,8 +791,8 @@ mod tests {
         };
         assert_eq!(after(999_500).headline, "All is well");
         assert_eq!(after(999_000).headline, "Running, and waiting for an answer from `f.py`");
-        assert_eq!(after(991_000).needs, []);
-        assert_eq!(after(990_000).needs[0].kind, "endpoint-slow");
+        assert_eq!(after(991_000).problems, []);
+        assert_eq!(after(990_000).problems[0].kind, "endpoint-slow");
         assert_eq!(texts(&after(990_000)), ["a/f/x has not answered a call yet (at `f.py`)"]);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::wording::grouped;
 use fogfun_core::admin::{EndpointStatus, MethodStatus, Status};
 
-use crate::problems::{first_of, in_backticks};
+use crate::session_problems::{first_of, in_backticks};
 
 /// Describes each method that has skipped all its recent records, or all those of an id. That is no problem
 /// of the node: a button's method rightly skips all reports until the next press, and a lamp has no

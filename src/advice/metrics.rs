@@ -549,7 +549,7 @@ mod tests {
     fn latched_is_set_whenever_status_reports_it() {
         for part in ["control", "store", "cluster"] {
             let status = json!({ "node": { part: { "latched": "no space" } } }).into();
-            assert_eq!(crate::judgement::judge(&status, 0).needs[0].kind, "latched");
+            assert_eq!(crate::judgement::judge(&status, 0).problems[0].kind, "latched");
             assert!(page(&status, &HostSensors::default()).contains("\nfogfun_latched 1\n"), "{part}");
         }
     }

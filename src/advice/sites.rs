@@ -10,13 +10,13 @@ use fogfun_core::admin::{ClientStatus, DeclaredStatus, MethodStatus, SiteReport,
 use serde_json::{Value, json};
 
 use crate::methods;
-use crate::problems::{Cause, Problem, first_of, in_backticks};
+use crate::session_problems::{Cause, SessionProblem, first_of, in_backticks};
 
 #[derive(Debug, Default)]
 pub struct Site<'s> {
     pub name: &'s str,
     /// The worst comes first.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<SessionProblem>,
     pub is_connected: bool,
     /// For how long the site has not been connected; `None` also if it has no session.
     pub away_ms: Option<u64>,
@@ -71,7 +71,7 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
         }
         // The listener lists these by name.
         if let Ok(at) = hub.left_out.binary_search_by(|it| it.user.as_str().cmp(name)) {
-            site.add(Problem::of_left_out(&hub.left_out[at].why));
+            site.add(SessionProblem::of_left_out(&hub.left_out[at].why));
         }
         sites.push(site);
     }
@@ -175,35 +175,37 @@ impl<'s> Site<'s> {
             is_filtered: false,
             expires_in_ms: expires_ms.map(|ms| ms.saturating_sub(now_ms)),
         };
-        for problem in sessions.iter().flat_map(|session| Problem::of_session(session, now_ms)) {
+        for problem in sessions.iter().flat_map(|session| SessionProblem::of_session(session, now_ms)) {
             // All sessions have one login, so a refusal explains only the absence of them all.
             if problem.cause != Cause::LoginRefused || !is_connected {
                 site.add(problem);
             }
         }
         if let Some((client, session)) = undeclared.first().zip(sessions.first()) {
-            site.add(Problem::of_other_id(client, &session.id));
+            site.add(SessionProblem::of_other_id(client, &session.id));
         }
         if site.expires_in_ms.is_none() {
             if let Some(away_ms) = site.away_ms.filter(|away_ms| *away_ms > away_max_ms) {
-                site.add(Problem::of_absence(away_ms, has_connected));
+                site.add(SessionProblem::of_absence(away_ms, has_connected));
             }
-            site.problems.extend(report.iter().flat_map(|(report, _)| &report.alarms).map(Problem::of_alarm));
+            site.problems
+                .extend(report.iter().flat_map(|(report, _)| &report.alarms).map(SessionProblem::of_alarm));
         } else if site.queued > 0 {
-            site.add(Problem::of_removal(site.queued));
+            site.add(SessionProblem::of_removal(site.queued));
         }
         site
     }
 
     /// Keeps the problems in order, and only the first of each cause.
-    fn add(&mut self, problem: Problem) {
+    fn add(&mut self, problem: SessionProblem) {
         if let Err(at) = self.problems.binary_search_by_key(&problem.cause, |other| other.cause) {
             self.problems.insert(at, problem);
         }
     }
 
     fn to_json(&self) -> Value {
-        let problem = |problem: &Problem| json!({ "kind": problem.cause.kind(), "text": problem.text });
+        let problem =
+            |problem: &SessionProblem| json!({ "kind": problem.cause.kind(), "text": problem.text });
         json!({
             "name": self.name,
             "health": self.health().as_str(),

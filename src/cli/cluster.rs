@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, IsTerminal as _};
 use std::path::Path;
 
 use fogfun_advice::copies::{BoardCopy, copies};
-use fogfun_advice::judgement::{Need, judge};
+use fogfun_advice::judgement::{Problem, judge};
 use fogfun_cluster::LifeWatch;
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::admin::backups::{self, BackupStatus};
@@ -105,8 +105,8 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
     if !cluster.backups.is_empty() {
         print_backups(&cluster.backups);
     }
-    let is_missing =
-        copies.iter().any(|copy| copy.away_ms.is_some()) || judgement.needs.iter().any(Need::is_of_board);
+    let is_missing = copies.iter().any(|copy| copy.away_ms.is_some())
+        || judgement.problems.iter().any(Problem::is_of_board);
     Ok(match copies.iter().any(|copy| copy.serves) {
         false => Exit::Failed,
         true if is_missing || cluster.has_obstacles() || judgement.is_stalled() => Exit::Degraded,

@@ -91,7 +91,7 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
                 if flink.is_here() || flink.has_moved() {
                     return Ok(flink.clone());
                 }
-                let needs = judge(&status, wall_ms()).needs.into_iter();
+                let needs = judge(&status, wall_ms()).problems.into_iter();
                 let mut needs = needs.filter(|need| {
                     need.kind.is_of_flink()
                         || need.connector.as_deref() == Some(GATEWAY.as_str())

@@ -129,7 +129,7 @@ fn report(data: &Path) -> Result<Exit, Failure> {
         std::thread::sleep(POLL_INTERVAL);
     };
     let judgement = judge(&status, wall_ms());
-    if advises && (!is_connected || !judgement.needs.is_empty()) {
+    if advises && (!is_connected || !judgement.problems.is_empty()) {
         put(&format!("\n{}", status::answer_for_terminal(&judgement, data, usize::MAX).join("\n")));
     }
     if advises && status.node.is_surveying_states {
@@ -150,7 +150,7 @@ fn is_still_looking(status: &Status) -> bool {
 /// Leaves out that a new board waits for the others to be installed, which is no failure of `install`.
 fn without_expected(mut judgement: Judgement, status: &Status) -> Judgement {
     if is_new_board(status) {
-        judgement.needs.retain(|need| need.kind != AlarmKind::NoMajority);
+        judgement.problems.retain(|need| need.kind != AlarmKind::NoMajority);
     }
     judgement
 }
@@ -420,7 +420,7 @@ mod tests {
         let status = first_board(false);
         assert!(!is_still_looking(&status));
         let judgement = judge(&status, 0);
-        assert_eq!(judgement.needs[0].text, "No board is active: 1 of 3 boards are reachable");
+        assert_eq!(judgement.problems[0].text, "No board is active: 1 of 3 boards are reachable");
         assert!(judgement.is_stalled());
         assert!(!without_expected(judgement, &status).is_stalled());
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use fogfun_advice::copies::{BoardCopy, computes, copies};
 use fogfun_advice::health_check;
-use fogfun_advice::judgement::{Judgement, Need, THIS_BOARD, judge};
+use fogfun_advice::judgement::{Judgement, Problem, THIS_BOARD, judge};
 use fogfun_advice::methods::describe_skips;
 use fogfun_advice::probes::{Observation, readiness};
 use fogfun_advice::processes::{of_processes, of_replicas};
@@ -40,8 +40,9 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     let status = Status::decode(&line)?;
     let mut judgement = judge(&status, wall_ms());
     let has_obstacles = status.node.cluster.as_ref().is_some_and(ClusterStatus::has_obstacles);
-    let is_degraded =
-        status.node.degraded.is_some() || has_obstacles || judgement.needs.iter().any(Need::is_of_board);
+    let is_degraded = status.node.degraded.is_some()
+        || has_obstacles
+        || judgement.problems.iter().any(Problem::is_of_board);
     let exit = if is_degraded || is_running && judgement.is_stalled() { Exit::Degraded } else { Exit::Done };
     if arguments.json {
         print(&line);
@@ -90,7 +91,7 @@ pub(super) fn answer(
 ) -> Vec<String> {
     let mut lines = vec![paint(&judgement.headline, BOLD, colour), String::new()];
     let now = LocalTime::of(wall_ms());
-    for need in judgement.needs.iter().take(needs_max) {
+    for need in judgement.problems.iter().take(needs_max) {
         let mark = paint("!", RED, colour);
         let describe = wrap(&describe(need, now), width.saturating_sub(INDENT.len()));
         lines.extend(describe.iter().enumerate().map(|(at, line)| match at {
@@ -109,17 +110,17 @@ pub(super) fn answer(
         };
         lines.extend(advice.iter().map(|line| format!("{INDENT}{}", paint(line.trim_end(), FAINT, colour))));
     }
-    if judgement.needs.len() > needs_max {
+    if judgement.problems.len() > needs_max {
         let command = with_data("fogfun status --all", data);
-        lines.push(format!("{INDENT}and {} more: {command}", judgement.needs.len() - needs_max));
+        lines.push(format!("{INDENT}and {} more: {command}", judgement.problems.len() - needs_max));
     }
-    if !judgement.needs.is_empty() {
+    if !judgement.problems.is_empty() {
         lines.push(String::new());
     }
     lines
 }
 
-fn describe(need: &Need, now: LocalTime) -> String {
+fn describe(need: &Problem, now: LocalTime) -> String {
     match need.since_ms {
         Some(since) => format!("{} (since {})", need.text, clock(LocalTime::of(since), now)),
         None => need.text.clone(),
@@ -312,7 +313,7 @@ fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
         health_check::check(&status, &judgement)?;
     }
     print(&judgement.headline);
-    judgement.needs.iter().for_each(|need| print(&need.text));
+    judgement.problems.iter().for_each(|need| print(&need.text));
     Ok(Exit::Done)
 }
 

@@ -52,7 +52,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     let Some(line) = ask::running(data, &AdminRequest::Status)? else {
         history.moments.clear();
         let headline = format!("No node runs on {}", data.display());
-        return Ok(answer(&Judgement { headline, needs: Vec::new() }, data, 0, width, colour));
+        return Ok(answer(&Judgement { headline, problems: Vec::new() }, data, 0, width, colour));
     };
     let status = Status::decode(&line)?;
     history.add(Moment::of(&status), status.node.uptime_ms);

@@ -34,7 +34,7 @@ use super::wire::{Action, Part, TopicPartition, code, describe};
 mod lane;
 mod record;
 
-use lane::{Lane, Need};
+use lane::{Lane, LaneRequest};
 use record::Record;
 pub(crate) use record::shown_record;
 pub use record::{RecordError, partition_of, producer_record};
@@ -331,15 +331,15 @@ impl Producer {
         }
     }
 
-    /// Gives each idle leader one request, for those of its lanes that have the most urgent need.
+    /// Gives each idle leader one request, for those of its lanes whose request is the most urgent.
     fn ask_leaders(&mut self) {
         let now = self.now;
         let mut led = BTreeMap::<i32, Vec<_>>::new();
         for (of, lane) in &mut self.lanes {
-            if let Some(need) = lane.need(now)
+            if let Some(wanted) = lane.next_request(now)
                 && let Some(id) = self.brokers.idle_leader(of)
             {
-                led.entry(id).or_default().push((need, of, lane));
+                led.entry(id).or_default().push((wanted, of, lane));
             }
         }
         // E6: a time of -1 is none. A broker refuses a time that is far ahead.
@@ -350,32 +350,32 @@ impl Producer {
             let urgent = if self.brokers.quota.is_some() {
                 // During each throttle the first lane gets a new batch, and would starve the others.
                 lanes.sort_by_key(|(_, _, lane)| lane.oldest());
-                lanes.first().map(|(need, ..)| *need)
+                lanes.first().map(|(wanted, ..)| *wanted)
             } else {
-                lanes.iter().map(|(need, ..)| *need).min()
+                lanes.iter().map(|(wanted, ..)| *wanted).min()
             };
             let Some(urgent) = urgent else { continue };
             let mut parts = Vec::new();
             let mut bytes = 0;
-            for (_, of, lane) in lanes.into_iter().filter(|(need, ..)| *need == urgent) {
+            for (_, of, lane) in lanes.into_iter().filter(|(wanted, ..)| *wanted == urgent) {
                 let part = match urgent {
-                    Need::Floor => Part::at(of, LATEST),
-                    Need::Send => Part { records: lane.send(time_ms), ..Part::at(of, 0) },
-                    Need::ReadBack => Part::at(of, lane.reading_from()),
+                    LaneRequest::Floor => Part::at(of, LATEST),
+                    LaneRequest::Send => Part { records: lane.send(time_ms), ..Part::at(of, 0) },
+                    LaneRequest::ReadBack => Part::at(of, lane.reading_from()),
                 };
                 lane.is_asked = true;
                 bytes += part.records.len();
                 parts.push(part);
                 // Only the first partition of a fetch is sure to get a whole batch.
-                if urgent == Need::ReadBack || bytes >= REQUEST_BYTES_MAX {
+                if urgent == LaneRequest::ReadBack || bytes >= REQUEST_BYTES_MAX {
                     break;
                 }
             }
             parts.sort_by(|one, other| one.of.cmp(&other.of));
             let action = match urgent {
-                Need::Floor => Action::ListOffsets { is_read_committed: false },
-                Need::Send => Action::Produce,
-                Need::ReadBack => Action::Fetch {
+                LaneRequest::Floor => Action::ListOffsets { is_read_committed: false },
+                LaneRequest::Send => Action::Produce,
+                LaneRequest::ReadBack => Action::Fetch {
                     wait_ms: 0,
                     bytes_max,
                     partition_bytes_max: bytes_max,

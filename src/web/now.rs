@@ -101,8 +101,8 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
     let written = status.node.store.as_ref().map_or(0, |store| store.bytes_written);
     let latency = status.node.control.as_ref().map(|control| control.commit_latency).unwrap_or_default();
     let is_untouched = totals(status) == [0, 0];
-    let Judgement { headline, mut needs } = judge(status, clock.wall_ms);
-    for command in needs.iter_mut().filter_map(|need| need.command.as_mut()) {
+    let Judgement { headline, mut problems } = judge(status, clock.wall_ms);
+    for command in problems.iter_mut().filter_map(|problem| problem.command.as_mut()) {
         *command = with_data(command, data);
     }
     json!({
@@ -112,7 +112,7 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
         "time_ms": clock.wall_ms,
         "started_ms": clock.wall_ms.saturating_sub(*uptime_ms),
         "headline": headline,
-        "needs": needs,
+        "needs": problems,
         "try": if is_untouched { *first_message } else { None },
         "rates": { "step_ms": SAMPLE_MS, "in": history.rates(0), "out": history.rates(1) },
         "flow": flow(places, id_counts, status, &all_flows, history.flows.front()),

@@ -3,9 +3,9 @@
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::admin::wording::duration;
 
-use super::{AlarmKind, Need};
+use super::{AlarmKind, Problem};
 
-pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Need> {
+pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Problem> {
     let percent = egress.backlog_percent?.min(100);
     let is_soon = percent > 0 && egress.backlog_full_in_ms.is_some_and(|ms| ms < SOON_MS);
     if percent < PERCENT_MIN && !is_soon {
@@ -26,7 +26,7 @@ pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Need> {
         "Bring the broker back, drop the results, or raise `base_bytes` in the board file."
     };
     Some(
-        Need::new(AlarmKind::BacklogFilling, text, advice)
+        Problem::new(AlarmKind::BacklogFilling, text, advice)
             .with_command(&format!("fogfun messages drop {name}")),
     )
 }

@@ -5,12 +5,12 @@
 use fogfun_core::admin::reasons::{Exclusion, LinkFailure};
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Replacement, TwinStatus};
 
-use super::{AlarmKind, GRACE_MS, Need, Platform, THIS_BOARD, is_damaged, keeps_no_copy, pod};
+use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, is_damaged, keeps_no_copy, pod};
 
 /// Reports only the gravest problem, because the lesser ones usually follow from it.
-pub(super) fn of_boards(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> {
-    if let Some(need) = of_exclusion(cluster, platform).or_else(|| of_admission(cluster)) {
-        return Some(need);
+pub(super) fn of_boards(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
+    if let Some(problem) = of_exclusion(cluster, platform).or_else(|| of_admission(cluster)) {
+        return Some(problem);
     }
     if cluster.waits.is_some() {
         return of_missing_majority(cluster);
@@ -21,24 +21,24 @@ pub(super) fn of_boards(cluster: &ClusterStatus, platform: &Platform) -> Option<
 }
 
 /// Reports that this board is outside the cluster.
-fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> {
+fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     if let Some(why) = &cluster.outside
         && !cluster.brings
     {
         let text = format!("This board was removed from the cluster: {why}");
-        let need = |advice| Need::new(AlarmKind::LeftOut, text, advice).halting();
+        let problem = |advice| Problem::new(AlarmKind::LeftOut, text, advice).halting();
         let has_nothing_to_save = matches!(why, Exclusion::NothingToSave(_));
         // A board that still takes itself for a member cannot make a snapshot without an active board.
         let should_save = !has_nothing_to_save && !cluster.is_removed();
         return Some(match platform {
-            Platform::Pod if should_save => need(pod::SAVE_AND_REJOIN),
-            Platform::Pod => need(pod::REJOIN),
-            _ if should_save => need(
+            Platform::Pod if should_save => problem(pod::SAVE_AND_REJOIN),
+            Platform::Pod => problem(pod::REJOIN),
+            _ if should_save => problem(
                 "To rejoin, restart it with an empty data directory. Save its state in a snapshot first.",
             )
             .with_command("fogfun snapshot create ."),
-            _ if has_nothing_to_save => need("To rejoin, restart it with an empty data directory."),
-            _ => need(
+            _ if has_nothing_to_save => problem("To rejoin, restart it with an empty data directory."),
+            _ => problem(
                 "If another board is active, it has all that this one has acknowledged. To rejoin then, restart this one with an empty data directory.",
             ),
         });
@@ -47,7 +47,7 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> {
         let text = format!("This board cannot use its state: {why}");
         let advice = "Only one board can continue with this state. To choose this one, restart the others with empty data directories. If they are lost for good, recover without them.";
         return Some(
-            Need::new(AlarmKind::StateElsewhere, text, advice)
+            Problem::new(AlarmKind::StateElsewhere, text, advice)
                 .halting()
                 .with_command("fogfun cluster recover"),
         );
@@ -56,49 +56,49 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> {
 }
 
 /// Reports what keeps a board from joining.
-fn of_admission(cluster: &ClusterStatus) -> Option<Need> {
+fn of_admission(cluster: &ClusterStatus) -> Option<Problem> {
     if let Some(names) = of_other_key(cluster) {
         let text = format!("Boards with a different cluster key: {names}");
         let advice = "Copy the same key file to every board, and restart those whose key changed.";
-        return Some(Need {
+        return Some(Problem {
             halts: cluster.serves.is_none() && !cluster.joins,
-            ..Need::new(AlarmKind::OtherKey, text, advice)
+            ..Problem::new(AlarmKind::OtherKey, text, advice)
         });
     }
     if let Some(replacement) = cluster.replacement.as_ref().filter(|it| cluster.joins && it.new == THIS_BOARD)
     {
         let text = format!("This board is a spare: {}", describe_replacement(replacement));
-        return Some(Need::new(AlarmKind::SpareBoard, text, advise_on_replacement(replacement)));
+        return Some(Problem::new(AlarmKind::SpareBoard, text, advise_on_replacement(replacement)));
     }
     if cluster.spare {
         let text =
             "This board is a spare: it replaces a board that has been unreachable for `--replace-after` (default: 10 minutes)"
                 .to_owned();
         let advice = "If a board is lost, just wait. To replace it now, run `fogfun cluster remove NAME` on the active board. To enlarge the cluster instead, start two new boards and run `fogfun cluster add` on the active board.";
-        return Some(Need::new(AlarmKind::SpareBoard, text, advice));
+        return Some(Problem::new(AlarmKind::SpareBoard, text, advice));
     }
     if cluster.joins {
         let text = cluster.waits.as_deref().unwrap_or_default().replacen("the", "The", 1);
         let advice = "Start a second new board with an empty data directory.";
-        return Some(Need::new(AlarmKind::Joins, text, advice));
+        return Some(Problem::new(AlarmKind::Joins, text, advice));
     }
     None
 }
 
 /// Reports that no board is active, unless this board has only just started.
-fn of_missing_majority(cluster: &ClusterStatus) -> Option<Need> {
+fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
     let why = cluster.waits.as_ref()?;
     let names = cluster.away.join(", ");
     if cluster.starting {
         return None;
     }
     let missing = if names.is_empty() { "" } else { ". Missing: " };
-    let need = |advice| {
-        Need::new(AlarmKind::NoMajority, format!("No board is active: {why}{missing}{names}"), advice)
+    let problem = |advice| {
+        Problem::new(AlarmKind::NoMajority, format!("No board is active: {why}{missing}{names}"), advice)
             .halting()
     };
     if cluster.boards.is_empty() {
-        return Some(need("Start the missing boards, or repair the network between them."));
+        return Some(problem("Start the missing boards, or repair the network between them."));
     }
     if !cluster.damaged_logs.is_empty() {
         let damaged = match &cluster.damaged_logs[..] {
@@ -110,15 +110,15 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Need> {
         );
         let advice = "Start the missing boards, and the damaged log is repaired. If none is missing, or they are lost for good, stop all boards but the most up-to-date one, and recover from that one.";
         return Some(
-            Need::new(AlarmKind::NoMajority, text, advice).halting().with_command("fogfun cluster status"),
+            Problem::new(AlarmKind::NoMajority, text, advice).halting().with_command("fogfun cluster status"),
         );
     }
     let advice = "Start the missing boards, or repair the network between them. Nothing acknowledged is lost; brokers or devices must keep newer messages. Recover from this board only if the others are lost for good.";
-    Some(need(advice).with_command("fogfun cluster recover"))
+    Some(problem(advice).with_command("fogfun cluster recover"))
 }
 
 /// Reports copies of the state and modules that differ, and changes that were set aside.
-fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> {
+fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     if !cluster.disputed.is_empty() && cluster.serves.is_some() {
         let text = format!(
             "{} have different copies of the state, and no majority agrees",
@@ -129,12 +129,12 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> 
         } else {
             "Start the missing boards, so that a majority can decide."
         };
-        return Some(Need::new(AlarmKind::CopiesDiffer, text, advice));
+        return Some(Problem::new(AlarmKind::CopiesDiffer, text, advice));
     }
     if let Some(other @ [_, ..]) = cluster.compared.as_ref().map(|compared| &compared.other[..]) {
         let text = format!("{} had a copy that differed from the other boards'", other.join(", "));
         let advice = "It fetches a new copy by itself. If this happens again, replace its disk.";
-        return Some(Need::new(AlarmKind::CopiesDiffer, text, advice));
+        return Some(Problem::new(AlarmKind::CopiesDiffer, text, advice));
     }
     if !cluster.other_module.is_empty() {
         let text = format!("Boards with a different module: {}", cluster.other_module.join(", "));
@@ -144,7 +144,7 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> 
                 "Your functions would behave differently after a failover. Run the same module and program on every board."
             }
         };
-        return Some(Need::new(AlarmKind::TwoModules, text, advice));
+        return Some(Problem::new(AlarmKind::TwoModules, text, advice));
     }
     if !cluster.set_aside.is_empty() {
         let text = format!(
@@ -153,26 +153,26 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> 
         );
         let advice =
             "Inspect it with `fogfun state list --data DIRECTORY`, and delete it when you no longer need it.";
-        return Some(Need::new(AlarmKind::SetAside, text, advice));
+        return Some(Problem::new(AlarmKind::SetAside, text, advice));
     }
     None
 }
 
 /// Reports a cluster that has at most half of the boards that it should have.
-fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Need> {
+fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
     let there = cluster.boards.len();
     let wanted = cluster.wanted;
     if there > 0 && there * 2 <= wanted && cluster.joining.is_empty() && cluster.serves.is_some() {
         let text = format!("The state is on only {there} of {wanted} boards: one failure can lose all of it");
         let advice =
             "Start the other boards with empty data directories. They get a copy once all of them run.";
-        return Some(Need::new(AlarmKind::BoardsMissing, text, advice));
+        return Some(Problem::new(AlarmKind::BoardsMissing, text, advice));
     }
     None
 }
 
 /// Reports boards that are away, links that are cut, and names that do not resolve.
-fn of_unreachable(cluster: &ClusterStatus) -> Option<Need> {
+fn of_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
     let names = cluster.away.join(", ");
     let is_away = |board: &&BoardStatus| board.away_ms.is_some_and(|away| away >= GRACE_MS);
     let is_heard = |board: &BoardStatus| board.heard_by.as_ref().is_some_and(|others| !others.is_empty());
@@ -183,12 +183,12 @@ fn of_unreachable(cluster: &ClusterStatus) -> Option<Need> {
     {
         let text = format!("This board cannot reach {}, although another board can", board.name);
         let advice = "Repair the network between the two. Until then, a third board relays their status.";
-        return Some(Need::new(AlarmKind::LinkCut, text, advice));
+        return Some(Problem::new(AlarmKind::LinkCut, text, advice));
     }
     if lost.is_empty() && !cluster.links.not_found.is_empty() {
         let text = format!("Cannot resolve a name in --peers: {}", cluster.links.not_found.join(", "));
         let advice = "Check the spelling, and restart this board. Until then it relies on the others to connect to it.";
-        return Some(Need::new(AlarmKind::UnknownName, text, advice));
+        return Some(Problem::new(AlarmKind::UnknownName, text, advice));
     }
     let away = lost.len();
     let spare = cluster.boards.len().saturating_sub(away + cluster.majority);
@@ -196,17 +196,17 @@ fn of_unreachable(cluster: &ClusterStatus) -> Option<Need> {
         0 => format!("Other boards cannot reach {names}: if one more board fails, the cluster stops"),
         spare => format!("Other boards cannot reach {names}: the cluster can survive losing {spare} more"),
     };
-    let need = match &cluster.replacement {
+    let problem = match &cluster.replacement {
         Some(replacement) => {
             let text = format!("{text}. {}", describe_replacement(replacement));
-            Need::new(AlarmKind::BoardAway, text, advise_on_replacement(replacement))
+            Problem::new(AlarmKind::BoardAway, text, advise_on_replacement(replacement))
         }
         None => {
             let advice = "Check its power and network, and start it. It catches up by itself.";
-            Need::new(AlarmKind::BoardAway, text, advice)
+            Problem::new(AlarmKind::BoardAway, text, advice)
         }
     };
-    (away > 0).then_some(need)
+    (away > 0).then_some(problem)
 }
 
 fn describe_replacement(replacement: &Replacement) -> String {
@@ -232,37 +232,37 @@ fn advise_on_replacement(replacement: &Replacement) -> &'static str {
 }
 
 /// Reports the boards that have another state than the active one.
-pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Need> {
+pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
     let text = format!("{} cannot join, because it has a state of its own", cluster.refused.join(", "));
     let advice =
         "A cluster has only one state. Restart that board with an empty data directory, and it gets a copy.";
     (cluster.serves.is_some() && !cluster.refused.is_empty())
-        .then(|| Need::new(AlarmKind::SecondCluster, text, advice))
+        .then(|| Problem::new(AlarmKind::SecondCluster, text, advice))
 }
 
 /// Reports each board that is shut out because it has another board's identity.
-pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Need> {
+pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.twins.iter().map(|TwinStatus { name, of }| {
         let text = format!("{name} has the same identity as {of}, and is shut out");
         let advice = "One of the two disks is a copy of the other. Switch off the board that is shut out, or follow what `fogfun status` says there.";
-        Need::new(AlarmKind::BoardTwice, text, advice)
+        Problem::new(AlarmKind::BoardTwice, text, advice)
     })
 }
 
 /// Reports that no board stays active, whatever the cause.
-pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Need> {
+pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
     let count = cluster.takeovers?;
     let text = format!("No board stays active: {count} takeovers have followed each other within seconds");
     let advice = "Nothing acknowledged is lost. Look for the cause in the logs of the boards. Check that none is overloaded, and that the network between them carries large packets (`ping -s 1472`).";
-    Some(Need::new(AlarmKind::TakeoversRepeat, text, advice).halting())
+    Some(Problem::new(AlarmKind::TakeoversRepeat, text, advice).halting())
 }
 
 /// Reports the boards whose copy stands still for a cause that no other rule knows.
-pub(super) fn of_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Need> {
+pub(super) fn of_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.boards.iter().filter(|board| is_stuck(board)).map(|board| {
         let text = format!("The copy on {} has stopped following the active board", board.name);
         let advice = "If it was away for long, it may be fetching a copy: wait. Otherwise check that its node is not frozen, and that the network to it carries large packets (`ping -s 1472`).";
-        Need::new(AlarmKind::BoardStuck, text, advice)
+        Problem::new(AlarmKind::BoardStuck, text, advice)
     })
 }
 
@@ -297,8 +297,8 @@ mod tests {
     }
 
     fn only(judgement: &Judgement) -> &str {
-        let [need] = &judgement.needs[..] else { panic!("{judgement:?}") };
-        &need.text
+        let [problem] = &judgement.problems[..] else { panic!("{judgement:?}") };
+        &problem.text
     }
 
     #[test]
@@ -326,11 +326,13 @@ mod tests {
     fn a_copy_that_stands_still_is_reported_unless_its_cause_is_known() {
         let judgement = with(json!([{ "name": "cellar", "is_stuck": true }]));
         assert_eq!(only(&judgement), "The copy on cellar has stopped following the active board");
-        assert!(judgement.needs[0].is_of_board() && !judgement.is_stalled());
+        assert!(judgement.problems[0].is_of_board() && !judgement.is_stalled());
         let away = json!({ "name": "cellar", "is_stuck": true, "away_ms": 6_000 });
         let full = json!({ "name": "cellar", "is_stuck": true, "faults": [{ "kind": "disk-full" }] });
         for board in [away, full] {
-            assert!(with(json!([board])).needs.iter().all(|need| need.kind != AlarmKind::BoardStuck));
+            assert!(
+                with(json!([board])).problems.iter().all(|problem| problem.kind != AlarmKind::BoardStuck)
+            );
         }
     }
 
@@ -377,14 +379,14 @@ mod tests {
             of(json!({ "waits": "silent", "boards": [{}], "damaged_logs": ["attic"], "away": ["cellar"] }));
         assert!(only(&judgement).starts_with("No board is active: the log of attic is damaged"));
         assert!(only(&judgement).ends_with("Missing: cellar") && judgement.is_stalled());
-        assert!(judgement.needs[0].advice.contains("stop all boards but the most up-to-date one"));
+        assert!(judgement.problems[0].advice.contains("stop all boards but the most up-to-date one"));
     }
 
     #[test]
     fn a_board_that_has_just_started_is_not_stalled_and_advises_no_recovery() {
         let judgement = of(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
         assert_eq!(judgement.headline, "This board knows no active board, and is looking for the others");
-        assert_eq!(judgement.needs, []);
+        assert_eq!(judgement.problems, []);
     }
 
     #[test]
@@ -399,14 +401,14 @@ mod tests {
             let cluster = json!({
                 "starting": starting, "boards": [{}], "wanted": 3, "refused": ["attic"], "disputed": ["shed"],
             });
-            assert_eq!(of(cluster).needs, []);
+            assert_eq!(of(cluster).problems, []);
         }
     }
 
     #[test]
     fn a_refused_board_does_not_hide_that_copies_are_missing() {
         let judgement = of(json!({ "serves": "shed", "boards": [{}], "wanted": 3, "refused": ["attic"] }));
-        let kinds: Vec<_> = judgement.needs.iter().map(|need| need.kind.as_str()).collect();
+        let kinds: Vec<_> = judgement.problems.iter().map(|problem| problem.kind.as_str()).collect();
         assert_eq!(kinds, ["second-cluster", "boards-missing"]);
     }
 
@@ -420,7 +422,7 @@ mod tests {
     fn a_spare_says_when_it_replaces_a_board() {
         let judgement = of(json!({ "spare": true, "joins": true }));
         assert!(only(&judgement).contains("`--replace-after`"));
-        assert!(judgement.needs[0].advice.contains("To replace it now"));
+        assert!(judgement.problems[0].advice.contains("To replace it now"));
     }
 
     #[test]
@@ -437,7 +439,7 @@ mod tests {
             let words =
                 "cellar has come back with an empty data directory, and takes its old place in 20 seconds";
             assert!(only(&judgement).ends_with(words), "{judgement:?}");
-            assert!(judgement.needs[0].advice.starts_with("If its data is lost, just wait"));
+            assert!(judgement.problems[0].advice.starts_with("If its data is lost, just wait"));
         }
         let second_spare = of(json!({ "spare": true, "joins": true, "replacement": replacement("cellar") }));
         assert!(!only(&second_spare).contains("cellar"));
@@ -445,9 +447,9 @@ mod tests {
 
     #[test]
     fn a_removed_board_saves_its_state_only_if_the_others_lack_some() {
-        let command = |why: &str| of(json!({ "outside": why })).needs.remove(0).command;
+        let command = |why: &str| of(json!({ "outside": why })).problems.remove(0).command;
         assert_eq!(command("they went on without this one, which has no data that they lack"), None);
-        assert_eq!(of(json!({ "outside": "replaced", "majority": 3 })).needs[0].command, None);
+        assert_eq!(of(json!({ "outside": "replaced", "majority": 3 })).problems[0].command, None);
         assert_eq!(command("which has 2 epochs that they lack").as_deref(), Some("fogfun snapshot create ."));
     }
 

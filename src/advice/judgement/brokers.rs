@@ -6,11 +6,11 @@ use fogfun_core::admin::sentences::connection_cause;
 use fogfun_core::admin::wording::without_error_number;
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus};
 
-use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier};
+use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because, earlier};
 
-/// Returns one need per broker or other peer, however many sessions it has.
-pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
-    let mut needs = BTreeMap::<String, Need>::new();
+/// Returns one problem per broker or other peer, however many sessions it has.
+pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
+    let mut problems = BTreeMap::<String, Problem>::new();
     let mut absent: Vec<_> = status.connectors().filter(|connector| !connector.is_connected()).collect();
     // The first session of a broker gives the text, so that must be one which knows a cause.
     absent.sort_by_key(|connector| connector.last_error.is_none());
@@ -24,19 +24,19 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
         let since_ms = since.and_then(|since| clock.wall(since));
         let last_error = connector.last_error.as_deref().unwrap_or_default();
         let error = without_error_number(connection_cause(last_error, place));
-        let need = if connector.connection == ConnectionStatus::TakenOver {
+        let problem = if connector.connection == ConnectionStatus::TakenOver {
             let text = format!(
                 "Another client uses the client id of {name} at {place}, so this node stays disconnected"
             );
             let advice = "Give each node a `clientId` of its own, or none, and each site its own `user`. Was the data directory copied to a second board? If the broker allows a device only one connection, write `oneSession: true` in its document.";
-            Need::new(AlarmKind::TakenOver, text, advice)
+            Problem::new(AlarmKind::TakenOver, text, advice)
         } else if connector.peer.is_some() {
             let advice = if connector.is_on_demand {
                 "Check that the other side is running, and the settings for it. The node tries again by itself. `giveUpAfter` limits the wait."
             } else {
                 "Check that the other side is running, and the settings for it. The node tries again by itself."
             };
-            Need::new(AlarmKind::PeerAway, because(format!("{name} cannot reach {place}"), error), advice)
+            Problem::new(AlarmKind::PeerAway, because(format!("{name} cannot reach {place}"), error), advice)
                 .of_connector(name)
         } else {
             let text = because(format!("There is no connection to the broker {place}"), error);
@@ -51,9 +51,9 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
             } else {
                 "Check that the broker is running and listens for other machines. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
             };
-            Need::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
+            Problem::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
         };
-        let merged = needs.entry(format!("{} {place}", need.kind)).or_insert(need);
+        let merged = problems.entry(format!("{} {place}", problem.kind)).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, since_ms);
     }
     for connector in status.connectors() {
@@ -64,11 +64,11 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Need> {
         let place = place_of(connector);
         let text = format!("The broker {place} is connected, but does not answer");
         let advice = "Check the broker and the network. Results wait, and nothing with QoS 1 or 2 is lost.";
-        let need = Need::new(AlarmKind::BrokerSilent, text, advice).with_command("fogfun doctor");
-        let merged = needs.entry(format!("disconnected {place}")).or_insert(need);
+        let problem = Problem::new(AlarmKind::BrokerSilent, text, advice).with_command("fogfun doctor");
+        let merged = problems.entry(format!("disconnected {place}")).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, clock.wall(since));
     }
-    needs.into_values().collect()
+    problems.into_values().collect()
 }
 
 /// The first released version does not name its brokers.
@@ -78,23 +78,23 @@ pub(super) fn place_of(connector: &ConnectorStatus) -> &String {
 }
 
 /// Reports ingresses that are connected, but whose subscriptions were refused.
-pub(super) fn of_subscriptions(status: &Status) -> Vec<Need> {
-    let need = |connector: &ConnectorStatus| {
+pub(super) fn of_subscriptions(status: &Status) -> Vec<Problem> {
+    let problem = |connector: &ConnectorStatus| {
         let place = &connector.broker;
         let topics = connector.subscriptions_refused.join(", ");
         let text = format!("The broker {place} does not let {} subscribe to {topics}", connector.name);
         let advice = "Allow the topics in the broker's access list (ACL). The node retries every minute.";
-        (!topics.is_empty()).then(|| Need::new(AlarmKind::SubscriptionRefused, text, advice))
+        (!topics.is_empty()).then(|| Problem::new(AlarmKind::SubscriptionRefused, text, advice))
     };
-    status.connectors().filter_map(need).collect()
+    status.connectors().filter_map(problem).collect()
 }
 
 /// Reports what is wrong with single topics. What may pass by itself gets some time.
-pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
-    let mut needs = Vec::new();
+pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
+    let mut problems = Vec::new();
     for connector in status.connectors() {
-        for problem in &connector.problems {
-            let kind = problem.kind.known().unwrap_or(AlarmKind::KafkaWaits);
+        for reported in &connector.problems {
+            let kind = reported.kind.known().unwrap_or(AlarmKind::KafkaWaits);
             let advice = match kind {
                 AlarmKind::KafkaGap => GAP_ADVICE,
                 AlarmKind::Restored => {
@@ -121,7 +121,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                 AlarmKind::ResultsRefused => {
                     "Correct the cause, such as the access list at the other side, and then retry the dead letters. The node retries these results by itself, and nothing is lost. If they are wrong, drop the dead letters: these then take their place."
                 }
-                _ if clock.age_ms(problem.since_ms) < GRACE_MS => continue,
+                _ if clock.age_ms(reported.since_ms) < GRACE_MS => continue,
                 AlarmKind::HttpHeld => {
                     "Correct the egress's `url`, its login or the server; a change in module.yaml needs a restart. The node tries again by itself, and nothing is lost. `giveUpAfter` limits the wait."
                 }
@@ -135,25 +135,29 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Need> {
                     "Check the topic and the user's rights at Kafka. The node tries again by itself, and nothing is lost."
                 }
             };
-            let need = Need::new(kind, format!("{}: {}", connector.name, problem.text), advice);
-            let need =
-                if matches!(need.kind, AlarmKind::KafkaGap | AlarmKind::KafkaShrunk | AlarmKind::Restored) {
-                    need.with_command("fogfun doctor --accept")
+            let problem = Problem::new(kind, format!("{}: {}", connector.name, reported.text), advice);
+            let problem =
+                if matches!(problem.kind, AlarmKind::KafkaGap | AlarmKind::KafkaShrunk | AlarmKind::Restored)
+                {
+                    problem.with_command("fogfun doctor --accept")
                 } else {
-                    need
+                    problem
                 };
-            needs.push(Need { since_ms: clock.wall(problem.since_ms), ..need.of_connector(&connector.name) });
+            problems.push(Problem {
+                since_ms: clock.wall(reported.since_ms),
+                ..problem.of_connector(&connector.name)
+            });
         }
     }
-    needs
+    problems
 }
 
 /// Reports the gaps of ingresses that do not run.
-pub(super) fn of_gaps(status: &Status) -> Vec<Need> {
-    let need = |text: &String| {
-        Need::new(AlarmKind::KafkaGap, text.clone(), GAP_ADVICE).with_command("fogfun doctor --accept")
+pub(super) fn of_gaps(status: &Status) -> Vec<Problem> {
+    let problem = |text: &String| {
+        Problem::new(AlarmKind::KafkaGap, text.clone(), GAP_ADVICE).with_command("fogfun doctor --accept")
     };
-    status.workers.iter().flat_map(|worker| &worker.gaps).map(need).collect()
+    status.workers.iter().flat_map(|worker| &worker.gaps).map(problem).collect()
 }
 
 const GAP_ADVICE: &str = "Those records are lost to this node. Have Kafka keep records longer, and accept the loss while the node runs.";

@@ -4,9 +4,9 @@ use fogfun_core::admin::{LISTENER_NAME, Status, Stopped};
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::value::key_group::named;
 
-use super::{AlarmKind, Need};
+use super::{AlarmKind, Problem};
 
-pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
+pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     let stopped = || status.workers.iter().filter_map(|worker| worker.stopped.as_ref());
     let groups: Vec<u16> = stopped().flat_map(|stopped| stopped.groups.iter().copied()).collect();
     let messages: u64 = stopped().map(|stopped| stopped.messages).sum();
@@ -38,11 +38,11 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Need> {
     } else {
         "All other ids keep running. The messages are delivered after the repair."
     };
-    let need = (!groups.is_empty())
-        .then(|| Need { halts, ..Need::new(AlarmKind::KeyGroupsStopped, text, advice) })?;
+    let problem = (!groups.is_empty())
+        .then(|| Problem { halts, ..Problem::new(AlarmKind::KeyGroupsStopped, text, advice) })?;
     // A board of a cluster is repaired by a copy.
     let is_alone = status.node.cluster.is_none() && status.node.needs_copy().is_none();
-    Some(if is_alone { need.with_command("fogfun doctor --accept") } else { need })
+    Some(if is_alone { problem.with_command("fogfun doctor --accept") } else { problem })
 }
 
 #[cfg(test)]
@@ -55,11 +55,11 @@ mod tests {
         let judged =
             judge(&serde_json::json!({ "node": { "serving": true }, "workers": [worker] }).into(), 0);
         assert_eq!(judged.headline, "Stalled: one thing needs you");
-        let need = &judged.needs[0];
-        assert!(need.text.starts_with("The listener passes only QoS 0"), "{need:?}");
-        assert!(!need.text.contains("broker") && !need.advice.contains("keep running"), "{need:?}");
-        assert!(need.advice.contains("may end all persistent sessions"), "{need:?}");
-        assert_eq!(need.command.as_deref(), Some("fogfun doctor --accept"));
+        let problem = &judged.problems[0];
+        assert!(problem.text.starts_with("The listener passes only QoS 0"), "{problem:?}");
+        assert!(!problem.text.contains("broker") && !problem.advice.contains("keep running"), "{problem:?}");
+        assert!(problem.advice.contains("may end all persistent sessions"), "{problem:?}");
+        assert_eq!(problem.command.as_deref(), Some("fogfun doctor --accept"));
     }
 
     #[test]
@@ -69,7 +69,7 @@ mod tests {
             let workers = [worker((0..64).collect()), worker((64..end).collect())];
             let judged =
                 judge(&serde_json::json!({ "node": { "serving": true }, "workers": workers }).into(), 0);
-            (judged.headline, judged.needs[0].advice.contains("keep running"))
+            (judged.headline, judged.problems[0].advice.contains("keep running"))
         };
         assert_eq!(judged(127), ("Running, but one thing needs you".to_owned(), true));
         assert_eq!(judged(128), ("Stalled: one thing needs you".to_owned(), false));

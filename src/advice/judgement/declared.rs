@@ -3,27 +3,27 @@
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{ClientStatus, ListenerStatus, LostResult};
 
-use super::{AlarmKind, Need, Status};
-use crate::problems::{Cause, Problem, first_of, in_backticks};
+use super::{AlarmKind, Problem, Status};
+use crate::session_problems::{Cause, SessionProblem, first_of, in_backticks};
 use crate::sites;
 
-pub(super) fn of_sites(status: &Status) -> Vec<Need> {
+pub(super) fn of_sites(status: &Status) -> Vec<Problem> {
     let sites = sites::of(status).unwrap_or_default();
     let mut problems = Vec::new();
     for mut site in sites {
         if let Some(text) = site.skipping
             && !site.is_filtered
         {
-            site.problems.push(Problem { cause: Cause::Skipping, text });
+            site.problems.push(SessionProblem { cause: Cause::Skipping, text });
         }
         problems.push((site.name, site.problems));
     }
     let with_table =
-        |need: Need| Need { link: Some("sites".to_owned()), ..need.with_command("fogfun sites") };
+        |problem: Problem| Problem { link: Some("sites".to_owned()), ..problem.with_command("fogfun sites") };
     by_cause("The site", problems).into_iter().map(with_table).collect()
 }
 
-pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Need> {
+pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<Problem> {
     let describe = |lost: &LostResult| {
         let age_ms = now_ms.saturating_sub(lost.at_ms);
         (age_ms <= LOST_SHOWN_MS).then(|| format!("{} ({} ago)", in_backticks(&lost.topic), duration(age_ms)))
@@ -36,17 +36,17 @@ pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<
     let text =
         format!("Results have reached no site and no subscriber, most recently on {}", topics.join(", "));
     let advice = "Compare the topic with `topics` under `sites`, with `usersFile` and with the access list, and then send these results again. If they are meant for no site, retain them or give them QoS 0.";
-    Some(Need::new(AlarmKind::ResultsUnheard, text, advice))
+    Some(Problem::new(AlarmKind::ResultsUnheard, text, advice))
 }
 
-pub(super) fn of_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Need> {
+pub(super) fn of_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Problem> {
     let listed = listener.declared.iter().filter(|session| !session.is_site);
-    let problems = listed.map(|session| (session.id.as_str(), Problem::of_session(session, now_ms)));
+    let problems = listed.map(|session| (session.id.as_str(), SessionProblem::of_session(session, now_ms)));
     by_cause("At the listener,", problems.collect())
 }
 
 /// Leaves out the sessions of the pattern's sites, which are problems of those.
-pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Need> {
+pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Problem> {
     let is_of_site =
         |client: &ClientStatus| listener.declared.iter().any(|it| it.is_site && it.user == client.user);
     let name = |client: &ClientStatus| match client.queued {
@@ -59,34 +59,34 @@ pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Need> {
     }
     let text = format!("At the listener, no session is declared for {}", first_of(&names, NAMED_MAX, ", "));
     let advice = "Its records are lost in an outage beyond `sessionExpiry`. Add each id under `sessions`. If a site has a new id, its old queue is delivered only under the old one.";
-    Some(Need::new(AlarmKind::SessionUndeclared, text, advice))
+    Some(Problem::new(AlarmKind::SessionUndeclared, text, advice))
 }
 
-/// Returns one need for each cause, which names the first sites or clients that have it.
-fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<Problem>)>) -> Vec<Need> {
+/// Returns one problem for each cause, which names the first sites or clients that have it.
+fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<SessionProblem>)>) -> Vec<Problem> {
     let mut causes = Vec::new();
     for cause in subjects.iter().flat_map(|(_, problems)| problems).map(|problem| problem.cause) {
         if let Err(at) = causes.binary_search(&cause) {
             causes.insert(at, cause);
         }
     }
-    let need = |cause: Cause| {
-        let describe = |(name, problems): &(&str, Vec<Problem>)| {
+    let problem = |cause: Cause| {
+        let describe = |(name, problems): &(&str, Vec<SessionProblem>)| {
             let problem = problems.iter().find(|problem| problem.cause == cause)?;
             Some(format!("{} {}", in_backticks(name), problem.text))
         };
         let texts: Vec<_> = subjects.iter().filter_map(describe).collect();
-        Need::new(
+        Problem::new(
             cause.kind(),
             format!("{beginning} {}", first_of(&texts, DESCRIBED_MAX, "; ")),
             cause.advice(),
         )
     };
-    causes.into_iter().map(need).collect()
+    causes.into_iter().map(problem).collect()
 }
 
-/// Chosen: a need has a few lines.
+/// Chosen: a problem has a few lines.
 const DESCRIBED_MAX: usize = 3;
 const NAMED_MAX: usize = 10;
-/// Chosen: a daily result keeps the need alive, and a single wrong id does not stay for ever.
+/// Chosen: a daily result keeps the problem alive, and a single wrong id does not stay for ever.
 const LOST_SHOWN_MS: u64 = 25 * 3_600_000;

@@ -3,13 +3,13 @@
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, FaultStatus, HostStatus};
 use fogfun_core::admin::{FaultKind, sentences};
 
-use super::{AlarmKind, Need, Platform, THIS_BOARD, because, kernel_log};
+use super::{AlarmKind, Platform, Problem, THIS_BOARD, because, kernel_log};
 
-pub(super) fn of_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Need> {
+pub(super) fn of_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Problem> {
     let ClusterStatus { boards, majority, .. } = cluster;
     let copies = boards.iter().filter(|board| board.away_ms.is_none() && !keeps_no_copy(board)).count();
     let faults = boards.iter().flat_map(|board| board.faults.iter().map(move |fault| (board, fault)));
-    let need = |(board, fault): (&BoardStatus, &FaultStatus)| {
+    let problem = |(board, fault): (&BoardStatus, &FaultStatus)| {
         if let Some(entries) = board.given_up
             && fault.kind == FaultKind::Degraded
             && !is_damaged(board)
@@ -27,16 +27,16 @@ pub(super) fn of_faults(cluster: &ClusterStatus, platform: &Platform) -> Vec<Nee
         let why = sentences::damage(&fault.text);
         let text = because(format!("The storage of {} {what}", board.name), why);
         let saves = !is_repaired && board.name == THIS_BOARD;
-        Need {
+        Problem {
             command: saves.then(|| "fogfun snapshot create .".to_owned()),
-            ..Need::new(AlarmKind::Degraded, text, advice)
+            ..Problem::new(AlarmKind::Degraded, text, advice)
         }
     };
-    faults.map(need).collect()
+    faults.map(problem).collect()
 }
 
 /// Reports committed entries that only the board `name` still had when the others continued without them.
-fn of_given_up(name: &str, entries: u64) -> Need {
+fn of_given_up(name: &str, entries: u64) -> Problem {
     let text = format!(
         "The cluster has lost acknowledged records: at least {} that only {name} still had",
         if entries == 1 {
@@ -48,13 +48,13 @@ fn of_given_up(name: &str, entries: u64) -> Need {
     let advice = "The disk of another board has lost data that it had confirmed. The state with these entries is \
         kept in the directory `given-up-…`, within the data directory of the board that had them; `fogfun state` \
         and `fogfun snapshot create` read it. Check your data, then accept the loss on that board.";
-    Need::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept")
+    Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept")
 }
 
 /// Reports the damage of a member that is stopped, or has not gossiped it yet.
-pub(super) fn of_own_damage(node: &HostStatus) -> Option<Need> {
+pub(super) fn of_own_damage(node: &HostStatus) -> Option<Problem> {
     let text = because(format!("The storage of {THIS_BOARD} is damaged"), node.needs_copy()?);
-    Some(Need::new(AlarmKind::Degraded, text, if node.cluster.is_some() { GETS_COPY } else { START_IT }))
+    Some(Problem::new(AlarmKind::Degraded, text, if node.cluster.is_some() { GETS_COPY } else { START_IT }))
 }
 
 /// Whether `board` is damaged, and a sound board is there to repair it.
@@ -80,10 +80,10 @@ pub(crate) fn keeps_no_copy(board: &BoardStatus) -> bool {
 }
 
 /// Reports boards that were started with different values of `--boards`.
-pub(super) fn of_other_number(cluster: &ClusterStatus) -> Option<Need> {
+pub(super) fn of_other_number(cluster: &ClusterStatus) -> Option<Problem> {
     let text = format!("No board is active: {}", cluster.other_number.as_ref()?);
     let advice = "Start all boards with the same --boards.";
-    Some(Need::new(AlarmKind::BoardsDisagree, text, advice).halting())
+    Some(Problem::new(AlarmKind::BoardsDisagree, text, advice).halting())
 }
 
 /// Whether this board has gossiped a fault of its own.
@@ -92,7 +92,7 @@ pub(super) fn has_own(cluster: &ClusterStatus) -> bool {
 }
 
 /// `spare` is how many more boards may fail; `None` if the majority is already lost.
-fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Platform) -> Need {
+fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Platform) -> Problem {
     let (kind, what, advice, command) = match fault.kind {
         FaultKind::DiskFull => (
             AlarmKind::DiskFull,
@@ -121,7 +121,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
         FaultKind::Degraded => {
             let text = because(format!("The storage of {name} has lost data"), &fault.text);
             let advice = "Check your data and replace the disk. Then accept the loss on that board.";
-            return Need::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept");
+            return Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept");
         }
         // Also covers kinds from a later version.
         _ => (
@@ -136,8 +136,8 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
         Some(0) => "so it keeps no copy: if one more board fails, the cluster stops",
         Some(_) => "so it keeps no copy",
     };
-    let need = Need::new(kind, format!("{what}, {follows}"), advice);
-    Need { halts: spare.is_none(), command, ..need }
+    let problem = Problem::new(kind, format!("{what}, {follows}"), advice);
+    Problem { halts: spare.is_none(), command, ..problem }
 }
 
 #[cfg(test)]
@@ -167,7 +167,7 @@ mod tests {
         let judgement = judged(true, &boards);
         assert_eq!(judgement.headline, "Running, but one thing needs you");
         assert_eq!(
-            judgement.needs[0].text,
+            judgement.problems[0].text,
             "The disk of cellar is full, so it keeps no copy: if one more board fails, the cluster stops"
         );
         assert!(judged(false, &boards).headline.ends_with("but one thing needs you"));
@@ -177,8 +177,10 @@ mod tests {
     fn a_fault_of_this_board_is_told_once_and_halts_nothing_alone() {
         let boards = [(THIS_BOARD, Some("read-only"), None), ("attic", None, None), ("cellar", None, None)];
         let judgement = judged(false, &boards);
-        assert_eq!(judgement.needs.len(), 1, "{judgement:?}");
-        assert!(!judgement.needs[0].halts && judgement.needs[0].text.starts_with("The disk of this board"));
+        assert_eq!(judgement.problems.len(), 1, "{judgement:?}");
+        assert!(
+            !judgement.problems[0].halts && judgement.problems[0].text.starts_with("The disk of this board")
+        );
     }
 
     #[test]
@@ -191,7 +193,7 @@ mod tests {
         let judgement = judged(true, &boards);
         assert_eq!(judgement.headline, "Stalled: two things need you");
         assert!(
-            judgement.needs.iter().all(|need| need.text.ends_with("so the cluster has stopped")),
+            judgement.problems.iter().all(|problem| problem.text.ends_with("so the cluster has stopped")),
             "{judgement:?}"
         );
     }
@@ -201,15 +203,15 @@ mod tests {
         let why = "this board was started with --boards 3, and attic with --boards 5";
         let cluster = json!({ "other_number": why, "waits": "3 of 3 boards are there" });
         let judgement = judge(&json!({ "node": { "cluster": cluster } }).into(), 0);
-        assert_eq!(judgement.needs.len(), 1);
-        assert_eq!(judgement.needs[0].text, format!("No board is active: {why}"));
+        assert_eq!(judgement.problems.len(), 1);
+        assert_eq!(judgement.problems[0].text, format!("No board is active: {why}"));
     }
 
     #[test]
     fn a_board_that_has_lost_something_still_keeps_a_copy() {
         let boards = [(THIS_BOARD, None, None), ("attic", Some("degraded"), None), ("cellar", None, None)];
         let judgement = judged(true, &boards);
-        assert_eq!(judgement.needs[0].text, "The storage of attic has lost data: log-1: no space");
+        assert_eq!(judgement.problems[0].text, "The storage of attic has lost data: log-1: no space");
     }
 
     #[test]
@@ -217,9 +219,9 @@ mod tests {
         let attic = json!({ "name": "attic", "faults": [{ "kind": "degraded" }], "given_up": 30 });
         let cluster =
             json!({ "serves": THIS_BOARD, "majority": 2, "boards": [{ "name": THIS_BOARD }, attic] });
-        let needs = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).needs;
-        assert_eq!(needs[0].kind, "degraded");
-        assert!(needs[0].text.ends_with("at least 30 committed log entries that only attic still had"));
+        let problems = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).problems;
+        assert_eq!(problems[0].kind, "degraded");
+        assert!(problems[0].text.ends_with("at least 30 committed log entries that only attic still had"));
     }
 
     #[test]
@@ -228,8 +230,8 @@ mod tests {
             let node = json!({ "degraded": "lost", "store": { "needs_copy": "a bit" }, "cluster": cluster });
             let text = "The storage of this board is damaged: a bit".to_owned();
             assert_eq!(
-                judge(&json!({ "node": node }).into(), 0).needs,
-                [Need::new(AlarmKind::Degraded, text, advice)]
+                judge(&json!({ "node": node }).into(), 0).problems,
+                [Problem::new(AlarmKind::Degraded, text, advice)]
             );
         }
     }

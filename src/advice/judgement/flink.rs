@@ -2,11 +2,11 @@
 
 use fogfun_core::admin::{FlinkStatus, FlinkStep};
 
-use super::{AlarmKind, Clock, Need, Status};
+use super::{AlarmKind, Clock, Problem, Status};
 
-pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
+pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
-    let mut needs = Vec::new();
+    let mut problems = Vec::new();
     // A Kafka that is away has an alarm of its own, which names the cause.
     let has_kafka =
         status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
@@ -14,7 +14,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
     let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
     if flink.awaits_start {
         let text = "The held results are discarded, and Flink's job has not answered since".to_owned();
-        needs.push(Need::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
+        problems.push(Problem::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
     } else if let Some(since) = flink
         .silent_since_ms
         .filter(|since| has_kafka && !flink.has_restarted && clock.age_ms(*since) >= patience_ms)
@@ -34,46 +34,52 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Need> {
         };
         // A hello also waits behind a backlog that Flink is working off, as in any large move.
         let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
-        let need = match is_working {
-            true => Need::new(AlarmKind::FlinkBehind, "Flink is more than 20 s behind".to_owned(), BEHIND),
-            false => Need::new(AlarmKind::FlinkSilent, "Flink does not answer".to_owned(), advice),
+        let problem = match is_working {
+            true => Problem::new(AlarmKind::FlinkBehind, "Flink is more than 20 s behind".to_owned(), BEHIND),
+            false => Problem::new(AlarmKind::FlinkSilent, "Flink does not answer".to_owned(), advice),
         };
-        needs
-            .extend((!is_working || flink.has_moved()).then(|| Need { since_ms: clock.wall(since), ..need }));
+        problems.extend(
+            (!is_working || flink.has_moved()).then(|| Problem { since_ms: clock.wall(since), ..problem }),
+        );
     }
-    needs.extend(flink.trouble.iter().map(|trouble| {
+    problems.extend(flink.trouble.iter().map(|trouble| {
         let what = if flink.has_left() { "The application on Flink" } else { "The move to Flink" };
         let text = format!("{what} has trouble: {}", trouble.trim_end_matches('.'));
-        Need::new(AlarmKind::FlinkTrouble, text, "See the log of `serve`, and docs/reference/flink.md.")
+        Problem::new(AlarmKind::FlinkTrouble, text, "See the log of `serve`, and docs/reference/flink.md.")
     }));
     if flink.has_restarted {
         let (text, advice) = flink.restart_words();
         let since_ms = flink.held_since_ms.and_then(|since| clock.wall(since));
-        needs.push(Need {
+        problems.push(Problem {
             since_ms,
-            ..Need::new(AlarmKind::FlinkRestarted, text.to_owned(), advice).halting()
+            ..Problem::new(AlarmKind::FlinkRestarted, text.to_owned(), advice).halting()
         });
     }
     if flink.is_renamed {
         let text = format!("module.yaml has another `name` for Flink, but the node keeps `{}`", flink.name);
-        needs.push(Need::new(AlarmKind::FlinkRenamed, text, "Put that name back, and restart the node."));
+        problems.push(Problem::new(
+            AlarmKind::FlinkRenamed,
+            text,
+            "Put that name back, and restart the node.",
+        ));
     }
     if flink.is_outdated {
         let text =
             "This node's data has gone back in time and Flink's has not, so no messages pass".to_owned();
         let advice = "Results since then will repeat, and records may count twice. Switch off what must not get old \
                       commands, then go on with";
-        let need = Need::new(AlarmKind::FlinkOutdated, text, advice).with_command("fogfun flink move --yes");
-        needs.push(Need { halts: true, ..need });
+        let problem =
+            Problem::new(AlarmKind::FlinkOutdated, text, advice).with_command("fogfun flink move --yes");
+        problems.push(Problem { halts: true, ..problem });
     }
     if flink.has_missed_move {
         let text =
             "The application has moved to Flink, but this node runs it on data from before that".to_owned();
         let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data instead, \
                       stop Flink's job, and remove the document for Flink or change its `name`.";
-        needs.push(Need::new(AlarmKind::FlinkMovedOn, text, advice));
+        problems.push(Problem::new(AlarmKind::FlinkMovedOn, text, advice));
     }
-    needs
+    problems
 }
 
 /// How long a move waits for Flink's first answer without an alarm (chosen: twice a start on two cores).
@@ -100,7 +106,7 @@ mod tests {
     }
 
     fn kinds(connection: &str, flink: Value) -> Vec<AlarmKind> {
-        let kinds = judged(connection, flink).needs.into_iter().map(|need| need.kind);
+        let kinds = judged(connection, flink).problems.into_iter().map(|problem| problem.kind);
         kinds.filter(AlarmKind::is_of_flink).collect()
     }
 
@@ -135,30 +141,30 @@ mod tests {
     #[test]
     fn a_loss_of_state_is_called_one() {
         let flink = json!({ "step": "moved", "has_restarted": true, "has_lost_state": true });
-        let need = judged("connected", flink).needs.remove(0);
-        assert!(need.text.contains("has lost its state") && need.advice.contains("--discard"));
+        let problem = judged("connected", flink).problems.remove(0);
+        assert!(problem.text.contains("has lost its state") && problem.advice.contains("--discard"));
     }
 
     #[test]
     fn a_move_gives_flink_time_to_start() {
         let flink = json!({ "step": "check", "silent_since_ms": 0 });
         assert!(kinds("connected", flink.clone()).is_empty());
-        assert_eq!(judged_at(90_000, "connected", flink).needs[0].kind, AlarmKind::FlinkSilent);
+        assert_eq!(judged_at(90_000, "connected", flink).problems[0].kind, AlarmKind::FlinkSilent);
     }
 
     #[test]
     fn after_a_discard_the_remaining_step_is_named() {
         let flink = json!({ "step": "moved", "awaits_start": true, "silent_since_ms": 0 });
         assert_eq!(kinds("connected", flink.clone()), ["flink-silent"]);
-        assert!(judged("connected", flink).needs[0].advice.contains("start.sh --from CHECKPOINT"));
+        assert!(judged("connected", flink).problems[0].advice.contains("start.sh --from CHECKPOINT"));
     }
 
     #[test]
     fn missing_results_are_reported_with_both_ways_on() {
         let flink = json!({ "step": "moved", "has_restarted": true, "lacks_discarded": true });
-        let need = judged("connected", flink).needs.remove(0);
-        assert!(need.text.contains("discarded results"));
-        assert!(need.advice.contains("--discard") && need.advice.contains("--yes"));
+        let problem = judged("connected", flink).problems.remove(0);
+        assert!(problem.text.contains("discarded results"));
+        assert!(problem.advice.contains("--discard") && problem.advice.contains("--yes"));
     }
 
     #[test]

@@ -2,18 +2,18 @@
 
 use fogfun_core::admin::status::{FormerSessionStatus, HostStatus};
 
-use super::{AlarmKind, Need, Status, because};
+use super::{AlarmKind, Problem, Status, because};
 
-pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Need> {
-    let need = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
+pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
+    let problem = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
         let what = format!("The broker {broker} queues messages for {name}, which no longer uses it");
         let advice = "The node ends that session by itself once it can connect. If the broker is gone for good, ignore this.";
-        Need::new(AlarmKind::FormerSession, because(what, last_error), advice)
+        Problem::new(AlarmKind::FormerSession, because(what, last_error), advice)
     };
-    node.former_sessions.iter().map(need).collect()
+    node.former_sessions.iter().map(problem).collect()
 }
 
-pub(super) fn of_removed_egresses(status: &Status) -> Option<Need> {
+pub(super) fn of_removed_egresses(status: &Status) -> Option<Problem> {
     let results = status.sum(|worker| worker.records_without_session);
     let wait = if results == 1 { "result waits" } else { "results wait" };
     let names = status.workers.iter().flat_map(|worker| worker.egresses_without_session.clone());
@@ -27,7 +27,7 @@ pub(super) fn of_removed_egresses(status: &Status) -> Option<Need> {
     let first = names.clone().find(|name| name != fogfun_core::admin::LISTENER_NAME);
     let command = first.map(|name| format!("fogfun messages drop {name}"));
     let text = because(text, &Vec::from_iter(names).join(", "));
-    (results > 0).then(|| Need { command, ..Need::new(AlarmKind::EgressRemoved, text, advice) })
+    (results > 0).then(|| Problem { command, ..Problem::new(AlarmKind::EgressRemoved, text, advice) })
 }
 
 #[cfg(test)]
@@ -42,8 +42,12 @@ mod tests {
             last_error: "refused".into(),
         };
         let node = HostStatus { former_sessions: vec![connector], ..HostStatus::default() };
-        let needs = of_former_sessions(&node);
-        assert!(needs[0].text.contains("old:1883") && needs[0].text.contains("a/old"), "{}", needs[0].text);
+        let problems = of_former_sessions(&node);
+        assert!(
+            problems[0].text.contains("old:1883") && problems[0].text.contains("a/old"),
+            "{}",
+            problems[0].text
+        );
         assert!(of_former_sessions(&HostStatus::default()).is_empty());
     }
 }

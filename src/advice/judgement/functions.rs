@@ -8,13 +8,13 @@ use fogfun_core::admin::wording::quoted;
 use super::programs::{explains_outage, serves_classes, slow_replicas};
 use super::stalls::Stall;
 use super::{
-    AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because, earlier, followed_by,
+    AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because, earlier, followed_by,
     short_with_remedy,
 };
 
-/// Returns one need per URL that does not answer, or where a function fails on every message.
-pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Need> {
-    let mut needs = BTreeMap::<&str, Need>::new();
+/// Returns one problem per URL that does not answer, or where a function fails on every message.
+pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Problem> {
+    let mut problems = BTreeMap::<&str, Problem>::new();
     for endpoint in status.workers.iter().flat_map(|worker| &worker.endpoints) {
         let lasting = |since: Option<u64>, time_ms| since.filter(|since| clock.age_ms(*since) >= time_ms);
         let down = lasting(endpoint.down_since_ms, GRACE_MS);
@@ -24,7 +24,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         // Only a node of an earlier version does not name the functions that fail.
         let failing =
             if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };
-        // A function that hangs for every id has a need of its own, and so has a stalled program.
+        // A function that hangs for every id has a problem of its own, and so has a stalled program.
         let address = endpoint.unanswered.as_deref();
         let is_reported = endpoint.failing.iter().any(|function| {
             lasting(Some(function.since_ms), GRACE_MS).is_some()
@@ -42,7 +42,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         let url = &endpoint.url;
         let error = endpoint.last_error.as_ref().map_or("", |failed| failed.cause.as_str());
         let text = |what: &str| format!("{} (at {url})", because(what.to_owned(), error));
-        let need = needs.entry(url).or_insert_with(|| match down {
+        let problem = problems.entry(url).or_insert_with(|| match down {
             Some(_) => {
                 let text = text("Functions do not answer");
                 let advice = if endpoint.program.is_some() {
@@ -50,7 +50,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
                 } else {
                     "Start the program that serves them. Their messages wait, and nothing is lost."
                 };
-                Need::new(AlarmKind::EndpointDown, text, advice)
+                Problem::new(AlarmKind::EndpointDown, text, advice)
             }
             None if failing.is_none() => {
                 let mut text = format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
@@ -62,22 +62,22 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
                 } else {
                     "Its messages wait. If it is not meant to take this long, fix it, and restart its server."
                 };
-                Need::new(AlarmKind::EndpointSlow, text, advice)
+                Problem::new(AlarmKind::EndpointSlow, text, advice)
             }
             None => {
                 let text = text("Functions fail on every message");
                 let advice = "Fix the functions. Their messages wait, and nothing is lost.";
-                Need::new(AlarmKind::EndpointFailing, text, advice)
+                Problem::new(AlarmKind::EndpointFailing, text, advice)
             }
         });
-        need.since_ms = earlier(need.since_ms, clock.wall(since));
+        problem.since_ms = earlier(problem.since_ms, clock.wall(since));
     }
-    needs.into_values().collect()
+    problems.into_values().collect()
 }
 
-/// Returns one need per remote function that fails for every id, while its endpoint answers.
-pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
-    let mut needs = BTreeMap::<&str, Need>::new();
+/// Returns one problem per remote function that fails for every id, while its endpoint answers.
+pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
+    let mut problems = BTreeMap::<&str, Problem>::new();
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     // A function that ends its server takes the endpoint down for a moment, again and again.
     let is_down = |since| clock.age_ms(since) >= GRACE_MS;
@@ -85,7 +85,7 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
         for function in endpoint.failing.iter().filter(|function| clock.age_ms(function.since_ms) >= GRACE_MS)
         {
             let name = &function.function_type;
-            let need = needs.entry(name).or_insert_with(|| {
+            let problem = problems.entry(name).or_insert_with(|| {
                 let text =
                     followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
                 let is_class = endpoint.program.as_deref().is_some_and(serves_classes);
@@ -100,38 +100,38 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Need> {
                 } else {
                     drop_command(name)
                 };
-                let need =
-                    Need::new(AlarmKind::EndpointFailing, format!("{text} (at {})", endpoint.url), advice);
-                need.with_command(&command)
+                let problem =
+                    Problem::new(AlarmKind::EndpointFailing, format!("{text} (at {})", endpoint.url), advice);
+                problem.with_command(&command)
             });
-            need.since_ms = earlier(need.since_ms, clock.wall(function.since_ms));
+            problem.since_ms = earlier(problem.since_ms, clock.wall(function.since_ms));
         }
     }
-    needs.into_values().collect()
+    problems.into_values().collect()
 }
 
-pub(super) fn of_unbound(status: &Status) -> Vec<Need> {
+pub(super) fn of_unbound(status: &Status) -> Vec<Problem> {
     let mut waiting = BTreeMap::<&str, u64>::new();
     for (function_type, count) in status.workers.iter().flat_map(|worker| &worker.messages_unbound) {
         *waiting.entry(function_type).or_default() += count;
     }
-    let need = |(function_type, count)| {
+    let problem = |(function_type, count)| {
         let text = format!("{count} messages wait for {function_type}, and the module has no such function");
         let advice = "Add the function to the module again, and they are delivered. Or drop them.";
-        Need::new(AlarmKind::MessagesUnbound, text, advice).with_command(&drop_command(function_type))
+        Problem::new(AlarmKind::MessagesUnbound, text, advice).with_command(&drop_command(function_type))
     };
-    waiting.into_iter().map(need).collect()
+    waiting.into_iter().map(problem).collect()
 }
 
-/// Returns one need per function with ids that wait for a higher limit.
-pub(super) fn of_too_large(status: &Status) -> Vec<Need> {
+/// Returns one problem per function with ids that wait for a higher limit.
+pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
     let mut by_type = BTreeMap::new();
     for waiting in status.workers.iter().flat_map(|worker| &worker.too_large) {
         let (ids, _) = by_type.entry(&waiting.function_type).or_insert((0, waiting));
         *ids += waiting.ids;
     }
     let smaller = status.node.cluster.as_ref().map_or(&[][..], |cluster| &cluster.lower_limits);
-    let need = |(ids, IdsTooLarge { function_type, id, reason, .. }): (u64, &IdsTooLarge)| {
+    let problem = |(ids, IdsTooLarge { function_type, id, reason, .. }): (u64, &IdsTooLarge)| {
         let mut text = match ids {
             1 => format!("{function_type}/{id} waits, because {reason}"),
             _ => format!("{ids} ids wait, such as {function_type}/{id}, because {reason}"),
@@ -141,9 +141,9 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Need> {
         }
         let advice =
             "Other ids go on, and nothing is lost. `state delete` or `messages drop` also frees an id.";
-        Need::new(AlarmKind::ValueTooLarge, text, advice)
+        Problem::new(AlarmKind::ValueTooLarge, text, advice)
     };
-    by_type.into_values().map(need).collect()
+    by_type.into_values().map(problem).collect()
 }
 
 /// An HTTP client chooses the name of the function that it sends to, so the name is quoted.

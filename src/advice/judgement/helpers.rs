@@ -2,20 +2,20 @@
 
 use fogfun_core::admin::status::{ComputeStatus, HostStatus};
 
-use super::{AlarmKind, Need, THIS_BOARD, because};
+use super::{AlarmKind, Problem, THIS_BOARD, because};
 
-pub(super) fn of_helpers(node: &HostStatus) -> Vec<Need> {
+pub(super) fn of_helpers(node: &HostStatus) -> Vec<Problem> {
     let boards = node.cluster.iter().flat_map(|cluster| &cluster.boards);
     let others = boards.filter(|board| board.name != THIS_BOARD && board.away_ms.is_none());
     let others = others.map(|board| (board.name.as_str(), &board.compute));
-    let need = |(name, compute): (&str, &Option<ComputeStatus>)| {
+    let problem = |(name, compute): (&str, &Option<ComputeStatus>)| {
         let why = compute.as_ref()?.failure.as_ref()?;
         let text = because(format!("Helper processes do not start on {name}"), why);
         let advice =
             "See that board's log, or run with `--compute leader`. Messages wait for a board that computes.";
-        Some(Need::new(AlarmKind::HelperFailed, text, advice))
+        Some(Problem::new(AlarmKind::HelperFailed, text, advice))
     };
-    [(THIS_BOARD, &node.compute)].into_iter().chain(others).filter_map(need).collect()
+    [(THIS_BOARD, &node.compute)].into_iter().chain(others).filter_map(problem).collect()
 }
 
 #[cfg(test)]
@@ -32,7 +32,7 @@ mod tests {
         let board = |name: &str, compute| json!({ "name": name, "compute": compute });
         let boards = [board("this board", &failing), board("attic", &failing), board("cellar", &well)];
         let status = Status::from(json!({ "node": { "compute": failing, "cluster": { "boards": boards } } }));
-        let texts: Vec<_> = of_helpers(&status.node).into_iter().map(|need| need.text).collect();
+        let texts: Vec<_> = of_helpers(&status.node).into_iter().map(|problem| problem.text).collect();
         let failure_text = |name| format!("Helper processes do not start on {name}: exit status: 2");
         assert_eq!(texts, [failure_text("this board"), failure_text("attic")]);
     }

@@ -3,18 +3,19 @@
 use fogfun_core::admin::IntakeLimit;
 use fogfun_core::admin::intake::{CLOSED_GRACE_MS, words};
 
-use super::{AlarmKind, Clock, Need, Status};
+use super::{AlarmKind, Clock, Problem, Status};
 
-/// Returns one need for all workers. A full log and full dead letters have their own, more specific needs.
-pub(super) fn of_intake(status: &Status, clock: &Clock) -> Option<Need> {
+/// Returns one problem for all workers. A full log and full dead letters have their own, more specific
+/// problems.
+pub(super) fn of_intake(status: &Status, clock: &Clock) -> Option<Problem> {
     let closed = status.workers.iter().filter_map(|worker| worker.intake_closed.as_ref());
     let closed = closed.filter(|closed| !matches!(closed.why, IntakeLimit::Log | IntakeLimit::DeadLetters));
     let first = closed.min_by_key(|closed| closed.since_ms)?;
     let (text, advice) = words(&first.why);
-    let need =
-        Need::new(AlarmKind::NothingComesIn, text.to_owned(), advice).halting().with_command("fogfun top");
+    let problem =
+        Problem::new(AlarmKind::NothingComesIn, text.to_owned(), advice).halting().with_command("fogfun top");
     let since_ms = clock.wall(first.since_ms);
-    (clock.age_ms(first.since_ms) >= CLOSED_GRACE_MS).then_some(Need { since_ms, ..need })
+    (clock.age_ms(first.since_ms) >= CLOSED_GRACE_MS).then_some(Problem { since_ms, ..problem })
 }
 
 #[cfg(test)]
@@ -32,8 +33,8 @@ mod tests {
         };
         let judgement = judged("records", 50_000);
         assert_eq!(judgement.headline, "Stalled: one thing needs you");
-        assert!(judgement.needs[0].text.contains("wait for a broker"));
+        assert!(judgement.problems[0].text.contains("wait for a broker"));
         assert_eq!(judged("records", 99_000).headline, "All is well", "not for a moment");
-        assert_eq!(judged("log", 50_000).needs, [], "the log says so itself");
+        assert_eq!(judged("log", 50_000).problems, [], "the log says so itself");
     }
 }

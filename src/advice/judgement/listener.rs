@@ -3,71 +3,72 @@
 
 use fogfun_core::admin::status::ClusterStatus;
 
-use super::{AlarmKind, Need, Status, THIS_BOARD, because, declared};
+use super::{AlarmKind, Problem, Status, THIS_BOARD, because, declared};
 
-pub(super) fn of_listener(status: &Status) -> Vec<Need> {
+pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
     let Some(listener) = status.listener() else { return Vec::new() };
-    let mut needs = Vec::new();
+    let mut problems = Vec::new();
     if !listener.older_boards.is_empty() {
         let boards = listener.older_boards.join(", ");
         let text = format!(
             "No client gets in. The listener waits for boards that may not read what it stores: {boards}"
         );
         let advice = "Upgrade or start these boards. It then starts by itself.";
-        needs.push(Need::new(AlarmKind::ListenerWaits, text, advice).halting());
+        problems.push(Problem::new(AlarmKind::ListenerWaits, text, advice).halting());
     }
     for trouble in listener.recent(status.node.runtime_ms) {
         if let Some(kind) = trouble.kind.known()
             && let Some(advice) = advice_for(kind)
         {
-            needs.push(Need::new(kind, format!("At the listener, {}", trouble.text), advice));
+            problems.push(Problem::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
-    needs.extend(declared::of_lost_results(listener, status.node.runtime_ms));
-    needs.extend(declared::of_listed(listener, status.node.runtime_ms));
-    needs.extend(declared::of_undeclared(listener));
+    problems.extend(declared::of_lost_results(listener, status.node.runtime_ms));
+    problems.extend(declared::of_listed(listener, status.node.runtime_ms));
+    problems.extend(declared::of_undeclared(listener));
     let above =
         |micros| status.node.control.as_ref().map_or(0, |control| control.commit_latency.count_from(micros));
     if above(1_000_001) >= SLOW_COMMITS_MIN && above(0) < 100 * above(1_000_001) {
         let text =
             "More than one commit in a hundred takes over a second, and clients wait that long".to_owned();
         let advice = "Some devices then repeat their messages. Use a faster SD card or an SSD.";
-        needs.push(Need::new(AlarmKind::ListenerSlow, text, advice).with_command("fogfun doctor"));
+        problems.push(Problem::new(AlarmKind::ListenerSlow, text, advice).with_command("fogfun doctor"));
     }
-    needs
+    problems
 }
 
-/// Adds to each need that stops all input that the listener's clients are spared.
-pub(super) fn mention_qos_0(status: &Status, needs: &mut [Need]) {
+/// Adds to each problem that stops all input that the listener's clients are spared.
+pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
     if !status.listener().is_some_and(|listener| listener.is_serving) {
         return;
     }
-    for need in
-        needs.iter_mut().filter(|need| matches!(need.kind, AlarmKind::Latched | AlarmKind::NothingComesIn))
+    for problem in problems
+        .iter_mut()
+        .filter(|problem| matches!(problem.kind, AlarmKind::Latched | AlarmKind::NothingComesIn))
     {
-        need.text += ". QoS 0 still passes between the listener's clients, but functions may miss it";
+        problem.text += ". QoS 0 still passes between the listener's clients, but functions may miss it";
     }
 }
 
-/// Returns one need per board that cannot pass clients on. Only that board itself is stalled.
-pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Need> {
-    let need = |name: &str, why: &str| {
+/// Returns one problem per board that cannot pass clients on. Only that board itself is stalled.
+pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
+    let problem = |name: &str, why: &str| {
         let text =
             format!("No client gets in at {name} through a port that it cannot reach at the active board");
         let advice = "Open that port between the boards. If they are linked over IPv6, listen at `address: \"::\"`. Until then, devices must use the active board.";
-        Need::new(AlarmKind::RelayFailed, because(text, why), advice)
+        Problem::new(AlarmKind::RelayFailed, because(text, why), advice)
     };
-    let own = cluster.relay_failure.as_deref().map(|why| need(THIS_BOARD, why).halting());
+    let own = cluster.relay_failure.as_deref().map(|why| problem(THIS_BOARD, why).halting());
     let others = cluster.boards.iter().filter(|board| board.name != THIS_BOARD);
-    let others = others.filter_map(|board| Some(need(&board.name, board.relay_failure.as_deref()?)));
+    let others = others.filter_map(|board| Some(problem(&board.name, board.relay_failure.as_deref()?)));
     own.into_iter().chain(others).collect()
 }
 
-pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Need> {
+pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Problem> {
     let other = cluster.boards.iter().find(|board| board.has_other_users)?;
     let advice =
         "After a failover other passwords or rights would apply. Copy one board's files to all others.";
-    Some(Need::new(
+    Some(Problem::new(
         AlarmKind::TwoUsersFiles,
         format!("{} has another `usersFile` or `accessFile`", other.name),
         advice,
@@ -172,8 +173,8 @@ mod tests {
         let undeclared = json!([{ "id": "west-shop-hub", "queued": 5 }, { "id": "west-shop-log" }]);
         let listener = json!({ "undeclared": undeclared });
         assert_eq!(headline(&listener), "Running, but one thing needs you");
-        let need = declared::of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
-        assert!(need.text.ends_with("for `west-shop-hub` (5 queued), `west-shop-log`"), "{need:?}");
+        let problem = declared::of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
+        assert!(problem.text.ends_with("for `west-shop-hub` (5 queued), `west-shop-log`"), "{problem:?}");
     }
 
     #[test]
@@ -181,8 +182,8 @@ mod tests {
         let connectors = json!([{ "connection": "connected", "listener": { "is_serving": true } }]);
         let worker = json!({ "intake_closed": { "why": "backlog", "since_ms": 0 }, "sessions": connectors });
         let status = json!({ "node": { "serving": true, "runtime_ms": 100_000 }, "workers": [worker] });
-        let needs = judge(&status.into(), 1_000_000).needs;
-        assert!(needs[0].text.contains("QoS 0 still passes"), "{needs:?}");
+        let problems = judge(&status.into(), 1_000_000).problems;
+        assert!(problems[0].text.contains("QoS 0 still passes"), "{problems:?}");
     }
 
     #[test]
@@ -194,8 +195,8 @@ mod tests {
         assert_eq!(own.headline, "Stalled: one thing needs you");
         let other = judged(json!({ "serves": "attic", "boards": boards("cellar") }));
         assert_eq!(other.headline, "This board is a standby for attic, but one thing needs you");
-        assert!(other.needs[0].text.starts_with("No client gets in at cellar"));
-        assert!(other.needs[0].is_of_board());
+        assert!(other.problems[0].text.starts_with("No client gets in at cellar"));
+        assert!(other.problems[0].is_of_board());
     }
 
     #[test]
@@ -208,9 +209,9 @@ mod tests {
         ];
         let listener = json!({ "older_boards": ["attic"], "troubles": troubles });
         let workers = json!([{ "sessions": [{ "listener": listener }] }]);
-        let needs = of_listener(&json!({ "node": { "runtime_ms": 700_000 }, "workers": workers }).into());
+        let problems = of_listener(&json!({ "node": { "runtime_ms": 700_000 }, "workers": workers }).into());
         assert_eq!(
-            needs.into_iter().map(|need| need.kind).collect::<Vec<_>>(),
+            problems.into_iter().map(|problem| problem.kind).collect::<Vec<_>>(),
             ["listener-waits", "listener-full"]
         );
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, FaultStatus};
 use fogfun_core::admin::{FaultKind, ProgramState, Status};
 
-use super::{AlarmKind, GRACE_MS, Need, Platform, THIS_BOARD, because, judge, of_programs, pod};
+use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, because, judge, of_programs, pod};
 
 /// The obstacles that a board's own programs and calls show.
 pub fn seen(status: &Status) -> Vec<FaultStatus> {
@@ -25,12 +25,12 @@ pub fn seen(status: &Status) -> Vec<FaultStatus> {
 
 fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
     let node = &status.node;
-    let needs = if node.serving { judge(status, 0).needs } else { of_programs(node, &[]) };
+    let problems = if node.serving { judge(status, 0).problems } else { of_programs(node, &[]) };
     // The next board would meet the same message, and count its attempts from zero.
     let mut absent = node.programs.iter().filter(|program| program.state != ProgramState::Serving);
     let is_slow_start_excused = absent.all(|program| program.restarts_after_message);
-    let obstacle = |need: Need| {
-        let kind = match need.kind {
+    let obstacle = |problem: Problem| {
+        let kind = match problem.kind {
             AlarmKind::ProgramSilent if is_slow_start_excused => return None,
             AlarmKind::ProgramEnded | AlarmKind::ProgramSilent => FaultKind::NoFunctions,
             AlarmKind::EndpointDown
@@ -39,18 +39,18 @@ fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
             | AlarmKind::ProgramFailing => FaultKind::FunctionsFail,
             _ => return None,
         };
-        Some(FaultStatus { kind, text: need.text })
+        Some(FaultStatus { kind, text: problem.text })
     };
-    needs.into_iter().filter_map(obstacle).collect()
+    problems.into_iter().filter_map(obstacle).collect()
 }
 
-/// Returns one need per obstacle, however many boards have it. `reported` are the earlier needs, which may
-/// describe this board's obstacles already. Damage is reported with the storage faults.
-pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Need]) -> Vec<Need> {
+/// Returns one problem per obstacle, however many boards have it. `reported` are the earlier problems, which
+/// may describe this board's obstacles already. Damage is reported with the storage faults.
+pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Problem]) -> Vec<Problem> {
     let is_reported = |board: &BoardStatus, kind: &FaultKind| {
-        let describes = |need: &Need| match kind {
-            FaultKind::NoBroker => matches!(need.kind, AlarmKind::Disconnected | AlarmKind::PeerAway),
-            _ => need.kind.is_of_remote_functions(),
+        let describes = |problem: &Problem| match kind {
+            FaultKind::NoBroker => matches!(problem.kind, AlarmKind::Disconnected | AlarmKind::PeerAway),
+            _ => problem.kind.is_of_remote_functions(),
         };
         *kind == FaultKind::Damaged || board.name == THIS_BOARD && reported.iter().any(describes)
     };
@@ -66,7 +66,7 @@ pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Need]) -> Vec<Ne
         .collect()
 }
 
-fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Need {
+fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Problem {
     let (when, advice) = match kind {
         FaultKind::NoBroker => ("", "Check the broker, and the network, password and certificates there."),
         FaultKind::FunctionsFail => {
@@ -79,11 +79,11 @@ fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Need {
     };
     let verb = if when.is_empty() { "cannot" } else { "could not" };
     let names = names.replacen(THIS_BOARD, "This board", usize::from(names.starts_with(THIS_BOARD)));
-    Need::new(AlarmKind::CannotServe, format!("{names} {verb} serve{when}. {text}"), advice)
+    Problem::new(AlarmKind::CannotServe, format!("{names} {verb} serve{when}. {text}"), advice)
 }
 
 /// Reports the boards that run another binary or program than this one.
-pub(super) fn of_other_code(cluster: &ClusterStatus, platform: &Platform) -> Option<Need> {
+pub(super) fn of_other_code(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     let others = cluster.boards.iter().filter(|board| !board.other_code.is_empty());
     let reported =
         |board: &BoardStatus| format!("{} runs another {}", board.name, board.other_code.join(", "));
@@ -94,7 +94,7 @@ pub(super) fn of_other_code(cluster: &ClusterStatus, platform: &Platform) -> Opt
             "During an upgrade this is expected: go on with the next board. Otherwise run `fogfun deploy` again, or put the same files on every board and restart each. Until then your functions may behave differently after a failover."
         }
     };
-    (!reported.is_empty()).then(|| Need::new(AlarmKind::TwoPrograms, reported.join("; "), advice))
+    (!reported.is_empty()).then(|| Problem::new(AlarmKind::TwoPrograms, reported.join("; "), advice))
 }
 
 #[cfg(test)]
@@ -105,8 +105,8 @@ mod tests {
 
     fn texts(boards: &Value) -> Vec<String> {
         let cluster = json!({ "serves": "attic", "majority": 2, "boards": boards });
-        let needs = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).needs;
-        needs.into_iter().map(|need| need.text).collect()
+        let problems = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).problems;
+        problems.into_iter().map(|problem| problem.text).collect()
     }
 
     #[test]
@@ -121,9 +121,9 @@ mod tests {
     fn the_advice_for_other_code_is_to_finish_the_upgrade() {
         let boards = json!([{ "name": "attic", "other_code": ["version of FogFun"] }]);
         let cluster = json!({ "serves": "attic", "majority": 2, "boards": boards });
-        let needs = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).needs;
-        assert_eq!(needs[0].text, "attic runs another version of FogFun");
-        assert!(needs[0].advice.contains("go on with the next board"), "{needs:?}");
+        let problems = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).problems;
+        assert_eq!(problems[0].text, "attic runs another version of FogFun");
+        assert!(problems[0].advice.contains("go on with the next board"), "{problems:?}");
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
     fn a_copy_is_not_said_to_undo_what_functions_have_read() {
         let damaged = json!({ "faults": [{ "kind": "degraded" }], "obstacles": [{ "kind": "damaged" }] });
         let status = json!({ "node": { "cluster": { "boards": [damaged, {}] } } });
-        let advice = judge(&status.into(), 0).needs[0].advice;
+        let advice = judge(&status.into(), 0).problems[0].advice;
         assert!(advice.contains("wrong state") && !advice.contains("is lost"), "{advice}");
     }
 

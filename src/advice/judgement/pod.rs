@@ -12,22 +12,22 @@ pub(super) const ROLLOUT: &str = "During a rollout this is expected. If the roll
 mod tests {
     use serde_json::{Value, json};
 
-    use crate::judgement::{Need, judge};
+    use crate::judgement::{Problem, judge};
 
-    fn first_need(cluster: Value) -> Need {
-        judge(&json!({ "node": { "platform": "pod", "cluster": cluster } }).into(), 0).needs.remove(0)
+    fn first_problem(cluster: Value) -> Problem {
+        judge(&json!({ "node": { "platform": "pod", "cluster": cluster } }).into(), 0).problems.remove(0)
     }
 
     #[test]
     fn a_removed_pod_needs_a_new_volume() {
-        let need = first_need(json!({ "outside": "replaced" }));
-        assert!(need.advice.contains("volume claim") && need.command.is_none(), "{need:?}");
+        let problem = first_problem(json!({ "outside": "replaced" }));
+        assert!(problem.advice.contains("volume claim") && problem.command.is_none(), "{problem:?}");
     }
 
     #[test]
     fn a_rollout_is_not_to_be_pushed_on_by_hand() {
         let boards = json!([{ "name": "fogfun-2", "other_code": ["functions.py"] }]);
-        let need = first_need(json!({ "serves": "fogfun-2", "majority": 2, "boards": boards }));
-        assert!(need.advice.ends_with("Do not delete the pods that still serve."), "{need:?}");
+        let problem = first_problem(json!({ "serves": "fogfun-2", "majority": 2, "boards": boards }));
+        assert!(problem.advice.ends_with("Do not delete the pods that still serve."), "{problem:?}");
     }
 }

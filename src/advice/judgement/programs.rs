@@ -7,40 +7,40 @@ use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{EndpointStatus, ProgramState};
 
 use super::stalls::Stall;
-use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Need, Status, because};
+use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because};
 
-/// Returns one need per program that keeps exiting or hanging, or that runs without serving.
-pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Need> {
-    let need = |program: &ProgramStatus| {
+/// Returns one problem per program that keeps exiting or hanging, or that runs without serving.
+pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Problem> {
+    let problem = |program: &ProgramStatus| {
         let halts = stalls.iter().any(|stall| stall.program == program.program);
-        Some(Need { halts, ..ProgramFault::of(program)?.need(program) })
+        Some(Problem { halts, ..ProgramFault::of(program)?.problem(program) })
     };
-    node.programs.iter().filter_map(need).collect()
+    node.programs.iter().filter_map(problem).collect()
 }
 
-/// Returns one need per trouble of replicas, however many have it.
-pub(super) fn of_replicas(node: &HostStatus) -> Vec<Need> {
+/// Returns one problem per trouble of replicas, however many have it.
+pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
     let mut urls = BTreeMap::<&str, Vec<&str>>::new();
     for replica in node.replicas.iter().filter(|replica| replica.trouble_ms >= GRACE_MS) {
         if let Some(trouble) = &replica.trouble {
             urls.entry(trouble).or_default().push(&replica.url);
         }
     }
-    let need = |(trouble, urls): (&str, Vec<&str>)| {
+    let problem = |(trouble, urls): (&str, Vec<&str>)| {
         let text = because(format!("The node leaves out the replica at {}", urls.join(", ")), trouble);
         let advice = "Nothing is lost. Start that replica with the node's code, time zone and secret, or read its log. During an update this is normal.";
-        Need::new(AlarmKind::ReplicaDown, text, advice)
+        Problem::new(AlarmKind::ReplicaDown, text, advice)
     };
-    urls.into_iter().map(need).collect()
+    urls.into_iter().map(problem).collect()
 }
 
-/// Returns a need if a proxy before the replicas refuses a call.
-pub(super) fn of_refused_call(status: &Status) -> Option<Need> {
+/// Returns a problem if a proxy before the replicas refuses a call.
+pub(super) fn of_refused_call(status: &Status) -> Option<Problem> {
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let refused = endpoints.find_map(|endpoint| endpoint.refused.as_ref())?;
     let text = because("A proxy before the replicas refuses a call".to_owned(), &refused.cause);
     let advice = "That id's messages wait, and nothing is lost. Correct the proxy: after the status 413, raise its limit on the size of a request.";
-    Some(Need::new(AlarmKind::ReplicaDown, format!("{text} ({})", refused.call), advice))
+    Some(Problem::new(AlarmKind::ReplicaDown, format!("{text} ({})", refused.call), advice))
 }
 
 /// Names the replicas that have left a call unanswered for long, as the end of a sentence.
@@ -50,18 +50,18 @@ pub(super) fn slow_replicas(node: &HostStatus) -> String {
     if urls.is_empty() { String::new() } else { format!("; calls wait at the replica {}", urls.join(", ")) }
 }
 
-/// Returns one need per stall that no fault of its program explains.
-pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Need> {
+/// Returns one problem per stall that no fault of its program explains.
+pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Problem> {
     let has_fault =
         |name| node.programs.iter().any(|it| it.program == name && ProgramFault::of(it).is_some());
     stalls
         .iter()
         .filter(|stall| !has_fault(stall.program))
-        .map(|stall| stall.need(clock, &slow_replicas(node)))
+        .map(|stall| stall.problem(clock, &slow_replicas(node)))
         .collect()
 }
 
-/// Whether the need of the endpoint's own program says why the endpoint is down.
+/// Whether the problem of the endpoint's own program says why the endpoint is down.
 pub(super) fn explains_outage(node: &HostStatus, endpoint: &EndpointStatus) -> bool {
     let program = node.programs.iter().find(|program| endpoint.program.as_ref() == Some(&program.program));
     program.and_then(ProgramFault::of).is_some_and(|fault| fault != ProgramFault::KeepsEnding)
@@ -100,38 +100,38 @@ impl ProgramFault {
         }
     }
 
-    fn need(self, program: &ProgramStatus) -> Need {
+    fn problem(self, program: &ProgramStatus) -> Problem {
         let name = &program.program;
         match self {
             Self::EndsAtEveryMessage => {
                 let text = with_cause(format!("`{name}` keeps ending, and answers no message"), program);
                 let advice = "Fix the program, or the libraries that it uses on this board. The node keeps restarting it.";
-                Need::new(AlarmKind::ProgramFailing, text, advice)
+                Problem::new(AlarmKind::ProgramFailing, text, advice)
             }
             Self::DoesNotRun => {
                 let text = with_cause(format!("The functions in `{name}` do not run"), program);
                 let advice = "Fix the program. The node restarts it, its messages wait, and nothing is lost.";
-                Need::new(AlarmKind::ProgramEnded, text, advice)
+                Problem::new(AlarmKind::ProgramEnded, text, advice)
             }
             Self::Hangs => {
                 let text = format!("`{name}` answers no call, although the node has restarted it");
                 let advice = "Fix the program, or raise `call` in module.yaml. Its messages wait, and nothing is lost.";
-                Need::new(AlarmKind::ProgramHung, text, advice)
+                Problem::new(AlarmKind::ProgramHung, text, advice)
             }
             Self::Silent if serves_classes(name) => {
                 let text = format!("`{name}` is still importing the application");
                 let advice = "Its messages wait, and nothing is lost. Large libraries take a while. If this lasts, look for a loop or a blocking call outside your classes.";
-                Need::new(AlarmKind::ProgramSilent, text, advice)
+                Problem::new(AlarmKind::ProgramSilent, text, advice)
             }
             Self::Silent => {
                 let text = format!("`{name}` runs, but serves no functions");
                 let advice = "It must listen on the socket whose path is in the variable FOGFUN_SOCKET, as `fogfun.serve` does in Python.";
-                Need::new(AlarmKind::ProgramSilent, text, advice)
+                Problem::new(AlarmKind::ProgramSilent, text, advice)
             }
             Self::KeepsEnding => {
                 let text = with_cause(format!("`{name}` keeps ending"), program);
                 let advice = "Fix the program: a message that ends it at every attempt is given up. This goes away once it has served for 30 s.";
-                Need::new(AlarmKind::ProgramKeepsEnding, text, advice)
+                Problem::new(AlarmKind::ProgramKeepsEnding, text, advice)
             }
         }
     }
@@ -154,12 +154,12 @@ mod tests {
     use super::*;
     use crate::judgement::judge;
 
-    /// The needs of a node with the program `f.py`, while `endpoint` has been down for long.
-    fn needs(mut program: Value, mut endpoint: Value) -> Vec<Need> {
+    /// The problems of a node with the program `f.py`, while `endpoint` has been down for long.
+    fn problems(mut program: Value, mut endpoint: Value) -> Vec<Problem> {
         program["program"] = "f.py".into();
         endpoint["down_since_ms"] = 0.into();
         let node = json!({ "serving": true, "runtime_ms": 60_000, "programs": [program] });
-        judge(&json!({ "node": node, "workers": [{ "endpoints": [endpoint] }] }).into(), 0).needs
+        judge(&json!({ "node": node, "workers": [{ "endpoints": [endpoint] }] }).into(), 0).problems
     }
 
     fn away() -> Value {
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_program_that_keeps_ending_is_told_once_and_one_that_comes_back_is_not() {
         let kinds = |program: Value| -> Vec<AlarmKind> {
-            needs(program, json!({ "program": "f.py" })).into_iter().map(|need| need.kind).collect()
+            problems(program, json!({ "program": "f.py" })).into_iter().map(|problem| problem.kind).collect()
         };
         let ended = |state: &str, pause_ms: u64| json!({ "state": state, "ended": "SyntaxError", "pause_ms": pause_ms });
         assert_eq!(kinds(away()), ["program-ended"]);
@@ -185,15 +185,16 @@ mod tests {
     #[test]
     fn classes_that_start_slowly_are_not_told_to_listen_on_a_socket() {
         let program = json!({ "program": "python3 -m fogfun app.py", "state": "starting", "for_ms": 6_000 });
-        let needs = judge(&json!({ "node": { "serving": true, "programs": [program] } }).into(), 0).needs;
-        assert_eq!(needs[0].text, "`python3 -m fogfun app.py` is still importing the application");
-        assert!(!needs[0].advice.contains("socket"), "{needs:?}");
+        let problems =
+            judge(&json!({ "node": { "serving": true, "programs": [program] } }).into(), 0).problems;
+        assert_eq!(problems[0].text, "`python3 -m fogfun app.py` is still importing the application");
+        assert!(!problems[0].advice.contains("socket"), "{problems:?}");
     }
 
     #[test]
     fn only_the_server_behind_a_url_is_for_the_user_to_start() {
         let is_told_to_start = |endpoint: Value| {
-            needs(json!({ "state": "serving" }), endpoint)[0].advice.starts_with("Start the program")
+            problems(json!({ "state": "serving" }), endpoint)[0].advice.starts_with("Start the program")
         };
         assert!(is_told_to_start(json!({ "url": "http://b/f" })));
         assert!(!is_told_to_start(json!({ "program": "f.py" })));
@@ -205,7 +206,7 @@ mod tests {
         let server = json!({ "url": "http://b/f", "last_error": error });
         let other_program = json!({ "url": "`g.py`", "program": "g.py" });
         for endpoint in [server, other_program] {
-            let kinds: Vec<_> = needs(away(), endpoint).into_iter().map(|need| need.kind).collect();
+            let kinds: Vec<_> = problems(away(), endpoint).into_iter().map(|problem| problem.kind).collect();
             assert_eq!(kinds, ["endpoint-down", "program-ended"]);
         }
     }
@@ -216,7 +217,7 @@ mod tests {
         let mut program = away();
         program["ended"] = format!("{}{remedy}", "x".repeat(500)).into();
         program["remedy"] = remedy.into();
-        let text = needs(program, json!({ "program": "f.py" })).remove(0).text;
+        let text = problems(program, json!({ "program": "f.py" })).remove(0).text;
         assert!(text.ends_with("x…; add it to requirements.txt"), "{text}");
     }
 }

@@ -13,21 +13,23 @@
 //! - Something must wait, or the listener must be closed. An idle node is not stalled.
 //! - A refused login is an answer, and a record in a subscriber's queue has left its egress. So a wrong
 //!   password and an absent subscriber are no stall.
-//! - A stall that another need explains is not reported twice.
+//! - A stall that another problem explains is not reported twice.
 
 use fogfun_core::admin::ConnectorStatus;
 
-use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Need, Status, because, kernel_log};
+use super::{
+    AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, LATE_AFTER_MS, Problem, Status, because, kernel_log,
+};
 
-/// Reports a stall that none of the `reported` needs explains.
-pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Need]) -> Vec<Need> {
+/// Reports a stall that none of the `reported` problems explains.
+pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Problem]) -> Vec<Problem> {
     // A stalled program holds up no commit, no client and no result that exists.
-    if reported.iter().any(|need| need.halts && !need.kind.is_of_remote_functions()) {
+    if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
     // Clients and results wait for the commit too.
-    if let Some(need) = of_commit(status, clock) {
-        return vec![need];
+    if let Some(problem) = of_commit(status, clock) {
+        return vec![problem];
     }
     let results = status.connectors().filter_map(|connector| of_results(connector, clock));
     of_clients(status, clock).into_iter().chain(results).collect()
@@ -47,19 +49,19 @@ pub(super) fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     Some(format!("{} to send its results", connector.name))
 }
 
-fn of_commit(status: &Status, clock: &Clock) -> Option<Need> {
+fn of_commit(status: &Status, clock: &Clock) -> Option<Problem> {
     let since = committing_since_ms(status).filter(|since| clock.age_ms(*since) >= HANGS_AFTER_MS)?;
     let text = "Nothing is acknowledged or sent, because a write to storage does not finish".to_owned();
     let advice = "Nothing acknowledged is lost, and the node resumes when the write ends. Check the disk, and on several boards the network.";
-    let need = Need::new(AlarmKind::CommitHangs, text, advice).halting();
-    Some(Need { command: kernel_log(&status.node.platform), since_ms: clock.wall(since), ..need })
+    let problem = Problem::new(AlarmKind::CommitHangs, text, advice).halting();
+    Some(Problem { command: kernel_log(&status.node.platform), since_ms: clock.wall(since), ..problem })
 }
 
 fn committing_since_ms(status: &Status) -> Option<u64> {
     status.node.control.as_ref()?.committing_since_ms
 }
 
-fn of_clients(status: &Status, clock: &Clock) -> Option<Need> {
+fn of_clients(status: &Status, clock: &Clock) -> Option<Problem> {
     let shut_out = status.node.shut_out.as_ref()?;
     let patience_ms = if shut_out.is_closed { GRACE_MS } else { HANGS_AFTER_MS };
     if shut_out.for_ms < patience_ms {
@@ -71,7 +73,7 @@ fn of_clients(status: &Status, clock: &Clock) -> Option<Need> {
         let advice = "Raise `connectionsMax`, and the limit of open files.";
         // A listener that is full of working clients still gets records through.
         let halts = status.listener().is_none_or(|listener| listener.connected == 0);
-        return Some(Need { halts, since_ms, ..Need::new(AlarmKind::ClientsShutOut, text, advice) });
+        return Some(Problem { halts, since_ms, ..Problem::new(AlarmKind::ClientsShutOut, text, advice) });
     }
     let text = if shut_out.is_closed {
         "No client gets in, because the listener has not started"
@@ -79,12 +81,13 @@ fn of_clients(status: &Status, clock: &Clock) -> Option<Need> {
         "No client gets in, because the listener answers no CONNECT"
     };
     let advice = "Devices must keep their messages meanwhile. Look for the cause in the node's log. If it has none, restart the node.";
-    let need =
-        Need::new(AlarmKind::ClientsShutOut, text.to_owned(), advice).halting().with_command("fogfun doctor");
-    Some(Need { since_ms, ..need })
+    let problem = Problem::new(AlarmKind::ClientsShutOut, text.to_owned(), advice)
+        .halting()
+        .with_command("fogfun doctor");
+    Some(Problem { since_ms, ..problem })
 }
 
-fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Need> {
+fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Problem> {
     let since = connector.unmoved_since_ms.filter(|since| clock.age_ms(*since) >= RESULTS_STUCK_AFTER_MS)?;
     if has_need_of_its_own(connector, clock) {
         return None;
@@ -96,8 +99,8 @@ fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Need> {
         None => text,
     };
     let advice = "Nothing is lost. Look for the cause in the logs of the node and of the receiver. If they have none, restart the node.";
-    let need = Need::new(AlarmKind::ResultsStuck, text, advice).halting().with_command("fogfun doctor");
-    Some(Need { since_ms: clock.wall(since), ..need })
+    let problem = Problem::new(AlarmKind::ResultsStuck, text, advice).halting().with_command("fogfun doctor");
+    Some(Problem { since_ms: clock.wall(since), ..problem })
 }
 
 /// Whether the rules for brokers and for Flink say why the results of this session wait.
@@ -134,7 +137,7 @@ mod tests {
     }
 
     fn kinds(judgement: &Judgement) -> Vec<AlarmKind> {
-        judgement.needs.iter().map(|need| need.kind).collect()
+        judgement.problems.iter().map(|problem| problem.kind).collect()
     }
 
     #[test]
@@ -149,7 +152,7 @@ mod tests {
     #[test]
     fn clients_that_get_no_answer_are_a_stall() {
         let unanswered = |for_ms: u64| judged(json!({ "shut_out": { "for_ms": for_ms } }), json!({}));
-        assert_eq!(unanswered(9_000).needs, []);
+        assert_eq!(unanswered(9_000).problems, []);
         assert_eq!(unanswered(10_000).headline, STALLED);
     }
 
@@ -176,7 +179,7 @@ mod tests {
         assert_eq!(since(99_000).headline, "All is well");
         assert_eq!(since(90_000).headline, "Running, and waiting for a/out to send its results");
         assert_eq!(since(70_000).headline, STALLED);
-        assert_eq!(since(70_000).needs[0].text, "No result leaves a/out, although 3 wait");
+        assert_eq!(since(70_000).problems[0].text, "No result leaves a/out, although 3 wait");
     }
 
     #[test]

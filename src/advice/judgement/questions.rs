@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
 
-use super::{AlarmKind, Clock, Need, Status, because, short_with_remedy};
+use super::{AlarmKind, Clock, Problem, Status, because, short_with_remedy};
 
-/// Returns one need for each egress or function type, and each cause.
-pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Need> {
+/// Returns one problem for each egress or function type, and each cause.
+pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut by_asked = BTreeMap::new();
     for failed in recent_failures(status, clock) {
         by_asked.entry((&failed.asked, failed.cause)).or_insert((0, failed)).0 += failed.count;
     }
-    let mut needs = Vec::new();
+    let mut problems = Vec::new();
     for ((asked, cause), (count, failed)) in by_asked {
         let what = match (cause, count) {
             (QuestionFailure::Unread, 1) => format!("An answer of {asked} was not read"),
@@ -26,13 +26,13 @@ pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Need> {
             QuestionFailure::Overload => OF_OVERLOAD,
             QuestionFailure::Unread => OF_UNREAD,
         };
-        needs.push(Need::new(
+        problems.push(Problem::new(
             AlarmKind::QuestionsFailing,
             because(what, &short_with_remedy(&failed.reason)),
             advice,
         ));
     }
-    needs
+    problems
 }
 
 pub(super) fn recent_failures<'a>(

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::{EndpointStatus, MethodStatus};
 
-use super::{AlarmKind, Clock, Need, Status};
+use super::{AlarmKind, Clock, Problem, Status};
 use crate::methods::joined;
 
 /// A program that has stopped all its ids.
@@ -62,7 +62,7 @@ impl<'a> Stall<'a> {
     }
 
     /// `slow_replicas` ends the sentence.
-    pub(super) fn need(&self, clock: &Clock, slow_replicas: &str) -> Need {
+    pub(super) fn problem(&self, clock: &Clock, slow_replicas: &str) -> Problem {
         let Self { program, waiting, .. } = self;
         let mut text = format!("`{program}` answers no call, although {waiting} ids wait");
         if let Some(address) = self.oldest {
@@ -73,8 +73,8 @@ impl<'a> Stall<'a> {
         } else {
             "Nothing is lost. Look for a call without a timeout that holds a lock, or that blocks in an `async` function. The node replaces a hung program by itself, which takes minutes unless you lower `call`."
         };
-        let need = Need::new(AlarmKind::EndpointSlow, text + slow_replicas, advice).halting();
-        Need { since_ms: clock.wall(self.since_ms), ..need }
+        let problem = Problem::new(AlarmKind::EndpointSlow, text + slow_replicas, advice).halting();
+        Problem { since_ms: clock.wall(self.since_ms), ..problem }
     }
 }
 
@@ -124,13 +124,13 @@ mod tests {
         let judgement = judged(&[waits(70), waits(60)]);
         assert_eq!(judgement.headline, "Stalled: one thing needs you");
         let text = "`f.py` answers no call, although 2 ids wait; the oldest call is that of a/f/60";
-        assert_eq!(judgement.needs[0].text, text);
+        assert_eq!(judgement.problems[0].text, text);
     }
 
     #[test]
     fn the_advice_for_a_stall_of_replicas_names_their_logs() {
         let status = status(json!({ "replicas": [{ "url": "http://attic/" }] }), &[waits(70), waits(60)]);
-        assert!(judge(&status, 0).needs[0].advice.contains("the logs of the replicas"));
+        assert!(judge(&status, 0).problems[0].advice.contains("the logs of the replicas"));
     }
 
     #[test]
@@ -140,8 +140,8 @@ mod tests {
             { "url": "http://cellar/", "oldest_call_ms": 20 },
         ]);
         for endpoints in [&[waits(70)][..], &[waits(70), waits(60)]] {
-            let needs = judge(&status(json!({ "replicas": replicas }), endpoints), 0).needs;
-            assert!(needs[0].text.ends_with("; calls wait at the replica http://attic/"), "{needs:?}");
+            let problems = judge(&status(json!({ "replicas": replicas }), endpoints), 0).problems;
+            assert!(problems[0].text.ends_with("; calls wait at the replica http://attic/"), "{problems:?}");
         }
     }
 
@@ -170,8 +170,8 @@ mod tests {
     fn a_known_fault_of_the_program_explains_its_stall() {
         let program =
             json!({ "program": "f.py", "state": "away", "ended": "SyntaxError", "pause_ms": 1_600 });
-        let needs = judge(&status(json!({ "programs": [program] }), &[waits(0), waits(0)]), 0).needs;
-        let kinds: Vec<_> = needs.iter().map(|need| (need.kind, need.halts)).collect();
+        let problems = judge(&status(json!({ "programs": [program] }), &[waits(0), waits(0)]), 0).problems;
+        let kinds: Vec<_> = problems.iter().map(|problem| (problem.kind, problem.halts)).collect();
         assert_eq!(kinds, [(AlarmKind::ProgramEnded, true)]);
     }
 

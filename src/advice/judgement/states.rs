@@ -5,44 +5,45 @@ use std::collections::BTreeSet;
 use fogfun_core::admin::{Action, Migration, NameCheck, RenameStatus, UnusedAttribute, UnusedStates};
 
 use super::programs::serves_classes;
-use super::{AlarmKind, Need, Status, because};
+use super::{AlarmKind, Problem, Status, because};
 
-pub(super) fn of_states(status: &Status) -> Vec<Need> {
-    let mut needs = Vec::from_iter(of_migration(status));
+pub(super) fn of_states(status: &Status) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(of_migration(status));
     let mut seen = Vec::new();
     for rename in status.workers.iter().flat_map(|worker| &worker.renames) {
         if !seen.contains(&rename) {
             seen.push(rename);
-            needs.push(of_rename(status, rename));
+            problems.push(of_rename(status, rename));
         }
     }
     let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
     for unused in &status.node.unused_states {
         // A node with replicas has no process of its own.
-        needs.push(of_unused(unused, has_classes || unused.program.as_deref().is_some_and(serves_classes)));
+        problems
+            .push(of_unused(unused, has_classes || unused.program.as_deref().is_some_and(serves_classes)));
     }
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let attributes: BTreeSet<_> = endpoints.flat_map(|endpoint| &endpoint.unused_attributes).collect();
-    needs.extend(attributes.into_iter().map(of_unused_attribute));
-    needs
+    problems.extend(attributes.into_iter().map(of_unused_attribute));
+    problems
 }
 
 fn of_rename(
     status: &Status,
     RenameStatus { rename, is_declared, problem, name_check }: &RenameStatus,
-) -> Need {
+) -> Problem {
     let kind = AlarmKind::MigrationUnfinished;
     if !is_declared {
         let text =
             format!("{} does not run, because the module lacks the rename of {rename}", rename.function_type);
         let advice = "Its messages wait, because old code would find no state. Install the version with the rename, or declare the opposite rename. If the old code is gone for good, free the former name with `fogfun state delete TYPE [NAME] --all-ids --yes`.";
-        return Need::new(kind, text, advice);
+        return Problem::new(kind, text, advice);
     }
     match name_check {
         NameCheck::Passed => {}
         NameCheck::Unanswered => {
             let text = format!("The program has not yet confirmed the rename of {rename}");
-            return Need::new(
+            return Problem::new(
                 kind,
                 text,
                 "Messages wait until it answers. If this lasts, see the node's log.",
@@ -50,13 +51,13 @@ fn of_rename(
         }
         NameCheck::Failed => {
             let advice = "Messages wait, because the code would find no state. Use the same new name in module.yaml and in the code, and restart the node.";
-            return Need::new(kind, rename.mismatch(), advice);
+            return Problem::new(kind, rename.mismatch(), advice);
         }
     }
     if let Some(problem) = problem {
         let text = format!("Cannot rename {rename}: {problem}");
         let advice = "The function's messages wait. Remove the cause, and run the command that follows. To keep the states under the new name, delete the old ones with `fogfun state delete --all-ids`.";
-        return Need::new(kind, text, advice).with_command(&rename.migration().command());
+        return Problem::new(kind, text, advice).with_command(&rename.migration().command());
     }
     let mut text = format!("The rename of {rename} waits until every board has this module");
     let boards =
@@ -66,11 +67,11 @@ fn of_rename(
         text = format!("{text}; it waits for {}", boards.join(", "));
     }
     let advice = "The function's messages wait. Start the new version on every board, or remove a lost board with `fogfun cluster remove`.";
-    Need::new(kind, text, advice)
+    Problem::new(kind, text, advice)
 }
 
 /// The usual cause is a rename, so the command renames. The new name is not known, and has a placeholder.
-fn of_unused(unused: &UnusedStates, has_classes: bool) -> Need {
+fn of_unused(unused: &UnusedStates, has_classes: bool) -> Problem {
     let (placeholder, advice) = match unused.name {
         Some(_) if has_classes => (
             "NEW_NAME",
@@ -94,30 +95,30 @@ fn of_unused(unused: &UnusedStates, has_classes: bool) -> Need {
         name: unused.name.clone(),
         action: Action::Rename { to: placeholder.to_owned(), replace: false },
     };
-    Need::new(AlarmKind::StatesUnused, unused.text(), advice).with_command(&rename.command())
+    Problem::new(AlarmKind::StatesUnused, unused.text(), advice).with_command(&rename.command())
 }
 
-fn of_unused_attribute(UnusedAttribute { function_type, state, attribute }: &UnusedAttribute) -> Need {
+fn of_unused_attribute(UnusedAttribute { function_type, state, attribute }: &UnusedAttribute) -> Problem {
     let text = format!(
         "The state `{state}` of {function_type} was read with the attribute `{attribute}`, which its dataclass does not declare"
     );
     let advice = "Its value is kept. If you have renamed it, keep its stored name, as in `Annotated[float, Key(\"OLD_NAME\")]`. Otherwise remove it with `fogfun state set`, and restart the node.";
-    Need::new(AlarmKind::StatesUnused, text, advice)
+    Problem::new(AlarmKind::StatesUnused, text, advice)
 }
 
-fn of_migration(status: &Status) -> Option<Need> {
+fn of_migration(status: &Status) -> Option<Problem> {
     let migration = status.migration()?;
     let text = format!("`{}` is not finished", migration.command);
     if let Some(problem) = &migration.problem {
         let advice = "Its functions are paused, and their messages wait. It goes on when the cause is fixed.";
         return Some(
-            Need::new(AlarmKind::MigrationUnfinished, because(text, problem), advice)
+            Problem::new(AlarmKind::MigrationUnfinished, because(text, problem), advice)
                 .with_command("fogfun doctor"),
         );
     }
     let advice = "The node finishes it when it starts. To finish it now, repeat the command.";
     (!status.node.serving)
-        .then(|| Need::new(AlarmKind::MigrationUnfinished, text, advice).with_command(&migration.command))
+        .then(|| Problem::new(AlarmKind::MigrationUnfinished, text, advice).with_command(&migration.command))
 }
 
 #[cfg(test)]
@@ -132,14 +133,18 @@ mod tests {
             { "function_type": "home/old", "ids": 2000 },
             { "function_type": "home/meter", "name": "last day", "ids": 1, "program": "python3 f.py" },
         ]);
-        let needs = judge(&json!({ "node": { "serving": true, "unused_states": unused } }).into(), 0).needs;
-        let [function, state] = &needs[..] else { panic!("{needs:?}") };
+        let problems =
+            judge(&json!({ "node": { "serving": true, "unused_states": unused } }).into(), 0).problems;
+        let [function, state] = &problems[..] else { panic!("{problems:?}") };
         assert_eq!(function.text, "2000 ids have states of home/old, and the module has no such function");
         assert_eq!(function.command.as_deref(), Some("fogfun state rename home/old NEW_TYPE"));
         let text = "1 id has the state `last day` of home/meter, which `python3 f.py` does not declare";
         assert_eq!(state.text, text);
         assert_eq!(state.command.as_deref(), Some("fogfun state rename home/meter 'last day' NEW_NAME"));
-        assert!(needs.iter().all(|need| need.advice.contains("fogfun state delete")), "{needs:?}");
+        assert!(
+            problems.iter().all(|problem| problem.advice.contains("fogfun state delete")),
+            "{problems:?}"
+        );
     }
 
     #[test]
@@ -151,9 +156,9 @@ mod tests {
             judge(&json!({ "node": node, "workers": [{ "migration": migration }] }).into(), 0)
         };
         assert_eq!(judged(true, None).headline, "Running, and waiting for `fogfun state rename a/b a/c`");
-        assert_eq!(judged(false, None).needs[0].command.as_deref(), Some("fogfun state rename a/b a/c"));
+        assert_eq!(judged(false, None).problems[0].command.as_deref(), Some("fogfun state rename a/b a/c"));
         let text = "`fogfun state rename a/b a/c` is not finished: storage is damaged";
-        assert_eq!(judged(true, Some("storage is damaged")).needs[0].text, text);
+        assert_eq!(judged(true, Some("storage is damaged")).problems[0].text, text);
     }
 
     #[test]
@@ -161,8 +166,9 @@ mod tests {
         let unused = json!([{ "function_type": "home/old" }, { "function_type": "home/meter", "name": "a" }]);
         for (program, has_classes) in [("python3 -m fogfun app.py", true), ("python3 f.py", false)] {
             let node = json!({ "unused_states": unused, "programs": [{ "program": program }] });
-            let needs = judge(&json!({ "node": node }).into(), 0).needs;
-            let first_remedies = needs.iter().map(|need| need.advice.split("command").next().unwrap());
+            let problems = judge(&json!({ "node": node }).into(), 0).problems;
+            let first_remedies =
+                problems.iter().map(|problem| problem.advice.split("command").next().unwrap());
             assert_eq!(first_remedies.map(|it| it.contains("name=")).collect::<Vec<_>>(), [has_classes; 2]);
         }
     }
@@ -172,8 +178,11 @@ mod tests {
         let unused = json!([{ "function_type": "home/meter", "state": "last", "attribute": "kwh" }]);
         let worker = json!({ "endpoints": [{ "unused_attributes": unused }] });
         let judgement = judge(&json!({ "node": { "serving": true }, "workers": [worker, worker] }).into(), 0);
-        let [need] = &judgement.needs[..] else { panic!("{judgement:?}") };
-        assert!(need.text.contains("`last` of home/meter") && need.text.contains("`kwh`"), "{need:?}");
-        assert!(need.advice.contains("Key(") && !need.halts, "{need:?}");
+        let [problem] = &judgement.problems[..] else { panic!("{judgement:?}") };
+        assert!(
+            problem.text.contains("`last` of home/meter") && problem.text.contains("`kwh`"),
+            "{problem:?}"
+        );
+        assert!(problem.advice.contains("Key(") && !problem.halts, "{problem:?}");
     }
 }

@@ -3,19 +3,19 @@
 //!
 //! Invariants:
 //! - Neither halts. So they never fail `--healthy`, and cause no takeover.
-//! - A symptom that another need explains is not reported twice.
+//! - A symptom that another problem explains is not reported twice.
 
 use fogfun_core::admin::wording::{duration, grouped};
 use fogfun_core::admin::{LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
 
 use super::progress::has_need_of_its_own;
 use super::questions::recent_failures;
-use super::{AlarmKind, Clock, Need, Status, followed_by, short_with_remedy};
+use super::{AlarmKind, Clock, Problem, Status, followed_by, short_with_remedy};
 
-/// Reports the symptoms that none of the `reported` needs explains.
-pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Need]) -> Vec<Need> {
+/// Reports the symptoms that none of the `reported` problems explains.
+pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Problem]) -> Vec<Problem> {
     // A stalled program holds up only its functions. Any other stall may explain every symptom.
-    if reported.iter().any(|need| need.halts && !need.kind.is_of_remote_functions()) {
+    if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
     let causes = Causes { status, clock, reported };
@@ -33,7 +33,7 @@ fn is_mostly_refused(outcomes: &RefusalStatus) -> bool {
     outcomes.refused >= REFUSALS_MIN && outcomes.refused > outcomes.all / 2
 }
 
-fn of_late(queue: &QueueStatus) -> Need {
+fn of_late(queue: &QueueStatus) -> Problem {
     let (kind, advice) = match queue.kind {
         QueueKind::Mailboxes | QueueKind::Timers => (
             AlarmKind::FunctionBehind,
@@ -59,10 +59,10 @@ fn of_late(queue: &QueueStatus) -> Need {
         text += &format!(" ({} waiting)", grouped(queue.length));
     }
     let command = (queue.kind == QueueKind::Mailboxes).then(|| "fogfun top".to_owned());
-    Need { command, ..Need::new(kind, text, advice) }
+    Problem { command, ..Problem::new(kind, text, advice) }
 }
 
-fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> Need {
+fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> Problem {
     let place = if name == LISTENER_NAME { "the listener" } else { name };
     let text =
         format!("At {place}, {} of the last {} messages were refused", grouped(*refused), grouped(*all));
@@ -72,14 +72,14 @@ fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> N
     } else {
         "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary answer to a question, list it under the egress's `refused`. This notice ends when most of the last messages pass, or 15 minutes after the last refusal."
     };
-    Need::new(AlarmKind::MostlyRefused, text, advice)
+    Problem::new(AlarmKind::MostlyRefused, text, advice)
 }
 
 /// The problems whose causes are known.
 struct Causes<'a> {
     status: &'a Status,
     clock: &'a Clock,
-    reported: &'a [Need],
+    reported: &'a [Problem],
 }
 
 impl Causes<'_> {
@@ -94,7 +94,7 @@ impl Causes<'_> {
         match queue.kind {
             QueueKind::Mailboxes | QueueKind::Timers => {
                 self.status.migration().is_some()
-                    || self.reported.iter().any(|need| holds_messages(need.kind))
+                    || self.reported.iter().any(|problem| holds_messages(problem.kind))
             }
             QueueKind::Results | QueueKind::Questions => self.concern_connector(&queue.name),
             QueueKind::Operations | QueueKind::Subscriber => false,
@@ -104,7 +104,7 @@ impl Causes<'_> {
     fn explain_refusals(&self, name: &str) -> bool {
         if name == LISTENER_NAME {
             let kinds = [AlarmKind::PacketTooLarge, AlarmKind::ListenerFull, AlarmKind::ClientsShutOut];
-            return self.reported.iter().any(|need| kinds.contains(&need.kind));
+            return self.reported.iter().any(|problem| kinds.contains(&problem.kind));
         }
         // The members of a shared session have their dead letters under the name of its owner.
         let owner = self.status.connectors().find(|it| it.name == name).and_then(|it| it.shares.as_deref());

@@ -109,7 +109,7 @@ fn a_site_with_another_client_id_is_connected_and_has_one_need_that_names_both_i
     let listener = status.workers[0].connectors[0].listener.as_mut().unwrap();
     listener.undeclared.push(serde_json::from_value(client).unwrap());
     assert!(of(&status).unwrap()[0].is_connected);
-    let texts: Vec<_> = judge(&status, 0).needs.into_iter().map(|need| need.text).collect();
+    let texts: Vec<_> = judge(&status, 0).problems.into_iter().map(|problem| problem.text).collect();
     assert_eq!(
         texts,
         ["The site `north` connects as `north-store-hub`, but `sites` declares `north-shop-hub`"]
@@ -128,8 +128,8 @@ fn a_site_whose_records_the_hub_skips_needs_the_owner_unless_another_method_take
     let headline = judge(&status, 0).headline;
     assert_eq!(headline, "Running, and waiting for a record of the site `north` that is not skipped");
     status.workers[0].endpoints[0].methods[0].skipped_ids[0].is_kept = true;
-    let needs = judge(&status, 0).needs;
-    assert_eq!(needs[0].text, "The site `north` sends records that `m` of a/f skips, as on t: why");
+    let problems = judge(&status, 0).problems;
+    assert_eq!(problems[0].text, "The site `north` sends records that `m` of a/f skips, as on t: why");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn the_worst_sites_come_first_and_are_named_among_thousands() {
     let sites = of(&status).unwrap();
     assert_eq!(summary(&sites), "2,000 of 2,004 sites are well, 1 is unknown, 3 need you: `z`, `y`, `x`");
     assert_eq!(sites[3].name, "new");
-    let texts: Vec<_> = judge(&status, 0).needs.into_iter().map(|need| need.text).collect();
+    let texts: Vec<_> = judge(&status, 0).problems.into_iter().map(|problem| problem.text).collect();
     assert_eq!(
         texts,
         [
@@ -159,7 +159,7 @@ fn many_stalled_sites_are_one_need_and_leave_the_hub_healthy() {
     let status = hub(&sessions, &[]);
     let judgement = judge(&status, 0);
     assert_eq!(judgement.headline, "Running, but one thing needs you");
-    assert!(judgement.needs[0].text.ends_with("; and 97 more") && !judgement.needs[0].is_of_board());
+    assert!(judgement.problems[0].text.ends_with("; and 97 more") && !judgement.problems[0].is_of_board());
     assert!(crate::health_check::check(&status, &judgement).is_ok());
 }
 
@@ -197,7 +197,7 @@ fn lost_results_are_a_need_for_a_day_and_leave_the_hub_healthy() {
         let listener = status.workers[0].connectors[0].listener.as_mut().unwrap();
         listener.sites.as_mut().unwrap().lost_results = serde_json::from_value(lost).unwrap();
         let judgement = judge(&status, 0);
-        assert_eq!(judgement.needs.first().map(|need| need.text.as_str()), expected);
+        assert_eq!(judgement.problems.first().map(|problem| problem.text.as_str()), expected);
         assert!(crate::health_check::check(&status, &judgement).is_ok());
     }
 }

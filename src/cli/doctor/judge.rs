@@ -126,7 +126,7 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Findi
     let mut found = vec![Finding::ok("node", role)];
     // `doctor` checks the brokers itself.
     let needs =
-        judgement::judge(status, 0).needs.into_iter().filter(|need| need.kind != AlarmKind::Disconnected);
+        judgement::judge(status, 0).problems.into_iter().filter(|need| need.kind != AlarmKind::Disconnected);
     found.extend(needs.map(|need| {
         let advice = match need.command {
             Some(command) => format!("{} `{}`", need.advice, with_data(&command, data)),

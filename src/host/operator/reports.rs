@@ -56,10 +56,11 @@ pub(crate) fn start(
 /// serves.
 fn report_of(status: &Status, application_version: &str, data: &Path) -> Option<SiteReport> {
     let judgement = judge(status, wall_ms());
-    if !status.node.serving && judgement.needs.is_empty() {
+    if !status.node.serving && judgement.problems.is_empty() {
         return None;
     }
-    let alarms = judgement.needs.into_iter().map(|it| ReportedAlarm { kind: it.kind.into(), text: it.text });
+    let alarms =
+        judgement.problems.into_iter().map(|it| ReportedAlarm { kind: it.kind.into(), text: it.text });
     let build = option_env!("FOGFUN_BUILD").map(|build| format!("+{build}")).unwrap_or_default();
     let report = SiteReport {
         headline: judgement.headline,

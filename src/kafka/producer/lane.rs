@@ -112,7 +112,7 @@ impl Batch {
 /// What a lane asks its leader for, the most urgent first. Sending comes before reading back, which could
 /// use up the time in which a batch is ready.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Need {
+pub(super) enum LaneRequest {
     Floor,
     Send,
     ReadBack,
@@ -140,25 +140,25 @@ impl Lane {
         in_batch.or(self.queue.front()).map(|record| record.number)
     }
 
-    pub(super) fn need(&mut self, now: Instant) -> Option<Need> {
+    pub(super) fn next_request(&mut self, now: Instant) -> Option<LaneRequest> {
         if self.is_asked {
             return None;
         }
         if self.between.is_some() {
-            return Some(Need::ReadBack);
+            return Some(LaneRequest::ReadBack);
         }
         let Some(batch) = &mut self.batch else {
-            return (!self.queue.is_empty() && !self.can_form(now)).then_some(Need::Floor);
+            return (!self.queue.is_empty() && !self.can_form(now)).then_some(LaneRequest::Floor);
         };
         match batch.step {
             Step::Committing { .. } => None,
-            Step::Ready { until } if now < until => Some(Need::Send),
+            Step::Ready { until } if now < until => Some(LaneRequest::Send),
             // Meanwhile a late attempt may have arrived, or another board may have taken over.
             Step::Ready { .. } => {
                 batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
-                Some(Need::ReadBack)
+                Some(LaneRequest::ReadBack)
             }
-            Step::Unsure { .. } => Some(Need::ReadBack),
+            Step::Unsure { .. } => Some(LaneRequest::ReadBack),
         }
     }
 
@@ -205,7 +205,7 @@ impl Lane {
         }
     }
 
-    /// Returns the encoded batch, for [`Need::Send`].
+    /// Returns the encoded batch, for [`LaneRequest::Send`].
     pub(super) fn send(&mut self, time_ms: i64) -> Bytes {
         let Some(batch) = &mut self.batch else { unreachable!("a lane without a batch has nothing to send") };
         batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
@@ -215,7 +215,7 @@ impl Lane {
         writer.finish(batch.stamp, time_ms, 0).into()
     }
 
-    /// The offset to fetch, for [`Need::ReadBack`].
+    /// The offset to fetch, for [`LaneRequest::ReadBack`].
     pub(super) fn reading_from(&self) -> i64 {
         match (&self.between, self.batch.as_ref().map(|batch| batch.step)) {
             (Some(between), _) => between.offsets.start,
@@ -406,9 +406,9 @@ mod tests {
         let mut lane = unsure();
         lane.on_read_refused(at(0), at(25));
         lane.on_read_refused(at(25), at(50));
-        assert!(lane.need(at(50)) == Some(Need::ReadBack) && lane.take_doubt().is_none());
+        assert!(lane.next_request(at(50)) == Some(LaneRequest::ReadBack) && lane.take_doubt().is_none());
         lane.on_read_refused(at(50), at(75));
-        assert!(lane.need(at(75)) == Some(Need::Send) && lane.take_doubt() == Some(1));
+        assert!(lane.next_request(at(75)) == Some(LaneRequest::Send) && lane.take_doubt() == Some(1));
     }
 
     #[test]
@@ -431,9 +431,9 @@ mod tests {
             lane.read_back(NOW, Bytes::new(), 10);
             lane.send(-1);
             assert_eq!(lane.acknowledge(NOW, 11).len(), 1);
-            assert!(lane.need(NOW) == Some(Need::ReadBack) && lane.reading_from() == 10);
+            assert!(lane.next_request(NOW) == Some(LaneRequest::ReadBack) && lane.reading_from() == 10);
             lane.read_back(NOW, log(&[(10, producer), (11, OWN)]), 12);
-            assert!(lane.take_doubt() == doubt && lane.need(NOW).is_none());
+            assert!(lane.take_doubt() == doubt && lane.next_request(NOW).is_none());
         }
     }
 }

@@ -160,7 +160,7 @@ impl Rig {
     fn alarms(&mut self) -> Vec<String> {
         let node = json!({ "serving": true, "runtime_ms": self.bench.now.as_millis() });
         let status = Status::from(json!({ "node": node, "workers": [self.bench.status(0)] }));
-        let needs = judge(&status, 0).needs.into_iter().filter(|need| need.text.contains(WEB.as_str()));
+        let needs = judge(&status, 0).problems.into_iter().filter(|need| need.text.contains(WEB.as_str()));
         needs.map(|need| format!("{} {}", need.kind, need.text)).collect()
     }
 

@@ -109,7 +109,7 @@ fn judged(bench: &mut Bench) -> ([u64; 2], Vec<String>) {
     worker.connectors.retain(|connector| connector.peer.is_some());
     assert!(worker.connectors.iter().all(|connector| connector.intake_open));
     let status = Status::from(json!({ "node": node, "workers": [worker] }));
-    let needs = judge(&status, 0).needs.into_iter().map(|need| need.text);
+    let needs = judge(&status, 0).problems.into_iter().map(|need| need.text);
     ([status.records_in(), status.records_out()], needs.collect())
 }
 

@@ -107,7 +107,7 @@ fn status(site: &mut Linked) -> Status {
 }
 
 fn needs(site: &mut Linked) -> Vec<String> {
-    judge(&status(site), 0).needs.into_iter().map(|need| format!("{} {}", need.kind, need.text)).collect()
+    judge(&status(site), 0).problems.into_iter().map(|need| format!("{} {}", need.kind, need.text)).collect()
 }
 
 #[test]

@@ -4,7 +4,7 @@ use fogfun_core::admin::wording::{count, duration, grouped};
 use fogfun_core::admin::{AlarmKind, ClientStatus, DeclaredStatus, ReportedAlarm};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
+pub struct SessionProblem {
     pub cause: Cause,
     /// Follows the name of the site or client, as in "has never connected". It may quote a site.
     pub text: String,
@@ -28,7 +28,7 @@ pub enum Cause {
     Alarm,
 }
 
-impl Problem {
+impl SessionProblem {
     /// The problems that the listener sees in one session. `now_ms` is the runtime time.
     pub(crate) fn of_session(session: &DeclaredStatus, now_ms: u64) -> Vec<Self> {
         let mut problems = Vec::new();
