@@ -37,22 +37,22 @@ use super::io::ConnectorIndex;
 mod backlog;
 mod discard;
 mod drive;
-mod expired;
+mod expired_results;
 mod growth;
-mod held;
+mod held_senders;
 mod listings;
 mod moving;
 mod orphans;
 mod outflow;
 mod questions;
 mod records;
-mod refused;
+mod refused_results;
 mod retries;
-mod shared;
-mod stored;
+mod shared_session;
+mod stored_keys;
 
 use backlog::Backlog;
-use held::{Allowance, Room};
+use held_senders::{Allowance, Room};
 use listings::Listings;
 use moving::Moving;
 pub(super) use moving::{relayed_timer, stand_in};
@@ -60,8 +60,8 @@ use orphans::Orphan;
 use outflow::{Counts, Outflow};
 use questions::Failures;
 pub(super) use questions::OLDER_BOARD;
-pub(super) use refused::TopicHash;
-pub(super) use stored::StoredConnectors;
+pub(super) use refused_results::TopicHash;
+pub(super) use stored_keys::StoredConnectors;
 
 pub(super) struct Connectors {
     /// One per connector of the module, by [`ConnectorIndex`].

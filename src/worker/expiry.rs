@@ -170,10 +170,10 @@ pub(super) fn is_newest_in_base(
     };
     let instance = address_of(function_type, id).and_then(|address| instances.get(&address));
     instance.is_none_or(|instance| !instance.states.is_newer(name, subkey, folded))
-        && storage.states().logged.get(bytes).is_none()
+        && storage.states().replayed.get(bytes).is_none()
 }
 
-/// When the sweep must act on an entry. Remembered data without an expiry time needs one at once.
+/// When the sweep must act on an entry. DeduplicationEntry data without an expiry time needs one at once.
 fn due_ms(key: &[u8], value: &[u8]) -> Option<u64> {
     if key.get(PREFIX_BYTES - 1) == Some(&(Kind::State as u8)) {
         return expires_at_ms(value);

@@ -24,12 +24,12 @@ use fogfun_core::value::question::ANSWER_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::call_context::Unapplied;
-use super::called::Called;
 use super::channels::{join, split};
 use super::connectors::stand_in;
 use super::delayed::{Delayed, TimerKey};
 use super::functions::Bound;
 use super::instances::{Instance, InstanceIndex, Status};
+use super::invocation_outcome::InvocationOutcome;
 use super::io::ConnectorIndex;
 use super::mailbox::{Waiting, key_of};
 use super::operations::{Operation, OperationKey};
@@ -58,61 +58,63 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.wait_for_memory(index, 0);
             return;
         }
-        let called = self.call(now, index, effects);
+        let outcome = self.call(now, index, effects);
         self.instances.touch_if_dirty(index);
         // A function may have ignored the error of a read.
         if self.waits_for_limit(now, index) || self.waits_for_repair(now, index) {
             return;
         }
-        match called {
-            Called::Succeeded => match self.apply(now, index, 1, effects) {
+        match outcome {
+            InvocationOutcome::Succeeded => match self.apply(now, index, 1, effects) {
                 Ok(()) => self.instances.queue_next(index),
                 Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(index, bytes),
                 Err(Unapplied::TooManyIds) => self.wait_for_fewer_ids(index),
                 Err(Unapplied::Failed(error)) => self.fail(now, index, &error),
             },
-            Called::Remote(function) => self.run_remote(now, index, function, effects),
-            Called::Helper(function) => self.run_in_helper(now, index, function, effects),
-            Called::Failed(error) => self.fail(now, index, &error),
-            Called::Poisoned => {
+            InvocationOutcome::Remote(function) => self.run_remote(now, index, function, effects),
+            InvocationOutcome::Helper(function) => self.run_in_helper(now, index, function, effects),
+            InvocationOutcome::Failed(error) => self.fail(now, index, &error),
+            InvocationOutcome::Poisoned => {
                 self.context(now, index).0.record_failure(POISON_REASON);
                 self.give_up(now, index, POISON_REASON);
             }
-            Called::GivenUp(dead) => {
+            InvocationOutcome::GivenUp(dead) => {
                 self.instances.at(index).failures = dead.attempts;
                 self.give_up(now, index, &dead.reason);
             }
-            Called::Cancelled => {
+            InvocationOutcome::Cancelled => {
                 self.abandon_call(now, index);
                 self.consume_first(now, index);
                 self.instances.at(index).mailbox.forget_first();
                 self.instances.queue_next(index);
             }
-            Called::Left => self.relay_first(now, index),
-            Called::Unbound => {
+            InvocationOutcome::Left => self.relay_first(now, index),
+            InvocationOutcome::Unbound => {
                 self.instances.set_status(index, Status::Unbound);
                 self.park(index);
             }
-            Called::TooLarge(size) => self.wait_for_limit(now, index, format!("its next message has {size}")),
-            Called::NothingWaits => {
+            InvocationOutcome::TooLarge(size) => {
+                self.wait_for_limit(now, index, format!("its next message has {size}"))
+            }
+            InvocationOutcome::NothingWaits => {
                 self.instances.set_status(index, Status::Idle);
                 self.abandon_call(now, index);
             }
         }
     }
 
-    fn call(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) -> Called {
+    fn call(&mut self, now: Instant, index: InstanceIndex, effects: &mut Effects) -> InvocationOutcome {
         let page_bytes = self.account.page_bytes();
         let Self { instances, functions, storage, notes, config, remote, offload, journal, .. } = self;
         let Instance { address, mailbox, states, hash, function, group, .. } = instances.at(index);
         let address = &*address;
         let hash = *hash;
         if let Err(error) = mailbox.first(address, storage.base(), page_bytes) {
-            return Called::Failed(error.into());
+            return InvocationOutcome::Failed(error.into());
         }
-        let Some(waiting) = mailbox.in_memory().next() else { return Called::NothingWaits };
+        let Some(waiting) = mailbox.in_memory().next() else { return InvocationOutcome::NothingWaits };
         if mailbox.first_mark() == Some(TimerMark::Cancelled) {
-            return Called::Cancelled;
+            return InvocationOutcome::Cancelled;
         }
         let application = &*config.application;
         if self.connectors.phase().has_left() {
@@ -120,7 +122,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let sizes = config.limits.sizes;
         if let Err(size) = sizes.check_argument(waiting.envelope.value.bytes().len()) {
-            return Called::TooLarge(size);
+            return InvocationOutcome::TooLarge(size);
         }
         let function_type = address.function_type();
         let function_index = *function.get_or_insert_with(|| functions.index_of(function_type));
@@ -129,21 +131,21 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let (function, is_timed) = match functions.at(function_index, function_type, config, add_remote) {
             Bound::Embedded(function) => (function, journal.is_recording(now)),
             Bound::Movable(_) if offload.sends_out(config.compute, index, function_index) => {
-                return Called::Helper(function_index);
+                return InvocationOutcome::Helper(function_index);
             }
             Bound::Movable(made) => {
                 *made = made.take().or_else(|| application.make_function(function_type));
-                let Some(function) = made else { return Called::Unbound };
+                let Some(function) = made else { return InvocationOutcome::Unbound };
                 (&mut **function as &mut dyn StatefulFunction, true)
             }
-            Bound::Remote(first) => return Called::Remote(remote.at_process(first, *group)),
-            Bound::Nowhere => return Called::Unbound,
+            Bound::Remote(first) => return InvocationOutcome::Remote(remote.at_process(first, *group)),
+            Bound::Nowhere => return InvocationOutcome::Unbound,
         };
         let message_hash = envelope_hash(&waiting.envelope);
         let is_it = |suspect: &&Suspect| (suspect.address_hash, suspect.message_hash) == (hash, message_hash);
         let ends: u64 = config.suspects.iter().filter(is_it).map(|suspect| suspect.ends).sum();
         if ends >= UNCLEAN_ENDS_MAX {
-            return Called::Poisoned;
+            return InvocationOutcome::Poisoned;
         }
         effects.clear();
         let Envelope { caller, value: argument, headers } = &waiting.envelope;
@@ -176,7 +178,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match result {
             Ok(Ok(())) => {
                 if let Err(error) = self.timers.check_tokens(storage.base(), address, effects) {
-                    return Called::Failed(error);
+                    return InvocationOutcome::Failed(error);
                 }
                 match remark {
                     None => {}
@@ -198,12 +200,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                         }
                     }
                 }
-                Called::Succeeded
+                InvocationOutcome::Succeeded
             }
-            Ok(Err(error)) => Called::Failed(error),
+            Ok(Err(error)) => InvocationOutcome::Failed(error),
             Err(panic) => {
                 functions.forget(function_index);
-                Called::Failed(panicked(&*panic))
+                InvocationOutcome::Failed(panicked(&*panic))
             }
         }
     }

@@ -136,7 +136,7 @@ impl Recovery {
         }
         let hides =
             value.is_none() && unless_damaged(self.may_be_in_base(storage, &key, bytes))?.unwrap_or(true);
-        let (logged, overlay) = storage.replay_into();
+        let (replayed, overlay) = storage.replay_into();
         match key {
             Key::Session { .. } | Key::Progress { .. } | Key::Outbox { .. } | Key::Accepted { .. } => {
                 self.connectors.replay(bytes, value, hides);
@@ -177,7 +177,7 @@ impl Recovery {
             | Key::Listener { .. } => {
                 overlay.replay(bytes, value, true);
             }
-            Key::State { .. } => logged.put(bytes, value),
+            Key::State { .. } => replayed.put(bytes, value),
         }
         Ok(())
     }

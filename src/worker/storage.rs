@@ -19,8 +19,8 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
 use super::damage::Surviving;
-use super::logged::{Logged, WithLog};
 use super::overlay::Overlay;
+use super::replayed_states::{ReplayedStates, WithLog};
 use super::states::{SizeCheck, StateView, States};
 use super::{GroupSet, WorkerConfig};
 
@@ -44,7 +44,7 @@ impl<B: BaseRead> Storage<B> {
         let mut owned = GroupSet::default();
         let is_owned = |group: &KeyGroup| config.placement.owner(*group) == config.index;
         KeyGroup::all().filter(is_owned).for_each(|group| owned.insert(group));
-        let states = WithLog { logged: Logged::default(), base };
+        let states = WithLog { replayed: ReplayedStates::default(), base };
         let arrivals = vec![0; KEY_GROUPS.into()];
         let account_bytes = config.limits.memory_bytes;
         Self {
@@ -110,8 +110,8 @@ impl<B: BaseRead> Storage<B> {
     }
 
     /// Where a start puts the log's records: states, and the overlay's kinds.
-    pub(super) fn replay_into(&mut self) -> (&mut Logged, &mut Overlay) {
-        (&mut self.states.logged, &mut self.overlay)
+    pub(super) fn replay_into(&mut self) -> (&mut ReplayedStates, &mut Overlay) {
+        (&mut self.states.replayed, &mut self.overlay)
     }
 
     pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
@@ -121,11 +121,11 @@ impl<B: BaseRead> Storage<B> {
     /// Drops what the base now holds.
     pub(super) fn folded(&mut self, epoch: Epoch) {
         self.overlay.folded(epoch);
-        self.states.logged = Logged::default();
+        self.states.replayed = ReplayedStates::default();
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.overlay.memory_bytes() + self.states.logged.memory_bytes()
+        self.overlay.memory_bytes() + self.states.replayed.memory_bytes()
     }
 
     pub(super) fn owns(&self, group: KeyGroup) -> bool {

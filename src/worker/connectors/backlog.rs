@@ -11,7 +11,8 @@
 //!
 //! Invariants:
 //! - While a backlog has records, new ones queue behind them, unless those are of other senders that are
-//!   [held back](super::held), or were [refused](super::refused). Records that may be lost never enter it.
+//!   [held back](super::held_senders), or were [refused](super::refused_results). Records that may be lost
+//!   never enter it.
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
 //! - A backlog drains into a full log if folds fail. The log then exceeds its bound by the backlog's records.
 //! - A full backlog pauses the worker. While the peer is connected, a backlog counts as full as soon as it
@@ -26,8 +27,8 @@ use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
 use fogfun_core::value::Address;
 
 use super::growth::Growth;
-use super::held::HeldSenders;
-use super::refused::{RefusedResults, TopicHash};
+use super::held_senders::HeldSenders;
+use super::refused_results::{RefusedResults, TopicHash};
 use crate::mailbox::key_of;
 use crate::storage::Storage;
 
@@ -47,7 +48,8 @@ pub(super) struct Backlog {
     pub(super) held: HeldSenders,
     pub(super) refused: RefusedResults,
     pub(super) growth: Growth,
-    /// When to look whether the first record has [expired](super::expired). `None` before the first look.
+    /// When to look whether the first record has [expired](super::expired_results). `None` before the first
+    /// look.
     pub(super) next_sweep: Option<Instant>,
 }
 

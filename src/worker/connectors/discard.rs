@@ -11,7 +11,7 @@ use fogfun_core::value::key_group::KeyGroup;
 
 use super::Connectors;
 use super::backlog::Backlog;
-use super::held::Room;
+use super::held_senders::Room;
 use crate::io::ConnectorIndex;
 use crate::{Notes, SESSION_TYPE, Worker};
 

@@ -16,10 +16,10 @@ use fogfun_core::value::request::REQUEST_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
 use super::backlog::{Backlog, MOVED_BYTES, Waiting};
-use super::held::Room;
+use super::held_senders::Room;
 use super::listings::Parts;
 use super::records::{LentWorker, Via};
-use super::{StoredConnectors, TopicHash, expired};
+use super::{StoredConnectors, TopicHash, expired_results};
 use crate::channels::join;
 use crate::damage::unless_damaged;
 use crate::io::{ConnectorIndex, LeftBy, ShellRequest};
@@ -658,7 +658,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.pass_to_ingress(now, index, via, &envelope);
             }
             Some(envelope) if self.connectors.slots[index].has_expired(now, &envelope) => {
-                self.dead_letter_for(now, index, envelope, expired::reason());
+                self.dead_letter_for(now, index, envelope, expired_results::reason());
             }
             Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
             None => self.outputs.event(

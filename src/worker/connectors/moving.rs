@@ -28,11 +28,11 @@ use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypedValue};
 
 use crate::admin::Search;
-use crate::called::Called;
 use crate::channels::{Channels, split};
 use crate::damage::Peek;
 use crate::delayed::{Delayed, TimerKey};
 use crate::instances::{Instances, Status};
+use crate::invocation_outcome::InvocationOutcome;
 use crate::io::{ChannelItem, MoveItem};
 use crate::storage::Storage;
 
@@ -236,18 +236,18 @@ pub(crate) fn stand_in(
     envelope: &Envelope,
     directory: &dyn Directory,
     effects: &mut Effects,
-) -> Called {
+) -> InvocationOutcome {
     match LocalWork::of(target, envelope) {
         LocalWork::Operation(effect) if directory.has_operation(&effect.operation) => {
             effects.clear();
             effects.operations.push(effect);
-            Called::Succeeded
+            InvocationOutcome::Succeeded
         }
         LocalWork::Operation(effect) => {
-            Called::Failed(format!("this node has no operation `{}`", effect.operation).into())
+            InvocationOutcome::Failed(format!("this node has no operation `{}`", effect.operation).into())
         }
-        LocalWork::Failed(dead) => Called::GivenUp(Box::new(dead)),
-        LocalWork::Relay => Called::Left,
+        LocalWork::Failed(dead) => InvocationOutcome::GivenUp(Box::new(dead)),
+        LocalWork::Relay => InvocationOutcome::Left,
     }
 }
 

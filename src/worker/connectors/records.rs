@@ -39,8 +39,8 @@ use fogfun_core::value::{Address, TypedValue};
 use super::Slot;
 use super::moving::relayed;
 use crate::channels::credit_of;
+use crate::deduplication::DeduplicationEntry;
 use crate::io::{Broadcast, ConnectorIndex, Leaving, LeftBy, ShellRequest, WorkerOutput};
-use crate::remembered::Remembered;
 use crate::{Notes, Worker};
 
 /// The worker as it is lent to one connector, for one call.
@@ -260,7 +260,7 @@ impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
 
 impl<B: BaseRead, N: Notes> KeyApi for LentWorker<'_, B, N> {
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8> {
-        let mut entry = Remembered::new(key);
+        let mut entry = DeduplicationEntry::new(key);
         // An entry that cannot be read counts as absent, so the connector at worst repeats something.
         let _unread = entry.read(&self.worker.storage);
         let before = entry.replace(data);
@@ -380,7 +380,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut seen = None;
         if let Some(RepeatKey { scope, id: message_id, remembered }) = record.repeat_key.take() {
             let id = slot.home.as_ref().map_or(id, |home| home.address.id());
-            let mut entry = Remembered::new(&Key::Seen { id, scope: &scope });
+            let mut entry = DeduplicationEntry::new(&Key::Seen { id, scope: &scope });
             entry.read(&self.storage).map_err(|error| Reason::new(DeadLetterKind::Storage, error))?;
             if !entry.insert(&message_id, remembered) {
                 self.remember(now, entry);
@@ -478,7 +478,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Writes an entry with a new expiry time, if it has changed or is due for renewal.
-    fn remember(&mut self, now: Instant, entry: Remembered) {
+    fn remember(&mut self, now: Instant, entry: DeduplicationEntry) {
         let Some((key, value)) = entry.into_write(now) else { return };
         self.epochs.mark_dirty(now);
         self.epochs.add_dirty(key.len() + value.len());
@@ -489,7 +489,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Whether the sweep may delete a remembered entry that it has found due. One without an expiry time gets
     /// one.
     pub(crate) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
-        let mut entry = Remembered::new(key);
+        let mut entry = DeduplicationEntry::new(key);
         if self.lifecycle.is_at_rest() || !entry.read(&self.storage)? {
             return Ok(false);
         }

@@ -1,5 +1,5 @@
 //! The rule for a result that its peer refuses, at an egress of any kind: it becomes a dead letter if that
-//! drops no other one. Otherwise the backlog [holds it](super::refused), and the worker retries it.
+//! drops no other one. Otherwise the backlog [holds it](super::refused_results), and the worker retries it.
 
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, EventText};
@@ -10,7 +10,7 @@ use fogfun_core::state::value::Envelope;
 
 use super::Slot;
 use super::backlog::MOVED_BYTES;
-use super::refused::{Step, TopicHash};
+use super::refused_results::{Step, TopicHash};
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {

@@ -22,7 +22,7 @@ use super::overlay::seek_with_newer;
 
 /// The newest value of each key. All writes precede the first read.
 #[derive(Default, Debug)]
-pub(crate) struct Logged {
+pub(crate) struct ReplayedStates {
     arena: Vec<u8>,
     offsets: HashMap<u32, u32, FixedState>,
     /// Offsets by key group, built on the first ordered read.
@@ -36,7 +36,7 @@ struct Group {
     sorted: OnceCell<Vec<u32>>,
 }
 
-impl Logged {
+impl ReplayedStates {
     /// Puts or, without a value, deletes.
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.groups.take();
@@ -140,13 +140,13 @@ impl Logged {
 
 /// The base, shadowed by the replayed log.
 pub(crate) struct WithLog<B> {
-    pub(super) logged: Logged,
+    pub(super) replayed: ReplayedStates,
     pub(super) base: B,
 }
 
 impl<B: BaseRead> BaseRead for WithLog<B> {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
-        match self.logged.get(key) {
+        match self.replayed.get(key) {
             None => self.base.get(key, value),
             Some(found) => {
                 value.clear();
@@ -161,7 +161,7 @@ impl<B: BaseRead> BaseRead for WithLog<B> {
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
-        seek_with_newer(&self.base, from, self.logged.range(from), visit)
+        seek_with_newer(&self.base, from, self.replayed.range(from), visit)
     }
 }
 
@@ -205,20 +205,20 @@ mod tests {
         }
         let held = expected.clone();
         base.apply(&mut held.iter().map(|(key, value)| (&key[..], Some(&value[..]))), None).unwrap();
-        let mut logged = Logged::default();
+        let mut replayed = ReplayedStates::default();
         let mut random = fastrand::Rng::with_seed(7);
         for _ in 0..2_000 {
             let key = key(random.u32(250..1_000));
             if random.bool() {
                 let value = vec![2; random.usize(0..3)];
-                logged.put(&key, Some(&value));
+                replayed.put(&key, Some(&value));
                 expected.insert(key, value);
             } else {
-                logged.put(&key, None);
+                replayed.put(&key, None);
                 expected.remove(&key);
             }
         }
-        let with_log = WithLog { logged, base };
+        let with_log = WithLog { replayed, base };
         let mut value = Vec::new();
         for number in 0..1_100 {
             let key = key(number);
@@ -233,9 +233,9 @@ mod tests {
 
     #[test]
     fn a_counter_written_often_takes_its_room_once() {
-        let mut logged = Logged::default();
-        (0..1_000).for_each(|_| logged.put(b"\0\0key", Some(&[0; 8])));
-        let bytes = logged.arena.len();
+        let mut replayed = ReplayedStates::default();
+        (0..1_000).for_each(|_| replayed.put(b"\0\0key", Some(&[0; 8])));
+        let bytes = replayed.arena.len();
         assert_eq!(bytes, HEAD_BYTES + 5 + 8);
     }
 }

@@ -14,14 +14,14 @@ use fogfun_core::state::value::{decode_remembered, encode_remembered};
 use super::storage::Storage;
 
 /// One entry, between reading it and writing it back.
-pub(super) struct Remembered {
+pub(super) struct DeduplicationEntry {
     key: Vec<u8>,
     data: Vec<u8>,
     /// `None` if the entry is new or changed, or if a version without expiry wrote it.
     expires_at_ms: Option<u64>,
 }
 
-impl Remembered {
+impl DeduplicationEntry {
     pub(super) fn new(key: &Key<'_>) -> Self {
         Self { key: key.to_vec(), data: Vec::new(), expires_at_ms: None }
     }

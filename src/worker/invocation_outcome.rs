@@ -7,7 +7,7 @@ use fogfun_core::state::value::DeadLetter;
 use super::FunctionIndex;
 use super::functions::RemoteIndex;
 
-pub(super) enum Called {
+pub(super) enum InvocationOutcome {
     Succeeded,
     Remote(RemoteIndex),
     /// A helper invokes the function.
