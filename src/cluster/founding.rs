@@ -13,9 +13,9 @@ use fogfun_core::state::value::to_cbor;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::leader_periods::SPANS_MAX;
 use super::members::{BoardId, Members};
 use super::peer_info::Admission;
-use super::served::SPANS_MAX;
 
 pub struct Founding {
     own: BoardId,

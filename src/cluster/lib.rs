@@ -23,11 +23,12 @@ fogfun_core::tiny_limits_in_tests!();
 
 pub mod broker_failover;
 pub mod checkpoint;
-mod committed;
+mod commit_index;
 mod disk;
 pub mod fitness;
 pub mod founding;
 pub mod frame;
+pub mod leader_periods;
 pub mod log;
 pub mod member;
 pub mod members;
@@ -39,7 +40,6 @@ pub mod repair;
 pub mod replicated;
 pub mod runtime;
 pub mod scheduler;
-pub mod served;
 pub mod twins;
 
 pub use disk::LogWrite;

@@ -23,11 +23,11 @@ use fogfun_store::{Ballot, Entry, StoreCommand, StoreEvent};
 use waiting::Waiting;
 
 use super::founding::{Founding, MemberList};
+use super::leader_periods::Served;
 use super::members::{BoardId, Members, Relation};
 use super::message::Rpc;
 use super::raft::RaftInput;
 use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOutput, ReplicatedStore};
-use super::served::Served;
 
 pub mod waiting;
 

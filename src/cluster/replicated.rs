@@ -36,7 +36,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_store::{Degraded, Entry, LogEntry, LogFill, Recovered, SharedLog, StoreCommand, StoreEvent};
 
 use super::checkpoint::Checkpoint;
-use super::committed::proven_committed;
+use super::commit_index::proven_committed;
 use super::disk::LogWrite;
 use super::log::{Folded, Position};
 use super::members::{BoardId, Members};

@@ -43,7 +43,7 @@ use super::files::{allocate, create_directory, private, sync_directory};
 use super::page::{Page, SIGNED_BYTES};
 
 mod checks;
-mod diverted;
+mod diverted_changes;
 mod guard;
 mod mark;
 mod pages;

@@ -198,7 +198,7 @@ impl Report {
             self.omitted += 1;
             return;
         }
-        let pasted = super::pasted::help_for_line(self.source.line(place.line));
+        let pasted = super::lookalikes::help_for_line(self.source.line(place.line));
         let help = match (help.into(), pasted) {
             (Some(help), Some(pasted)) => Some(format!("{pasted}\n{help}")),
             (help, pasted) => help.or(pasted),

@@ -12,9 +12,9 @@ mod environment;
 pub mod error;
 pub mod fields;
 pub mod keys;
-pub mod missing;
+mod lookalikes;
+pub mod missing_feature;
 pub mod origin;
-mod pasted;
 pub mod protocol;
 pub mod yaml;
 

@@ -16,7 +16,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::environment::substitute;
 use super::error::{Report, Span, without_url_password};
-use super::pasted;
+use super::lookalikes;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Yaml {
@@ -350,7 +350,7 @@ impl Builder<'_> {
         if !quoted && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
             return Value::Null;
         }
-        let pasted = if quoted { pasted::of_value(text) } else { pasted::of_plain_value(text) };
+        let pasted = if quoted { lookalikes::of_value(text) } else { lookalikes::of_plain_value(text) };
         if let Some((message, help)) = pasted {
             self.report.warn(place, message, help);
         }

@@ -15,7 +15,7 @@ use fogfun_disk::files::{private, read_small};
 use fogfun_engine::time::Readings;
 use fogfun_process::clock::{Clock, boot_name};
 use fogfun_process::spawn_thread;
-use fogfun_store::sealed::{seal, unseal};
+use fogfun_store::sealed_block::{seal, unseal};
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]

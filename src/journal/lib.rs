@@ -25,7 +25,7 @@ mod gaps;
 pub mod recording;
 mod search;
 mod series;
-mod shown;
+mod shown_call;
 mod timeline;
 mod writer;
 

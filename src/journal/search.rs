@@ -13,7 +13,7 @@ use super::expiries::Expiries;
 use super::files::File;
 use super::gaps::Gaps;
 use super::series::Chart;
-use super::shown::{Shown, has_text, searched};
+use super::shown_call::{Shown, has_text, searched};
 use super::timeline::{IN_MEMORY, Section, Timeline, Wanted};
 
 /// With [`VALUE_BYTES_MAX`], this bounds the reply, which thread 0 encodes.

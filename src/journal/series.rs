@@ -4,7 +4,7 @@
 use fogfun_core::admin::{Point, Series};
 use fogfun_core::journal::{Call, Effect};
 
-use super::shown::text_of;
+use super::shown_call::text_of;
 
 const SERIES_MAX: usize = 8;
 const STEPS_PER_SPAN: u64 = 200;

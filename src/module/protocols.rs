@@ -10,7 +10,7 @@ use fogfun_document::protocol::Protocol;
 pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
     cfg_select! {
         feature = "http" => &fogfun_http::reader::Http,
-        _ => &fogfun_document::missing::Missing {
+        _ => &fogfun_document::missing_feature::Missing {
             feature: "http",
             kinds: &[
                 "fogfun.http.v1/ingress",
@@ -23,7 +23,7 @@ pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
     },
     cfg_select! {
         feature = "flink" => &fogfun_flink::reader::Flink,
-        _ => &fogfun_document::missing::Missing {
+        _ => &fogfun_document::missing_feature::Missing {
             feature: "flink",
             kinds: &["fogfun.flink.v1/cluster"],
             owns: |key| *key == fogfun_core::connector::moving::PHASE_KEY,
@@ -31,7 +31,7 @@ pub(crate) const PROTOCOLS: &[&dyn Protocol] = &[
     },
     cfg_select! {
         feature = "kafka" => &fogfun_kafka::reader::Kafka,
-        _ => &fogfun_document::missing::Missing {
+        _ => &fogfun_document::missing_feature::Missing {
             feature: "kafka",
             kinds: &["io.statefun.kafka.v1/ingress", "io.statefun.kafka.v1/egress"],
             owns: |key| key.writer() == Some(Writer::Kafka),

@@ -6,7 +6,7 @@
 use std::io;
 
 use super::Disk;
-use super::sealed::{seal, unseal};
+use super::sealed_block::{seal, unseal};
 use super::segment::SegmentBytes;
 
 #[derive(minicbor::Encode, minicbor::Decode, Clone, Copy, PartialEq, Eq, Debug)]

@@ -26,7 +26,7 @@ mod log;
 mod manifest;
 pub mod part;
 mod recovery;
-pub mod sealed;
+pub mod sealed_block;
 mod segment;
 mod writer;
 

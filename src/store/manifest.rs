@@ -24,7 +24,7 @@ use std::{fmt, io};
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::epoch::{Epoch, TimeStamp, utc};
 
-use super::sealed::{seal, unseal};
+use super::sealed_block::{seal, unseal};
 use super::segment::{FORMAT, Listing, MANIFEST_NEW, Name, PAGE_BYTES, SegmentBytes, SegmentHeader};
 use super::{Ballot, Disk, Mark, OpenError};
 

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::frame::{encode_record, take_record};
 
-use super::sealed::{seal, unseal};
+use super::sealed_block::{seal, unseal};
 use super::{Base, Disk, Mark, Store, StoreCommand, StoreEvent, StoreFailure};
 
 #[derive(Clone, Debug, minicbor::Encode, minicbor::Decode)]

@@ -22,7 +22,7 @@ use std::ops::Range;
 use fogfun_core::limits::READ_ATTEMPTS_MAX;
 
 use super::entry::{ENTRY_HEADER_BYTES, Stored, encode_ballot};
-use super::sealed::{seal, unseal};
+use super::sealed_block::{seal, unseal};
 use super::{Ballot, Disk};
 
 /// The format of manifest, segments and entries, together.

@@ -14,11 +14,11 @@ fogfun_core::tiny_limits_in_tests!();
 
 pub mod access;
 pub mod answers;
-pub mod asked;
 pub mod files;
 pub mod flow;
 pub mod now;
-pub mod sorted;
+pub mod routes;
+pub mod sorted_ids;
 
 /// The current time in milliseconds, as runtime time and as Unix time.
 #[derive(Clone, Copy, Debug)]

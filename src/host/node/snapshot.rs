@@ -28,7 +28,7 @@ use fogfun_process::clock::wall_ms;
 use fogfun_process::spawn_thread;
 use fogfun_store::audit::{self, weight};
 use fogfun_store::part::{PART_BYTES, Part};
-use fogfun_store::{Mark, StoreStatus, sealed};
+use fogfun_store::{Mark, StoreStatus, sealed_block};
 
 use super::snapshot_status::SnapshotStatus;
 use super::threads::{StoreJob, StorePath};
@@ -181,7 +181,7 @@ pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Wri
     let mut block = Vec::new();
     let mut from_key = Vec::new();
     let mut sums = Sums::new();
-    sealed::seal(&mut block, MAGIC, &head);
+    sealed_block::seal(&mut block, MAGIC, &head);
     loop {
         to.write_all(&block).map_err(|error| error.to_string())?;
         block.clear();
@@ -189,7 +189,7 @@ pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Wri
         sums.add(&part);
         let is_last = part.next_key.is_empty();
         if is_last && sums.encode() != head.sums {
-            sealed::seal(&mut block, GAPS_MAGIC, &Gaps { sums: sums.encode() });
+            sealed_block::seal(&mut block, GAPS_MAGIC, &Gaps { sums: sums.encode() });
         }
         part.encode(&mut block);
         if is_last {
@@ -212,7 +212,7 @@ impl<'r> Incoming<'r> {
     pub fn open(input: &'r mut dyn Read) -> Result<Self, ReadError> {
         let mut block = Vec::new();
         read_block(input, &[MAGIC], &mut block)?;
-        let head: Header = sealed::unseal(&block, MAGIC).ok_or(ReadError::HeaderDamaged)?;
+        let head: Header = sealed_block::unseal(&block, MAGIC).ok_or(ReadError::HeaderDamaged)?;
         if head.format != FORMAT {
             return Err(ReadError::Format(head.format));
         }
@@ -233,7 +233,7 @@ impl<'r> Incoming<'r> {
         take(&self.block, &none).map_err(ReadError::NotTaken)?;
         loop {
             read_block(self.input, &[Part::MAGIC, GAPS_MAGIC], &mut self.block)?;
-            if let Some(read) = sealed::unseal(&self.block, GAPS_MAGIC) {
+            if let Some(read) = sealed_block::unseal(&self.block, GAPS_MAGIC) {
                 gaps = Some(read);
                 take(&self.block, &none).map_err(ReadError::NotTaken)?;
                 continue;
@@ -261,7 +261,7 @@ fn read_block(input: &mut dyn Read, magics: &[[u8; 8]], block: &mut Vec<u8>) -> 
         ErrorKind::WouldBlock => ReadError::NodeSilent,
         _ => ReadError::Input(error),
     };
-    let mut head = [0; sealed::HEAD_BYTES];
+    let mut head = [0; sealed_block::HEAD_BYTES];
     input.read_exact(&mut head).map_err(failed)?;
     block.clear();
     block.extend_from_slice(&head);
@@ -270,7 +270,7 @@ fn read_block(input: &mut dyn Read, magics: &[[u8; 8]], block: &mut Vec<u8>) -> 
     if !is_refused && !magics.iter().any(|magic| head.starts_with(magic)) {
         return Err(ReadError::NoSnapshot);
     }
-    let length = if is_refused { REFUSAL_BYTES_MAX } else { sealed::length(&head).into() };
+    let length = if is_refused { REFUSAL_BYTES_MAX } else { sealed_block::length(&head).into() };
     if length > BLOCK_BYTES_MAX {
         return Err(ReadError::BlockTooLong(length));
     }

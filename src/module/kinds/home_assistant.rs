@@ -10,7 +10,7 @@ use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
 use crate::yaml::{Entry, Value, Yaml};
 
-mod known;
+mod vocabulary;
 
 /// The keys that have a name of their own in module.yaml, each with its name in Home Assistant.
 const SHORTHANDS: [(&str, &str); 4] = [
@@ -56,7 +56,7 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Ent
     let component = component?.to_owned();
     let device = device.or_else(of_each);
     let entity = Entity { component, prefix, suffix, device, value_template, discovery, ..Entity::default() };
-    known::check(&entity, &mut |key, message, help| report.warn(place_of(node, key), message, help));
+    vocabulary::check(&entity, &mut |key, message, help| report.warn(place_of(node, key), message, help));
     Some(entity)
 }
 

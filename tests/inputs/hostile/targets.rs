@@ -41,7 +41,7 @@ use fogfun::state::base::BaseError;
 use fogfun::state::epoch::{Epoch, TimeStamp};
 use fogfun::state::frame::FrameBuilder;
 use fogfun::state::{key::Key, value};
-use fogfun::store::sealed::{HEAD_BYTES, length};
+use fogfun::store::sealed_block::{HEAD_BYTES, length};
 use fogfun::store::{Base, Compression, Disk, LogEntry, Mark, Store, StoreCommand, StoreEvent, StoreLimits};
 use fogfun::{Address, Context, Expiration, FunctionError, StatefulFunction, TypeName, TypedValue};
 pub use journal::run as journal;

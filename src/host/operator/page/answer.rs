@@ -12,9 +12,9 @@ use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdEntry, Lacks, St
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
-use fogfun_web::asked::{ENTRIES_MAX, Route, StatePlace};
 use fogfun_web::files::PageFile;
-use fogfun_web::sorted::{SortedIds, SortedQuery};
+use fogfun_web::routes::{ENTRIES_MAX, Route, StatePlace};
+use fogfun_web::sorted_ids::{SortedIds, SortedQuery};
 use fogfun_web::{access, answers};
 use hyper::body::Incoming;
 use hyper::header::{

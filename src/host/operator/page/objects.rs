@@ -6,7 +6,7 @@ use fogfun_advice::value::{shown, text_of};
 use fogfun_core::admin::objects::{Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
 use fogfun_http::server::request::Refusal;
-use fogfun_web::asked::{StateChange, StatePlace};
+use fogfun_web::routes::{StateChange, StatePlace};
 use hyper::StatusCode;
 use serde_json::{Value, json};
 

@@ -14,7 +14,7 @@ use hyper::{Method, StatusCode, Uri};
 use serde_json::Value;
 
 use super::files::{self, PageFile};
-use super::sorted::SortedQuery;
+use super::sorted_ids::SortedQuery;
 
 /// The default number of entries in a list.
 const ENTRIES: u32 = 50;
