@@ -118,7 +118,7 @@ pub enum LinkEvent {
         why: String,
     },
     /// A problem to log for the operator.
-    Trouble {
+    Alarm {
         kind: AlarmKind,
         text: String,
     },
@@ -256,7 +256,7 @@ impl Links {
 
     /// The peers that the last attempt did not reach.
     pub fn not_reached(&self) -> Vec<String> {
-        self.peers.iter().filter(|peer| peer.trouble.is_some()).map(Peer::describe).collect()
+        self.peers.iter().filter(|peer| peer.failure.is_some()).map(Peer::describe).collect()
     }
 
     /// The peers whose names have never resolved in this process.
@@ -266,7 +266,7 @@ impl Links {
 
     /// A peer whose kernel accepted the last connection while its process did not answer.
     pub fn stalled_peer(&self) -> Option<String> {
-        self.peers.iter().find(|peer| peer.is_stalled && peer.trouble.is_some()).map(Peer::short_name)
+        self.peers.iter().find(|peer| peer.is_stalled && peer.failure.is_some()).map(Peer::short_name)
     }
 
     pub fn port(&self) -> u16 {
@@ -289,7 +289,7 @@ impl Links {
             if link.frames_dropped == 1 {
                 let text =
                     format!("{}: that board is not reading, so messages to it are dropped", link.address);
-                self.events.push_back(LinkEvent::Trouble { kind: AlarmKind::LinkFull, text });
+                self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::LinkFull, text });
             }
             return;
         }
@@ -336,11 +336,11 @@ impl Links {
                 frames_dropped: link.frames_dropped,
             }
         };
-        let trouble = |peer: &Peer| Some((peer.short_name(), peer.trouble.clone()?));
+        let failure = |peer: &Peer| Some((peer.short_name(), peer.failure.clone()?));
         LinksStatus {
             port: self.own.port,
             links: self.links.iter().map(link).collect(),
-            not_reached: self.peers.iter().filter_map(trouble).collect(),
+            not_reached: self.peers.iter().filter_map(failure).collect(),
             not_found: self.not_found(),
             foreign_peers: self.foreign_peers,
         }
@@ -453,7 +453,7 @@ impl Links {
                 peer.is_found |= addresses.is_ok();
                 let unresolved = addresses.err().map(LinkFailure::Other);
                 if unresolved.is_some() || new.is_empty() {
-                    peer.trouble = unresolved;
+                    peer.failure = unresolved;
                 }
             }
             new.into_iter().for_each(|address| self.dial(now, address, Some(index)));
@@ -468,9 +468,9 @@ impl Links {
         })
     }
 
-    fn note(&mut self, peer: Option<usize>, trouble: Option<LinkFailure>) {
+    fn note(&mut self, peer: Option<usize>, failure: Option<LinkFailure>) {
         if let Some(peer) = peer.and_then(|peer| self.peers.get_mut(peer)) {
-            peer.trouble = trouble;
+            peer.failure = failure;
             peer.is_stalled = false;
         }
     }
@@ -627,7 +627,7 @@ impl Links {
             (Stage::Handshake(_), Origin::Accepted) => {
                 self.foreign_peers += 1;
                 let text = format!("{}: {error}", contact.address.ip());
-                self.events.push_back(LinkEvent::Trouble { kind: AlarmKind::Stranger, text });
+                self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::Stranger, text });
             }
         }
     }

@@ -213,7 +213,7 @@ impl MemberThread {
 
     fn on_link(&mut self, event: LinkEvent) {
         match event {
-            LinkEvent::Trouble { kind, text } => self.emit(Report::Alarm { kind, text }),
+            LinkEvent::Alarm { kind, text } => self.emit(Report::Alarm { kind, text }),
             LinkEvent::ShutOut { why } => self.handle(MemberInput::ShutOut { why }),
             LinkEvent::Opened { board } => {
                 self.summarise_soon();

@@ -28,7 +28,7 @@ pub(super) struct Peer {
     /// The name has resolved at least once in this process.
     pub(super) is_found: bool,
     /// Why the last attempt failed.
-    pub(super) trouble: Option<LinkFailure>,
+    pub(super) failure: Option<LinkFailure>,
     /// The last attempt failed because the peer accepted the connection, and then sent no handshake.
     pub(super) is_stalled: bool,
 }
@@ -52,7 +52,7 @@ impl Peer {
             is_resolving: false,
             addresses: Vec::new(),
             is_found: false,
-            trouble: None,
+            failure: None,
             is_stalled: false,
         })
     }
@@ -72,7 +72,7 @@ impl Peer {
 
     /// Whether the name has never resolved, and so may be misspelled.
     pub(super) fn is_not_found(&self) -> bool {
-        !self.is_found && self.trouble.is_some()
+        !self.is_found && self.failure.is_some()
     }
 
     /// The name as shown in a list of missing boards.
@@ -177,7 +177,7 @@ mod tests {
     fn a_name_that_never_resolved_is_reported() {
         let mut peer = Peer::parse("kitchn", Instant::now()).unwrap();
         assert_eq!(peer.describe(), "kitchn", "it was not looked for yet");
-        peer.trouble = Some(LinkFailure::Other("the server of names does not know it".to_owned()));
+        peer.failure = Some(LinkFailure::Other("the server of names does not know it".to_owned()));
         assert_eq!(peer.describe(), "kitchn (no such name)");
         peer.is_found = true;
         assert_eq!(peer.describe(), "kitchn", "a server of names may forget who is off");

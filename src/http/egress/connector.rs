@@ -324,10 +324,13 @@ impl Egress {
     fn problems(&self) -> impl Iterator<Item = ConnectorProblem> {
         let kinds = [(AlarmKind::HttpHeld, true), (AlarmKind::HttpFailing, false)];
         kinds.into_iter().filter_map(|(kind, needs_operator)| {
-            let troubles =
-                || self.lanes.troubles().filter(|(_, it)| it.last.cause.needs_operator() == needs_operator);
-            let (sender, oldest) = troubles().min_by_key(|(_, streak)| streak.since)?;
-            let whose = match (sender, troubles().count() - 1) {
+            let failure_streaks = || {
+                self.lanes
+                    .failure_streaks()
+                    .filter(|(_, it)| it.last.cause.needs_operator() == needs_operator)
+            };
+            let (sender, oldest) = failure_streaks().min_by_key(|(_, streak)| streak.since)?;
+            let whose = match (sender, failure_streaks().count() - 1) {
                 (Sender::Caller(Some(caller)), 0) => format!("the results of {caller}"),
                 (Sender::Caller(Some(caller)), 1) => format!("the results of {caller} and of another sender"),
                 (Sender::Caller(Some(caller)), others) => {
@@ -482,7 +485,7 @@ impl Connector for Egress {
     }
 
     fn set_aside(&mut self, worker: &mut dyn WorkerApi) -> bool {
-        let Some((sender, _)) = self.lanes.troubles().min_by_key(|(_, streak)| streak.since) else {
+        let Some((sender, _)) = self.lanes.failure_streaks().min_by_key(|(_, streak)| streak.since) else {
             return false;
         };
         let records = self.lanes.records_of(sender);
@@ -512,7 +515,7 @@ impl Connector for Egress {
         });
         let mut status = ConnectorStatus { outbox_in_flight: in_flight.sum(), is_on_demand: true, ..general };
         status.published = status.published.saturating_sub(self.undelivered);
-        if self.lanes.unreachable().is_none() && self.lanes.troubles().next().is_none() {
+        if self.lanes.unreachable().is_none() && self.lanes.failure_streaks().next().is_none() {
             status.unmoved_since_ms = Some(self.waits_until().as_millis());
         }
         status.last_error = self.lanes.unreachable().cloned();

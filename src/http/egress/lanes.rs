@@ -52,7 +52,7 @@ pub(super) struct Lanes {
     /// The number of records that the server has refused since it last took one.
     refused: usize,
     /// The number of lanes that have a `streak`.
-    troubled: usize,
+    failing: usize,
     /// Why the last attempt found no server.
     unreachable: Option<String>,
     /// The number of suspects for each [row](Record::row).
@@ -192,7 +192,7 @@ impl Lanes {
             started: 0,
             taken: 0,
             refused: 0,
-            troubled: 0,
+            failing: 0,
             unreachable: None,
             suspected: BTreeMap::new(),
         }
@@ -365,7 +365,7 @@ impl Lanes {
     /// Moves the first points to the lane of suspects, with those that would overwrite them.
     fn suspect(&mut self, count: usize) {
         let Some(lane) = self.lanes.remove(&Sender::Points) else { unreachable!("a request has a lane") };
-        self.troubled -= usize::from(lane.streak.is_some());
+        self.failing -= usize::from(lane.streak.is_some());
         self.unreachable = None;
         for (_, point) in lane.records.range(..count) {
             self.suspected.insert(point.row, 0);
@@ -413,7 +413,7 @@ impl Lanes {
     /// Continues a lane that has lost these records, and is in none of the three places.
     fn go_on(&mut self, sender: Sender, removed: &[Numbered]) {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("the sender has a lane") };
-        self.troubled -= usize::from(lane.streak.take().is_some());
+        self.failing -= usize::from(lane.streak.take().is_some());
         for (_, record) in removed {
             if let Some(count @ 2..) = self.suspected.remove(&record.row) {
                 self.suspected.insert(record.row, count - 1);
@@ -442,7 +442,7 @@ impl Lanes {
             lane.missing_at.get_or_insert(if lane.has_succeeded { after_change } else { attempt.taken });
         }
         let streak = lane.streak.get_or_insert_with(|| {
-            self.troubled += 1;
+            self.failing += 1;
             Box::new(FailureStreak {
                 since: attempt.began,
                 last: failure.clone(),
@@ -471,7 +471,7 @@ impl Lanes {
     /// Whether records wait for more than the server's answers: for a repeat, a search or the pace.
     pub(super) fn is_held_up(&self) -> bool {
         let is_slowed = self.pace.is_slowed() && !self.lanes.is_empty();
-        self.unreachable.is_some() || self.troubled > 0 || self.has_suspects() || is_slowed
+        self.unreachable.is_some() || self.failing > 0 || self.has_suspects() || is_slowed
     }
 
     pub(super) fn has_suspects(&self) -> bool {
@@ -494,7 +494,7 @@ impl Lanes {
         self.unreachable.as_ref()
     }
 
-    pub(super) fn troubles(&self) -> impl Iterator<Item = (&Sender, &FailureStreak)> {
+    pub(super) fn failure_streaks(&self) -> impl Iterator<Item = (&Sender, &FailureStreak)> {
         self.lanes.iter().filter_map(|(sender, lane)| Some((sender, lane.streak.as_deref()?)))
     }
 
@@ -507,7 +507,9 @@ impl Lanes {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.lanes.len() * LANE_BYTES + self.troubled * TROUBLE_BYTES + self.suspected.len() * SUSPECT_BYTES
+        self.lanes.len() * LANE_BYTES
+            + self.failing * FAILURE_STREAK_BYTES
+            + self.suspected.len() * SUSPECT_BYTES
     }
 }
 
@@ -521,6 +523,6 @@ pub(super) const REFUSALS_MAX: usize = 500;
 /// Approximate bytes of a lane, with its entries in the map and in a queue.
 const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
 /// Approximate bytes of a [`FailureStreak`], with its quote.
-const TROUBLE_BYTES: usize = 512;
+const FAILURE_STREAK_BYTES: usize = 512;
 /// Approximate bytes of a suspect's row and strikes.
 const SUSPECT_BYTES: usize = 64;

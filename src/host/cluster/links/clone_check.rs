@@ -115,7 +115,7 @@ impl Links {
     /// Whether the process at `address` is gone, and not merely silent.
     fn has_left(&self, address: SocketAddr) -> bool {
         let mut peers = self.peers.iter().filter(|peer| peer.addresses.contains(&address));
-        peers.any(|peer| peer.trouble.is_some() && !peer.is_stalled)
+        peers.any(|peer| peer.failure.is_some() && !peer.is_stalled)
     }
 
     /// Notes what the handshake of a board with another id means for the check.
@@ -137,7 +137,7 @@ impl Links {
         let Some(check) = &mut self.clone_check else { return };
         check.undecided = Some(Undecided { address, until: now + DECISION_TIME_MAX });
         for peer in self.peers.iter_mut().filter(|peer| peer.addresses.contains(&address)) {
-            peer.trouble = None;
+            peer.failure = None;
             peer.reset_backoff(now);
         }
     }
@@ -161,7 +161,7 @@ impl Links {
         }
         let name = self.name_at(at);
         let text = format!("{name} has the same identity as another board, and is shut out");
-        self.events.push_back(LinkEvent::Trouble { kind: AlarmKind::BoardTwice, text });
+        self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::BoardTwice, text });
     }
 
     fn stay_out(&mut self, at: SocketAddr, other: &Handshake) {

@@ -48,9 +48,9 @@ impl Board {
         self.events.iter().any(|event| matches!(event, LinkEvent::ShutOut { .. }))
     }
 
-    fn troubles(&self, wanted: &str) -> usize {
+    fn alarms(&self, wanted: &str) -> usize {
         let is_wanted =
-            |event: &&LinkEvent| matches!(event, LinkEvent::Trouble { kind, .. } if *kind == wanted);
+            |event: &&LinkEvent| matches!(event, LinkEvent::Alarm { kind, .. } if *kind == wanted);
         self.events.iter().filter(is_wanted).count()
     }
 }
@@ -420,7 +420,7 @@ fn a_peer_that_does_not_read_blocks_nothing_and_its_queue_is_bounded() {
             .values()
             .all(|contact| contact.connection.outgoing_bytes() <= QUEUE_BYTES_MAX)
     );
-    assert_eq!(first.troubles("link-full"), 1, "once");
+    assert_eq!(first.alarms("link-full"), 1, "once");
     let mut boards = [first, second];
     turn_until("the rest", &mut boards, |boards| boards[1].frames().len() as u64 == sent - dropped);
 }
