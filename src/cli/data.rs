@@ -75,7 +75,7 @@ pub(super) fn with_data(command: &str, data: &Path) -> String {
         Ok(login) if command.starts_with("fogfun ") => {
             let command =
                 if data == Path::new(OF_SERVICE) { command } else { &wording::with_data(command, data) };
-            format!("{command} --on {}", wording::quoted(&login))
+            format!("{command} --on {}", wording::shell_quoted(&login))
         }
         _ => wording::with_data(command, data),
     }

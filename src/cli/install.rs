@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use fogfun_advice::judgement::{Judgement, judge};
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus, Status};
 use fogfun_host::ram;
 use fogfun_module::{LoadErrors, Specification};
@@ -189,9 +189,9 @@ impl Root {
         if is_system && !is_dry && !rustix::process::geteuid().is_root() {
             // The `PATH` of sudo has neither a virtual environment nor Cargo's directory.
             let own = std::env::current_exe().unwrap_or_else(|_| "fogfun".into());
-            let mut line = quoted(&own.to_string_lossy());
+            let mut line = shell_quoted(&own.to_string_lossy());
             for word in std::env::args_os().skip(1) {
-                line = format!("{line} {}", quoted(&word.to_string_lossy()));
+                line = format!("{line} {}", shell_quoted(&word.to_string_lossy()));
             }
             let text = "this command needs root; --dry-run shows its steps. Run it with sudo:";
             return Err(format!("{text}\n    sudo {line}").into());

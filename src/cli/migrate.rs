@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::status::BoardStatus;
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::admin::{Action, AdminReply, AdminRequest, Lacks, Migration, MigrationStatus, Status};
 use fogfun_host::node::start;
 use fogfun_module::BoardProfile;
@@ -78,7 +78,8 @@ fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus)
     }
     let left = if migration.name.is_none() { waiting_for(data, &migration.function_type)? } else { None };
     if let Some(left) = left {
-        let command = |verb| with_data(&format!("fogfun {verb} {}", quoted(&migration.function_type)), data);
+        let command =
+            |verb| with_data(&format!("fogfun {verb} {}", shell_quoted(&migration.function_type)), data);
         print(&format!("left: {left}"));
         print(&format!("to see when the timers are due: {}", command("timers")));
         print(&format!(

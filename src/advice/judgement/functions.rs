@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::IdsTooLarge;
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::programs::{explains_outage, serves_classes, slow_replicas};
 use super::stalls::Stall;
@@ -96,7 +96,7 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
                     (false, false) => "Fix the function: its messages wait. If it was renamed or removed, drop them.",
                 };
                 let command = if function.has_bad_messages {
-                    format!("fogfun dlq add {}", quoted(name))
+                    format!("fogfun dlq add {}", shell_quoted(name))
                 } else {
                     drop_command(name)
                 };
@@ -148,5 +148,5 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
 
 /// An HTTP client chooses the name of the function that it sends to, so the name is quoted.
 fn drop_command(function_type: &str) -> String {
-    format!("fogfun messages drop {}", quoted(function_type))
+    format!("fogfun messages drop {}", shell_quoted(function_type))
 }

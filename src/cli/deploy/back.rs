@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use fogfun_core::admin::wording::{count, quoted};
+use fogfun_core::admin::wording::{count, shell_quoted};
 use fogfun_core::admin::{Rename, Status};
 use fogfun_module::Specification;
 
@@ -181,8 +181,8 @@ pub(super) fn dead_letters(status: &Status, login: &str) -> Vec<String> {
         *letters.entry(&group.of).or_default() += group.letters;
     }
     let advice = |(function_type, letters): (&str, u64)| {
-        let selection = format!("--type {}", quoted(function_type));
-        let on = format!("--on {}", quoted(login));
+        let selection = format!("--type {}", shell_quoted(function_type));
+        let on = format!("--on {}", shell_quoted(login));
         format!(
             "`{function_type}` has {}. To see them, and to send them again:\n    \
              fogfun dlq list {selection} {on}\n    fogfun dlq retry {selection} --yes {on}",

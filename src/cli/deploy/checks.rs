@@ -1,6 +1,6 @@
 //! Lists all that stands in the way of a deployment, each with its remedy. It is pure.
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::application::Application;
 use super::application::outline::Outline;
@@ -262,8 +262,10 @@ impl<'c> Checks<'c> {
         if missing.is_empty() {
             return;
         }
-        let clone =
-            files.clone.as_ref().map_or_else(|| "CLONE".to_owned(), |clone| quoted(&clone.to_string_lossy()));
+        let clone = files
+            .clone
+            .as_ref()
+            .map_or_else(|| "CLONE".to_owned(), |clone| shell_quoted(&clone.to_string_lossy()));
         let ReleaseAdvice { kind, folder, command } = advice(&clone, &missing);
         let mut text = format!(
             "No current {kind} of FogFun for {} was found. Build it in your clone of FogFun:\n    {command}",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::application::Origin;
 use super::application::build;
@@ -149,7 +149,7 @@ fn run_after(
 fn advice_for_dead_boards(settings: &Settings, survey: &Survey) -> Option<String> {
     let has_cluster = survey.boards.iter().any(|board| board.boards == Some(settings.boards.len()));
     let missing = settings.absent.iter().chain(&survey.dead);
-    let options: Vec<String> = missing.map(|login| format!("--without {}", quoted(login))).collect();
+    let options: Vec<String> = missing.map(|login| format!("--without {}", shell_quoted(login))).collect();
     let helps = has_cluster && !survey.dead.is_empty() && options.len() <= settings.boards.len() / 2;
     helps.then(|| format!("To update only the boards that answer, add {}", options.join(" ")))
 }

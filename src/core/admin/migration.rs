@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::wording::quoted;
+use super::wording::shell_quoted;
 use crate::value::TypeName;
 
 /// The id under which a migration is stored. The worker that owns this id coordinates the others.
@@ -41,14 +41,14 @@ impl Migration {
 
     /// The command that begins this migration, or follows it if it has begun.
     pub fn command(&self) -> String {
-        let mut source = quoted(&self.function_type);
+        let mut source = shell_quoted(&self.function_type);
         if let Some(name) = &self.name {
-            source = format!("{source} {}", quoted(name));
+            source = format!("{source} {}", shell_quoted(name));
         }
         match &self.action {
             Action::Count => format!("fogfun state delete {source} --all-ids"),
             Action::Delete => format!("fogfun state delete {source} --all-ids --yes"),
-            Action::Rename { to, .. } => format!("fogfun state rename {source} {}", quoted(to)),
+            Action::Rename { to, .. } => format!("fogfun state rename {source} {}", shell_quoted(to)),
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::keyword::keywords;
-use super::wording::quoted;
+use super::wording::shell_quoted;
 
 keywords! {
     /// Where a process runs. An unknown platform gets the advice for a machine.
@@ -48,7 +48,7 @@ impl Platform {
             }
             Self::Machine | Self::Unknown(_) => format!(
                 "run this as the node's user, or give the file to that user, for the service with `sudo chown fogfun {}`",
-                quoted(&file.to_string_lossy())
+                shell_quoted(&file.to_string_lossy())
             ),
         }
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 /// Appends `--data` to a `fogfun` command, so that the operator can copy it into a shell.
 pub fn with_data(command: &str, data: &Path) -> String {
     if command.starts_with("fogfun ") && data != Path::new("data") {
-        format!("{command} --data {}", quoted(&data.to_string_lossy()))
+        format!("{command} --data {}", shell_quoted(&data.to_string_lossy()))
     } else {
         command.to_owned()
     }
@@ -18,7 +18,7 @@ pub fn with_data_in(text: &impl ToString, data: &Path) -> String {
 }
 
 /// Returns `word` as a shell must read it.
-pub fn quoted(word: &str) -> String {
+pub fn shell_quoted(word: &str) -> String {
     let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "_./:@%+-".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

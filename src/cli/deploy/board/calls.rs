@@ -4,7 +4,7 @@
 //! restores a snapshot and replaces a member. The scripts do the rest, because a board may have no FogFun or
 //! an old one.
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::facts::Runner;
 use crate::cli::deploy::Mode;
@@ -183,6 +183,6 @@ fn line_with(words: &[&str], more: &[impl AsRef<str>]) -> String {
 
 /// Joins words so that Bash reads the same words again.
 pub(crate) fn line_of(words: &[&str]) -> String {
-    let quote = |word: &&str| if word.is_empty() { "''".to_owned() } else { quoted(word) };
+    let quote = |word: &&str| if word.is_empty() { "''".to_owned() } else { shell_quoted(word) };
     words.iter().map(quote).collect::<Vec<_>>().join(" ")
 }

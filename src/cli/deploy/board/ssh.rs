@@ -16,7 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::calls::Call;
 use super::frame::{Frame, Progress};
@@ -392,7 +392,7 @@ fn for_any_shell(words: &[&str]) -> String {
 
 /// Returns a command that the user can paste to run `command` on a board. `-t` lets sudo ask for a password.
 pub(crate) fn pasteable(login: &str, command: &str) -> String {
-    format!("ssh -t {} {}", quoted(login), quoted(command))
+    format!("ssh -t {} {}", shell_quoted(login), shell_quoted(command))
 }
 
 /// Returns the host name that the user's configuration gives a board. It opens no connection.

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, IsTerminal, Read, Write};
 use std::sync::Arc;
 
 use fogfun_advice::judgement::THIS_BOARD;
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_process::clock::wall_ms;
 
 use self::address::Address;
@@ -199,7 +199,7 @@ impl Session {
         let exit = self.run(board, words, Input::None)?;
         // A FogFun knows how it was addressed since it has this command.
         if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
-            let on = quoted(&board.login);
+            let on = shell_quoted(&board.login);
             print_error(&format!(
                 "The board has an older FogFun. Add --on {on} to the commands that it advises."
             ));

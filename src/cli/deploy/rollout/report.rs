@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::Rollout;
 use super::observation;
@@ -32,7 +32,10 @@ pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
     for kept in differences.iter().filter(|difference| difference.effect == Effect::Keep) {
         let remedy = match &kept.subject {
             Subject::Users { list, .. } => {
-                format!("`fogfun passwd --file {} --delete NAME --on BOARD` removes a user.", quoted(list))
+                format!(
+                    "`fogfun passwd --file {} --delete NAME --on BOARD` removes a user.",
+                    shell_quoted(list)
+                )
             }
             _ => "`--unset NAME` removes a setting from the boards.".to_owned(),
         };

@@ -6,7 +6,7 @@ pub(crate) mod site;
 
 use std::fs;
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use self::env_file::is_name;
 use self::site::{SETTINGS_FILE, Site};
@@ -117,7 +117,7 @@ impl Settings {
 
     fn mistake(&self, arguments: &Deploy) -> Option<&'static str> {
         let is_place = |place: &String| {
-            (place.starts_with('/') || place.starts_with("s3://")) && quoted(place) == *place
+            (place.starts_with('/') || place.starts_with("s3://")) && shell_quoted(place) == *place
         };
         if self.boards.is_empty() {
             Some("name the boards as you do for ssh: fogfun deploy pi@attic")

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::env_file::{self, VARIABLES_FILE, Variables};
 use crate::cli::deploy::tree::{entries, files_in};
@@ -92,7 +92,7 @@ impl Site {
     /// Returns the command that deploys to this site.
     pub(crate) fn command(&self) -> String {
         match &self.name {
-            Some(name) => format!("fogfun deploy {}", quoted(name)),
+            Some(name) => format!("fogfun deploy {}", shell_quoted(name)),
             None => "fogfun deploy".to_owned(),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fogfun_core::admin::wording::quoted;
+use fogfun_core::admin::wording::shell_quoted;
 
 use super::machines::manager;
 use super::stack;
@@ -73,7 +73,7 @@ fn restore(checks: &mut Checks<'_>) {
     let containers = format!("sudo docker ps -aq --filter volume={name}_data");
     let remove = format!("{containers} | xargs -r sudo docker rm -f; sudo docker volume rm {name}_data");
     let mut commands = vec![
-        format!("fogfun snapshot create - --on {} > before.snapshot", quoted(&first.login)),
+        format!("fogfun snapshot create - --on {} > before.snapshot", shell_quoted(&first.login)),
         pasteable(&first.login, &format!("sudo docker stack rm {name}")),
     ];
     commands.extend(with_state.iter().map(|board| pasteable(&board.login, &remove)));
