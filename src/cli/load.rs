@@ -36,7 +36,7 @@ use super::launch::Launch;
 use super::module_file::keep_declarations;
 use super::repair::needs_copy;
 use super::replica_options::use_replicas;
-use super::trial::try_programs;
+use super::start_check::try_programs;
 use super::{Exit, Failure, print, print_error, wiring};
 use crate::loading::board::fit_to_hardware;
 use crate::loading::module_file::{ModuleFile, OBJECTS_MARK};

@@ -20,7 +20,7 @@ use hyper::{Request, Response, StatusCode};
 
 use super::load::{listen_address, module_text};
 use super::replica_options::credentials;
-use super::trial::with_programs;
+use super::start_check::with_programs;
 use super::{Exit, Failure, arguments, stateless};
 use crate::Module;
 use crate::loading::link_functions;

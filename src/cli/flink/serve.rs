@@ -24,7 +24,7 @@ use hyper::{Method, Request, StatusCode};
 use smol::Timer;
 use smol::lock::Semaphore;
 
-use crate::cli::trial::with_programs;
+use crate::cli::start_check::with_programs;
 use crate::cli::{Failure, stateless};
 
 /// Serves until SIGTERM or SIGINT. Flink repeats the requests that are under way then.

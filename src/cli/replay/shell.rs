@@ -23,7 +23,7 @@ use fogfun_worker::{Worker, WorkerConfig};
 use smol::LocalExecutor;
 
 use super::conversion::Conversion;
-use crate::cli::trial::with_programs_in;
+use crate::cli::start_check::with_programs_in;
 
 /// The worker cannot evict, so this bounds the states of all ids of a recording.
 const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
