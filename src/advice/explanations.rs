@@ -133,7 +133,7 @@ explain! {
              not catching up. Raise the egress's `rate` or `requestsMax`, or make the receiver faster.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
-             wait. Mend other alarms first.";
+             wait. Fix other alarms first.";
         Qos0Dropped =>
             "Records with QoS 0 were dropped for lack of room or of a connection. Use QoS 1 or 2 for what \
              must arrive.";
@@ -193,7 +193,7 @@ explain! {
             "A board's helpers do not start. `main` must reach `fogfun::run` in a second process too.";
     }
 
-    "Mend the replica":
+    "Fix the replica":
     "Read the log of [that replica](compute.md#replicas), and start it with the node's code and secret. The \
      other replicas take its calls meanwhile." {
         ReplicaDown =>

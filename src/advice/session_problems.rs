@@ -133,7 +133,7 @@ impl Cause {
                 "Records that it may not read are not queued for it. Check its `user` and `topics` under `sessions`, or else allow the topic in the access list."
             }
             Self::LeftOut => {
-                "The hub keeps no records for such a site. If the user is no site, name it under `except`."
+                "The hub keeps no records for such a site. If the user is not a site, name it under `except`."
             }
             Self::Removed => {
                 "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Restore the file, or add the user with `fogfun passwd`. If the site is gone for good, end its queue with `fogfun messages drop SITE --yes`."
@@ -154,7 +154,7 @@ impl Cause {
                 "Its declared session is away, and its records wait. Compare the client's user and password with `sessions` and the `usersFile`."
             }
             Self::Away => {
-                "Its records wait. Check the site's power and link. If it may be away for so long, raise `awayMax`. If the user is no site, name it under `except`."
+                "Its records wait. Check the site's power and link. If it may be away for so long, raise `awayMax`. If the user is not a site, name it under `except`."
             }
             Self::Skipping => {
                 "Let the method take the key that the sender uses. A hub keeps the skipped records of its sites, so then run `fogfun dlq retry --reason skipped --yes` there. What a site has skipped is lost."

@@ -342,7 +342,7 @@ fn a_board_keeps_its_site_and_the_values_of_that() {
         counts '1 shared own'
         echo secret >sites/tariffs/west.password
         deploy 1 north
-        said 'sites/tariffs is no site'"#,
+        said 'sites/tariffs is not a site'"#,
     );
 }
 

@@ -56,7 +56,7 @@ fn with_qos_1_state_is_right_and_repeats_are_told_by_their_id() {
     let (stdout, stderr) = texts(&output);
     assert_eq!(output.status.code(), Some(0), "{stdout}{stderr}");
     let last = stdout.lines().last().unwrap();
-    assert!(last.starts_with("The books balance: 640 events sent, 640 counted"), "{last}");
+    assert!(last.starts_with("The counts match: 640 events sent, 640 counted"), "{last}");
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! The functions publish their running counts. The [`books`](self) compare them with what was sent, without
 //! deduplication.
 //!
-//! - The exit code reports whether the books balance. In a terminal and without `--seconds`, the node then
+//! - The exit code reports whether the counts match. In a terminal and without `--seconds`, the node then
 //!   keeps running until Ctrl-C.
 //! - With `--benchmark` the node is not killed, and the exit code also reports whether it has kept up.
 //! - The node and its data are removed when the demo ends, also after Ctrl-C.

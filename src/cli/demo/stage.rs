@@ -459,11 +459,11 @@ impl<'a> Stage<'a> {
         }
         words += &if is_balanced {
             format!(
-                "The books balance: {sent} events sent, {counted} counted, per fridge 1, 2, 3 …: none lost, none twice, all in order."
+                "The counts match: {sent} events sent, {counted} counted, per fridge 1, 2, 3 …: none lost, none twice, all in order."
             )
         } else {
             format!(
-                "THE BOOKS DO NOT BALANCE: {sent} events sent, {counted} counted; {} lost, {} twice, {} out of order, {} wrong.",
+                "THE COUNTS DO NOT MATCH: {sent} events sent, {counted} counted; {} lost, {} twice, {} out of order, {} wrong.",
                 totals.lost, totals.doubled, totals.out_of_order, totals.wrong
             )
         };

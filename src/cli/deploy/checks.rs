@@ -352,7 +352,7 @@ impl<'c> Checks<'c> {
         self.problems.push(text);
     }
 
-    /// Adds a sentence about a board, and the command that mends it there unless that is empty.
+    /// Adds a sentence about a board, and the command that fixes it there unless that is empty.
     pub(crate) fn add(&mut self, board: &Facts, text: &str, command: &str) {
         let remedy = if command.is_empty() {
             String::new()

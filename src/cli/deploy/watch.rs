@@ -29,7 +29,7 @@ const QUIET_WATCH_TIME: Duration = Duration::from_secs(1);
 pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// How a version that works has behaved. The boards keep it as JSON until a later version has passed, so that
-/// a broken version is no excuse for its mend.
+/// a broken version is no excuse for its fix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Baseline {
@@ -84,7 +84,7 @@ impl Baseline {
     }
 
     /// Judges the version that has passed with this baseline again. If it has a new failure in a function
-    /// that has completed no call, it has not worked, and this returns what its mend is compared to.
+    /// that has completed no call, it has not worked, and this returns what its fix is compared to.
     pub(crate) fn review(&self, now: &Status) -> Option<Self> {
         let failures = self.new_failures(now);
         let is_broken = failures.iter().any(|failure| !has_completed_call(now, &failure.function_type));

@@ -47,7 +47,7 @@ impl FunctionError {
         Self(Box::new(Inner { text: text.into(), source: None, is_terminal: false }))
     }
 
-    /// A failure that another attempt cannot mend, such as an impossible reading. The message becomes a dead
+    /// A failure that another attempt cannot fix, such as an impossible reading. The message becomes a dead
     /// letter at once, and the next message of its address follows.
     #[must_use]
     pub fn terminal(text: impl Into<String>) -> Self {

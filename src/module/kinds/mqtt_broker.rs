@@ -106,7 +106,7 @@ pub(super) fn check(spec: &Yaml, report: &mut Report) {
 impl Specification {
     /// Gives the sessions at named brokers the client ids of this data directory, as at the unnamed one. A
     /// node under `dev` would otherwise take the sessions of its site's service, and empty their queues.
-    /// Such a node is no site, so it does not report either.
+    /// Such a node is not a site, so it does not report either.
     pub fn use_own_client_ids(&mut self) {
         self.reporters.clear();
         for session in

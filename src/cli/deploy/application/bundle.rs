@@ -187,7 +187,7 @@ impl Bundle {
                     files_in(&folder).iter().filter_map(inside).find(|it| outline.is_secret(it))
                 {
                     return Err(format!(
-                        "{SITES}/{name} is no site, so all boards would get its secret file {secret}. \
+                        "{SITES}/{name} is not a site, so all boards would get its secret file {secret}. \
                          Give that folder a {SETTINGS_FILE}, or move it out of {SITES}."
                     ));
                 }

@@ -99,7 +99,7 @@ impl Rollout<'_> {
                 &format!("{why}\nNot all boards have returned to the old application.")
             }
         };
-        format!("\n{outcome} Mend the error above, and run the same command again.")
+        format!("\n{outcome} Fix the error above, and run the same command again.")
     }
 
     fn take(&self, step: &Step) -> Result<(), Halt> {

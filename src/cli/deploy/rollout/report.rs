@@ -215,7 +215,7 @@ fn describe_failures(failures: &[NewFailure], board: &Facts) -> String {
 fn remedies(rollout: &Rollout<'_>) -> String {
     let deploy = rollout.settings.site.command();
     let mut text =
-        format!("Mend that, and run `{deploy}` again. If the version is not to blame, add --accept.");
+        format!("Fix that, and run `{deploy}` again. If the version is not to blame, add --accept.");
     let has_working_version = |board: &Facts| {
         let candidates = rollout.versions(board).unwrap_or_default().candidates();
         candidates.iter().any(|candidate| candidate.binary != Binary::Other)
