@@ -1,7 +1,7 @@
 //! Encodes and decodes MQTT packets: one [`Packet`] type for MQTT 5 and 3.1.1, client and server.
 //!
 //! This module handles the packets that every record needs. It parses PUBLISH in place, and accepts any
-//! reason code in an acknowledgement, because an unknown code must not end a session. [`reader`] parses
+//! reason code in an acknowledgement, because an unknown code must not end a session. `reader` parses
 //! CONNECT, SUBSCRIBE, UNSUBSCRIBE and PUBLISH, also for the listener. rumqttc writes the first three, and
 //! reads and writes CONNACK.
 //!
