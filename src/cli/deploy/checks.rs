@@ -16,8 +16,6 @@ use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
 
 pub(super) const SET_ASIDE: &str =
     "sudo systemctl disable --now fogfun && sudo mv /var/lib/fogfun /var/lib/fogfun.$(date +%s)";
-pub(super) const UNKNOWN_SYSTEM: &str = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64. \
-                                         docs/reference/install.md has other ways.";
 
 pub(super) fn problems(
     settings: &Settings,
@@ -154,9 +152,6 @@ impl<'c> Checks<'c> {
     }
 
     fn machine(&mut self, board: &Facts) {
-        if !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian)) {
-            self.add(board, UNKNOWN_SYSTEM, "");
-        }
         if board.is_ancient {
             let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a time:\n    \
                         1. Take the steps for your build in docs/reference/upgrade.md, which also says which board goes first.\n    \
@@ -178,6 +173,16 @@ impl<'c> Checks<'c> {
                     "has a program at port {port}, which the application needs. If that is Mosquitto:"
                 );
                 return self.add(board, &text, "sudo systemctl disable --now mosquitto");
+            }
+        }
+    }
+
+    /// Requires a known architecture, and a system that `suits` the back end.
+    pub(crate) fn system(&mut self, suits: fn(&Facts) -> bool) {
+        for board in self.boards {
+            if !suits(board) || !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian)) {
+                let text = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64";
+                self.add(board, &format!("{text}. docs/reference/install.md has other ways."), "");
             }
         }
     }

@@ -1,15 +1,13 @@
 //! What a board needs to run FogFun as a service. It is pure.
 
-use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE, UNKNOWN_SYSTEM};
+use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
 
 /// Chosen: two versions with their packages, and the node's log.
 const FREE_MIB_MIN: u64 = 200;
 
 pub(super) fn check(checks: &mut Checks<'_>) {
     let application = checks.application;
-    for board in checks.boards.iter().filter(|board| !board.has("systemd")) {
-        checks.add(board, UNKNOWN_SYSTEM, "");
-    }
+    checks.system(|board| board.has("systemd"));
     checks.free_space(FREE_MIB_MIN);
     checks.other_application(|_| {
         format!("{SET_ASIDE}; sudo fogfun uninstall; sudo mv /etc/fogfun/module.yaml{{,.old}}")

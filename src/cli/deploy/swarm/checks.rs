@@ -14,6 +14,7 @@ use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
 const FREE_MIB_MIN: u64 = 700;
 
 pub(super) fn check(checks: &mut Checks<'_>) {
+    checks.system(|_| true);
     checks.free_space(FREE_MIB_MIN);
     checks.other_application(|name| format!("sudo docker stack rm {name}; sudo rm -rf /opt/fogfun/deploy"));
     for board in checks.boards {

@@ -454,3 +454,11 @@ fn a_site_restores_no_directory_that_has_snapshots_of_several_nodes() {
     assert_eq!(restore::choose(&files[1..], &east), Ok(Some(&files[2])));
     assert_eq!(restore::choose(&files, &Site::default()), Ok(Some(&files[2])));
 }
+
+#[test]
+fn a_board_with_another_system_is_reported_once() {
+    for mode in [Mode::Service, Mode::Swarm] {
+        let text = problems(mode, &home(), &[Facts::parse("a", "")]);
+        assert_eq!(text.matches("needs Raspberry Pi OS").count(), 1, "{text}");
+    }
+}
