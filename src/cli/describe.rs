@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use fogfun_core::remote::config::{Served, UrlTemplate};
+use fogfun_core::remote::config::{ServedTypes, UrlTemplate};
 use fogfun_core::remote::extension::NamedZone;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Value {
     let endpoints = module.endpoints.iter().map(|endpoint| {
         let functions = match &endpoint.functions {
-            Served::Function(name) => name.to_string(),
-            Served::Namespace(namespace) => format!("{namespace}/*"),
+            ServedTypes::Function(name) => name.to_string(),
+            ServedTypes::Namespace(namespace) => format!("{namespace}/*"),
         };
         let server = match &endpoint.url {
             UrlTemplate::Text(url) => url.clone(),

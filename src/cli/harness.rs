@@ -26,12 +26,12 @@ type Answer = Result<Value, Box<dyn std::error::Error>>;
 #[serde(rename_all = "lowercase")]
 enum Request {
     /// The answer has the `typename` and the `value` of the record's message, and for MQTT its `id`.
-    Decode(Incoming),
-    Judge(Sent),
+    Decode(InputRecord),
+    Judge(EgressResult),
 }
 
 #[derive(Deserialize)]
-struct Incoming {
+struct InputRecord {
     /// The position of the matching topic among the description's `mqttTopics` and `kafkaTopics`.
     entry: usize,
     topic: String,
@@ -42,7 +42,7 @@ struct Incoming {
 }
 
 #[derive(Deserialize)]
-struct Sent {
+struct EgressResult {
     egress: String,
     function: String,
     id: String,
@@ -64,7 +64,7 @@ pub(super) fn serve_harness(module: &Specification) -> std::io::Result<()> {
     Ok(())
 }
 
-fn decode(module: &Specification, record: Incoming) -> Answer {
+fn decode(module: &Specification, record: InputRecord) -> Answer {
     let payload = bytes_of(&record.payload)?;
     let subscriptions: Vec<_> = module.mqtt().flat_map(|session| session.subscriptions()).collect();
     let Some(&subscription) = subscriptions.get(record.entry) else {
@@ -111,7 +111,7 @@ fn message(id: Option<&str>, value: &TypedValue) -> Value {
     json!({"id": id, "typename": value.typename.as_str(), "value": BASE64_STANDARD.encode(value.bytes())})
 }
 
-fn judge(module: &Specification, result: &Sent) -> Answer {
+fn judge(module: &Specification, result: &EgressResult) -> Answer {
     let caller = Address::new(TypeName::parse(&result.function)?, &result.id)?;
     let mut value = TypedValue::new(result.typename.as_str(), Vec::new());
     value.value = result.value.as_deref().map(bytes_of).transpose()?.map(Into::into);

@@ -11,7 +11,7 @@ use super::arguments::Passwd;
 use super::{Exit, Failure, print, print_error};
 
 /// What the command has done to a file of users.
-pub(super) enum Changed {
+pub(super) enum UserChange {
     Removed,
     Random { password: String },
     Chosen,
@@ -32,24 +32,24 @@ pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-pub(super) fn change(file: &Path, arguments: &Passwd) -> Result<Changed, Failure> {
+pub(super) fn change(file: &Path, arguments: &Passwd) -> Result<UserChange, Failure> {
     let name = &arguments.name;
     if arguments.delete {
         if !users::remove(file, name)? {
             return Err(Failure(Exit::NotFound, format!("there is no user `{name}`")));
         }
-        Ok(Changed::Removed)
+        Ok(UserChange::Removed)
     } else if arguments.random {
         let password = users::random_password()?;
         users::set(file, name, &password, Strength::Random)?;
-        Ok(Changed::Random { password })
+        Ok(UserChange::Random { password })
     } else {
         users::set(file, name, &password()?, Strength::Chosen)?;
-        Ok(Changed::Chosen)
+        Ok(UserChange::Chosen)
     }
 }
 
-impl Changed {
+impl UserChange {
     /// `others` says when further boards accept a chosen password.
     pub(super) fn announce(&self, name: &str, others: &str) {
         match self {

@@ -40,13 +40,13 @@ pub(crate) enum Condition {
 }
 
 /// What the operator has accepted.
-pub(crate) struct Accepted {
+pub(crate) struct AcceptedDamage {
     /// The losses that the store had on record.
     pub(crate) lost: Option<String>,
-    pub(crate) rebuilt: Option<Rebuilt>,
+    pub(crate) rebuilt: Option<RebuiltBase>,
 }
 
-pub(crate) struct Rebuilt {
+pub(crate) struct RebuiltBase {
     /// The directory with the damaged file.
     pub(crate) kept: PathBuf,
     /// The file that lists the losses; `None` if nothing is lost.
@@ -78,7 +78,7 @@ pub(crate) fn needs_copy(data: &Path) -> bool {
 }
 
 /// Rebuilds the base if it is damaged, and accepts all losses. Waits up to `wait_max` for a node to stop.
-pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, AcceptError> {
+pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, AcceptError> {
     if !data.join("base").is_dir() {
         start::require_data(data)?;
     }
@@ -132,7 +132,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<Accepted, Accept
     }
     store.forget_damage().and_then(|()| store.accept_degraded()).map_err(|error| failed(error.into()))?;
     threads::close(&mut store);
-    Ok(Accepted { lost, rebuilt })
+    Ok(AcceptedDamage { lost, rebuilt })
 }
 
 /// What to do about a damaged base or log on a board of a cluster.
@@ -154,7 +154,7 @@ fn lock(data: &Path, wait_max: Duration) -> Result<FileDisk, DirectoryError> {
     }
 }
 
-fn rebuild(data: &Path, salvage: &Salvage) -> Result<Rebuilt, SalvageError> {
+fn rebuild(data: &Path, salvage: &Salvage) -> Result<RebuiltBase, SalvageError> {
     let base = data.join("base");
     let new = data.join(REBUILT);
     unless_missing(fs::remove_dir_all(&new))?;
@@ -172,7 +172,7 @@ fn rebuild(data: &Path, salvage: &Salvage) -> Result<Rebuilt, SalvageError> {
     fs::rename(new.join(DATA), damaged)?;
     sync_directory(&base)?;
     fs::remove_dir_all(&new)?;
-    Ok(Rebuilt { kept, list })
+    Ok(RebuiltBase { kept, list })
 }
 
 /// Makes the new base and the list of losses durable in `directory`.

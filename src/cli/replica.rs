@@ -9,9 +9,9 @@ use fogfun_core::remote::program::{Process, ProcessIndex};
 use fogfun_core::remote::url::Url;
 use fogfun_host::http::server::{HttpServer, RequestsPerConnection, ResponseBody};
 use fogfun_host::programs::{Programs, Role, fingerprint};
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_http::replicas::Credentials;
-use fogfun_http::replicas::wire::{self, Asked};
+use fogfun_http::replicas::wire::{self, ReplicaRequest};
 use fogfun_http::server::answer;
 use fogfun_http::server::request::Refusal;
 use fogfun_module::Specification;
@@ -74,8 +74,8 @@ struct Replica {
 }
 
 impl Replica {
-    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response<Whole>, Refusal> {
-        let Asked::Call { endpoint, kind, reply_bytes_max } =
+    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response<FullBody>, Refusal> {
+        let ReplicaRequest::Call { endpoint, kind, reply_bytes_max } =
             wire::read_request(&self.credentials, &request)?
         else {
             self.check_code()?;

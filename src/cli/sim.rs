@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fogfun_cluster::members::MEMBERS_MAX;
 use fogfun_core::compute::Mode;
 use fogfun_host::operator::admin::to_line;
-use fogfun_sim::hunt::{self, Found};
+use fogfun_sim::hunt::{self, ShrunkCase};
 use fogfun_sim::simulation::sabotage::Sabotage;
 use fogfun_sim::swarm::Trouble;
 use fogfun_sim::workload::{Case, Passed, Workload};
@@ -35,11 +35,11 @@ struct Sum {
     trace: String,
     #[serde(skip)]
     hash: u64,
-    failure: Option<Failed>,
+    failure: Option<FailedSeed>,
 }
 
 #[derive(Clone, Serialize)]
-struct Failed {
+struct FailedSeed {
     seed: u64,
     workload: &'static str,
     reason: String,
@@ -214,15 +214,15 @@ fn progress(line: &str, is_terminal: bool) {
 }
 
 /// Shrinks the failing case and collects the details for the report.
-fn failed(case: &Case, reason: &str) -> Failed {
+fn failed(case: &Case, reason: &str) -> FailedSeed {
     print_error(&format!("seed {} fails; shrinking the case", case.seed));
-    let found = hunt::shrink(case).unwrap_or_else(|| Found {
+    let found = hunt::shrink(case).unwrap_or_else(|| ShrunkCase {
         case: case.clone(),
         reason: "the failure did not repeat: the run is not deterministic".to_owned(),
         events: Vec::new(),
         tries: 0,
     });
-    Failed {
+    FailedSeed {
         seed: case.seed,
         workload: case.workload.name(),
         reason: reason.to_owned(),
@@ -232,7 +232,7 @@ fn failed(case: &Case, reason: &str) -> Failed {
     }
 }
 
-fn report(failure: &Failed) -> String {
+fn report(failure: &FailedSeed) -> String {
     format!(
         "\nseed {} of workload {} fails: {}\n\nsmaller: {}\nits last events:\n{}\n\nrepeat it:  {}",
         failure.seed,

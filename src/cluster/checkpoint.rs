@@ -36,7 +36,7 @@ pub struct Checkpoints {
 
 /// The latest checkpoint at which a majority reported the same digest.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Whole {
+pub struct AgreedCheckpoint {
     pub checkpoint: Checkpoint,
     pub same: BTreeSet<BoardId>,
     /// Voters that reported a different digest. A voter that has not reported yet is in neither set.
@@ -63,7 +63,7 @@ impl Checkpoints {
     }
 
     /// The latest whole checkpoint. `None` if there is none, or if the cluster has a single voter.
-    pub fn whole(&self, members: &Members) -> Option<Whole> {
+    pub fn whole(&self, members: &Members) -> Option<AgreedCheckpoint> {
         if members.majority() < 2 {
             return None;
         }
@@ -75,14 +75,14 @@ impl Checkpoints {
             let (same, other): (BTreeSet<_>, BTreeSet<_>) = reports
                 .keys()
                 .partition(|board| reports.get(board).is_some_and(|of| of.digest == agreed.digest));
-            Some(Whole { checkpoint: *agreed, same, other })
+            Some(AgreedCheckpoint { checkpoint: *agreed, same, other })
         })
     }
 
     /// The boards from which this one may copy a base, if it differs from a majority. If several boards
     /// differ, the one with the lowest id is repaired first, and the next at a later checkpoint.
     pub fn repairs_from(&self, own: BoardId, members: &Members) -> Option<BTreeSet<BoardId>> {
-        let Whole { same, other, .. } = self.whole(members)?;
+        let AgreedCheckpoint { same, other, .. } = self.whole(members)?;
         (other.first() == Some(&own)).then_some(same)
     }
 

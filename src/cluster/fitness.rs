@@ -39,7 +39,7 @@ pub struct Fitness {
     seen: Vec<Fault>,
     /// The calls fail because the functions are unreachable. They may go on failing until their next retry.
     is_failure_explained: bool,
-    failed: Option<Failed>,
+    failed: Option<FunctionsFailure>,
     /// Whether the leader was in trouble at the last round.
     is_alarmed: bool,
     /// Whether this board's node runs, with all its sessions connected.
@@ -67,7 +67,7 @@ struct Probes {
 }
 
 /// The functions failed on every message when this board last led.
-struct Failed {
+struct FunctionsFailure {
     text: String,
     /// The latest leader on which they failed too. If they recover there, this board was not the cause.
     shared_with: Option<BoardId>,
@@ -94,7 +94,7 @@ impl Fitness {
             probes: Probes { due: now, began: None, failing_since: None, obstacles: Vec::new() },
             seen: Vec::new(),
             is_failure_explained: false,
-            failed: failed.map(|text| Failed { text, shared_with: None }),
+            failed: failed.map(|text| FunctionsFailure { text, shared_with: None }),
             is_alarmed: false,
             is_connected: false,
             departure: Departure::Stays,

@@ -8,9 +8,9 @@ use embassy_time::{Duration, Instant};
 
 /// Disjoint periods in ascending order, in milliseconds of the monotonic clock plus `EPOCH_MS`.
 #[derive(Debug, Default)]
-pub struct Served(Vec<(u64, u64)>);
+pub struct LeaderPeriods(Vec<(u64, u64)>);
 
-impl Served {
+impl LeaderPeriods {
     /// Records that there is a leader now.
     pub fn note(&mut self, now: Instant) {
         let now = millis(now);
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn what_any_member_remembers_is_known_to_all() {
         let at = Instant::from_secs;
-        let mut one = Served::default();
+        let mut one = LeaderPeriods::default();
         (100..200).chain(300..400).for_each(|second| one.note(at(second)));
         assert_eq!(one.periods(at(400)), [(300_000, 201_000), (100_000, 1_000)]);
         assert!(one.had_leader(at(400), 50_000) && one.had_leader(at(400), 250_000));
@@ -106,7 +106,7 @@ mod tests {
             "it goes on, or went on for a while"
         );
         // A board that has just booted.
-        let mut other = Served::default();
+        let mut other = LeaderPeriods::default();
         other.note(at(3));
         other.learn(at(3), &one.periods(at(400)));
         assert_eq!(other.periods(at(3)), [(300_000, 201_000), (100_000, 0)]);
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn only_a_short_outage_between_times_of_service_is_bridged() {
         let was_in_service = |periods: &[(u64, u64)]| {
-            let mut served = Served::default();
+            let mut served = LeaderPeriods::default();
             let seconds = periods.iter().flat_map(|(begin, end)| *begin..=*end);
             seconds.for_each(|second| served.note(Instant::from_secs(second)));
             // The recovery is at second 100.
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn the_latest_are_remembered() {
-        let mut served = Served::default();
+        let mut served = LeaderPeriods::default();
         (0..100).for_each(|minute| served.note(Instant::from_secs(60 * minute)));
         assert_eq!(served.0.len(), SPANS_MAX);
         assert!(served.had_leader(Instant::from_secs(99 * 60), 0));

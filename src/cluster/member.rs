@@ -31,7 +31,7 @@ use fogfun_store::StoreStatus;
 
 pub use self::io::{MemberInput, MemberOutput, Notice, Refusal, Restart};
 use self::lag::Lag;
-use self::leaving::Leaving;
+use self::leaving::StopDelay;
 pub use self::life_watch::LifeWatch;
 use self::takeovers::Takeovers;
 use super::broker_failover::{BrokerFailover, BrokerFailoverOutput, View};
@@ -71,7 +71,7 @@ pub struct Member {
     broker_failover: BrokerFailover,
     fitness: Fitness,
     repair: Repair,
-    leaving: Leaving,
+    leaving: StopDelay,
     lag: Lag,
     takeovers: Takeovers,
     /// When the leader will have served long enough to clear the other boards' suspects.
@@ -100,7 +100,7 @@ impl Member {
             broker_failover: BrokerFailover::new(sessions),
             fitness: Fitness::new(now, failure),
             repair: Repair::new(repairs),
-            leaving: Leaving::default(),
+            leaving: StopDelay::default(),
             lag: Lag::default(),
             takeovers: Takeovers::new(now, takeovers),
             clear_suspects_at: None,

@@ -23,7 +23,7 @@ use fogfun_store::{Ballot, Entry, StoreCommand, StoreEvent};
 use waiting::Waiting;
 
 use super::founding::{Founding, MemberList};
-use super::leader_periods::Served;
+use super::leader_periods::LeaderPeriods;
 use super::members::{BoardId, Members, Relation};
 use super::message::Rpc;
 use super::raft::RaftInput;
@@ -109,7 +109,7 @@ pub struct Membership {
     at_seconds: u32,
     /// The branch that this process started, and when.
     has_begun: Option<(u64, Instant)>,
-    served: Served,
+    served: LeaderPeriods,
     /// The greatest generation of another branch that started while this one had a leader.
     refused: Option<u64>,
     /// Set while it is unknown whether this branch had a leader when a greater branch started.
@@ -179,7 +179,7 @@ impl Membership {
             omitted_by: BTreeSet::new(),
             at_seconds: settings.at_seconds,
             has_begun: None,
-            served: Served::default(),
+            served: LeaderPeriods::default(),
             refused: None,
             doubt: None,
             admit_at: None,
@@ -218,7 +218,7 @@ impl Membership {
         if has_begun {
             self.has_begun = Some((member.members().branch(), now));
             self.doubt = None;
-            self.served = Served::default();
+            self.served = LeaderPeriods::default();
             self.refused = None;
         }
         self.advance(now);
@@ -569,7 +569,7 @@ impl Membership {
             }
         };
         // This branch's periods with a leader must not count for another branch.
-        self.served = Served::default();
+        self.served = LeaderPeriods::default();
         let why = exclusion.to_string();
         self.stage = Stage::LeftBehind { why: exclusion };
         self.outputs.push_back(match gives_way {

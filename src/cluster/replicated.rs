@@ -212,7 +212,7 @@ pub struct ReplicatedStore {
     checkpoint_every: Duration,
     is_fold_wanted: bool,
     /// Set while this board's base is being replaced by another board's.
-    repairs: Option<Repairing>,
+    repairs: Option<RepairSource>,
     /// When to retry a failed fold.
     fold_retry: Option<Instant>,
     write_blocked: Option<String>,
@@ -222,7 +222,7 @@ pub struct ReplicatedStore {
     outputs: VecDeque<ReplicatedOutput>,
 }
 
-struct Repairing {
+struct RepairSource {
     from: BoardId,
     /// The copy has been requested.
     is_asked: bool,
@@ -314,7 +314,7 @@ impl ReplicatedStore {
             }
             ReplicatedInput::FoldWanted => self.is_fold_wanted = true,
             ReplicatedInput::Fitter(boards) => self.fitter = boards,
-            ReplicatedInput::Repair { from } => self.repairs = Some(Repairing { from, is_asked: false }),
+            ReplicatedInput::Repair { from } => self.repairs = Some(RepairSource { from, is_asked: false }),
         }
         self.advance(now);
     }
@@ -632,7 +632,7 @@ impl ReplicatedStore {
             let up_to = *self.fold.get_or_insert(self.raft.fold_end());
             self.store = StorePhase::Folding;
             self.outputs.push_back(ReplicatedOutput::Store(StoreCommand::FoldUpTo { last: up_to }));
-        } else if let Some(Repairing { from, is_asked: is_asked @ false }) = &mut self.repairs
+        } else if let Some(RepairSource { from, is_asked: is_asked @ false }) = &mut self.repairs
             && self.fold.is_none()
         {
             *is_asked = true;

@@ -33,7 +33,7 @@ pub struct Twins {
     began: Instant,
     is_checking: bool,
     /// The running processes that have introduced themselves, the most recently met one last.
-    met: VecDeque<Met>,
+    met: VecDeque<Meeting>,
     /// The processes that are shut out, the latest verdict last.
     shut_out: VecDeque<u64>,
 }
@@ -69,7 +69,7 @@ pub enum Admission {
 
 /// The latest meeting with a process.
 #[derive(Clone, Copy)]
-struct Met {
+struct Meeting {
     board: BoardId,
     process: u64,
     /// When the first introduction arrived. The process had started by then.
@@ -149,9 +149,9 @@ impl Twins {
 
     /// Remembers a running process, and judges it if it has a twin.
     fn meet(&mut self, now: Instant, opened: Instant, other: &Introduction) {
-        let is_same = |met: &Met| met.board == other.board && met.process == other.process;
+        let is_same = |met: &Meeting| met.board == other.board && met.process == other.process;
         let earlier = self.met.iter().position(is_same).and_then(|at| self.met.remove(at));
-        let mut met = Met {
+        let mut met = Meeting {
             board: other.board,
             process: other.process,
             first_heard: earlier.map_or(now, |earlier| earlier.first_heard),
@@ -174,22 +174,22 @@ impl Twins {
     }
 
     /// Returns a process that has run beside `met` under the same id, unless one of the two is shut out.
-    fn twin_of(&self, now: Instant, met: &Met) -> Option<Met> {
+    fn twin_of(&self, now: Instant, met: &Meeting) -> Option<Meeting> {
         if self.is_shut_out(met.process) {
             return None;
         }
         if met.board == self.board {
             return Some(self.own(now));
         }
-        let is_twin = |other: &&Met| {
+        let is_twin = |other: &&Meeting| {
             let have_overlapped = other.first_heard < met.opened && met.first_heard < other.opened;
             other.board == met.board && have_overlapped && !self.is_shut_out(other.process)
         };
         self.met.iter().find(is_twin).copied()
     }
 
-    fn own(&self, now: Instant) -> Met {
-        Met {
+    fn own(&self, now: Instant) -> Meeting {
+        Meeting {
             board: self.board,
             process: self.process,
             first_heard: self.began,
@@ -217,7 +217,7 @@ impl Twins {
 
 /// Returns the twin that started later, or `None` if the delays of their introductions leave that open. A
 /// process that cannot obey a verdict counts as the older one.
-fn later_of(now: Instant, one: &Met, other: &Met) -> Option<u64> {
+fn later_of(now: Instant, one: &Meeting, other: &Meeting) -> Option<u64> {
     let (one_age_us, other_age_us) = match (one.age_us, other.age_us) {
         (None, None) => return Some(one.process.min(other.process)),
         (None, Some(_)) => return Some(other.process),

@@ -117,7 +117,7 @@ pub enum Effect {
         after: Option<StateValue>,
     },
     #[n(1)]
-    Send(#[n(0)] Sent),
+    Send(#[n(0)] SentMessage),
     #[n(2)]
     Cancel(#[n(0)] String),
     #[n(3)]
@@ -126,7 +126,7 @@ pub enum Effect {
 
 /// A message to a function, or a timer.
 #[derive(Encode, Decode, Clone)]
-pub struct Sent {
+pub struct SentMessage {
     #[cbor(n(0), with = "cbor::address")]
     pub target: Address,
     #[cbor(n(1), with = "cbor::value")]
@@ -160,7 +160,7 @@ pub struct Baseline {
     pub states: Option<Vec<StoredState>>,
     /// The timers that the address has set. Some are missing if the worker has very many.
     #[n(2)]
-    pub timers: Vec<Sent>,
+    pub timers: Vec<SentMessage>,
 }
 
 #[derive(Encode, Decode, Clone)]
@@ -297,7 +297,7 @@ impl Call {
     }
 }
 
-impl Sent {
+impl SentMessage {
     /// The runtime time at which a timer is due that was set at `now_ms`.
     pub fn due_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_add(self.delay_us.unwrap_or(0).div_ceil(1000))

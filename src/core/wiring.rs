@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::admin::Rename;
 use crate::compute::helper::Provider;
-use crate::connector::{ConnectorConfig, Retired, Stored};
+use crate::connector::{ConnectorConfig, Retired, StoredEntries};
 use crate::function::router::Router;
 use crate::remote::call::EndpointIndex;
 use crate::remote::config::EndpointConfig;
@@ -51,7 +51,7 @@ pub trait Wiring: Provider + Send + Sync {
     fn has_listener(&self) -> bool;
 
     /// Decides what becomes of stored keys that no connector uses. Each kind judges its own keys.
-    fn retire(&self, name: &str, stored: Stored, identity: u64) -> Retired;
+    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> Retired;
 
     /// If the module has no listener, returns its name and the prefix of the keys of its clients' queues.
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)>;

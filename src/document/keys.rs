@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fogfun_core::connector::format::{Format, JSON_TYPENAME, RECORD_TYPENAME};
 use fogfun_core::limits::FUNCTION_TYPE_BYTES_MAX;
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{TypeName, Value, suggest};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
@@ -84,16 +84,16 @@ pub fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
 }
 
 /// One function, `namespace/name`, or all of a namespace, `namespace/*`.
-pub fn served(node: &Yaml, report: &mut Report) -> Option<Served> {
+pub fn served(node: &Yaml, report: &mut Report) -> Option<ServedTypes> {
     let text = fields::text(node, report)?;
     let served = match text.strip_suffix("/*") {
         Some(namespace) if !namespace.is_empty() && !namespace.contains(['*', '/']) => {
             if text.len() > FUNCTION_TYPE_BYTES_MAX {
                 return report.reject(node.place, format!("the namespace `{namespace}` is too long"), None);
             }
-            Served::Namespace(namespace.to_owned())
+            ServedTypes::Namespace(namespace.to_owned())
         }
-        None if !text.contains('*') => Served::Function(fields::type_name(node, report)?),
+        None if !text.contains('*') => ServedTypes::Function(fields::type_name(node, report)?),
         _ => {
             let message = format!("`{text}` is neither a function nor a namespace");
             let help = "`namespace/name` is one function, `namespace/*` all of a namespace; a star stands for a whole name";
@@ -101,8 +101,8 @@ pub fn served(node: &Yaml, report: &mut Report) -> Option<Served> {
         }
     };
     let namespace = match &served {
-        Served::Function(function_type) => function_type.namespace(),
-        Served::Namespace(namespace) => namespace,
+        ServedTypes::Function(function_type) => function_type.namespace(),
+        ServedTypes::Namespace(namespace) => namespace,
     };
     if namespace == RESERVED_NAMESPACE {
         return report.reject(

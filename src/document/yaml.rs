@@ -158,7 +158,7 @@ struct Builder<'a> {
     environment: Option<&'a dyn Fn(&str) -> Option<String>>,
     report: &'a mut Report,
     documents: Vec<Yaml>,
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     /// Anchored values and how large they are.
     anchors: BTreeMap<usize, Rc<(Yaml, Size)>>,
     /// The size read so far, with aliases expanded.
@@ -186,7 +186,7 @@ impl Size {
 }
 
 /// A collection that is still being parsed.
-struct Open {
+struct OpenCollection {
     place: Span,
     anchor: usize,
     /// The size read before this collection began.
@@ -265,7 +265,7 @@ impl Builder<'_> {
         }
         let read_before = self.read;
         self.count(Size { nodes: 1, bytes: 0 }, place)?;
-        self.open.push(Open { place, anchor, read_before, collection });
+        self.open.push(OpenCollection { place, anchor, read_before, collection });
         Ok(())
     }
 
@@ -343,7 +343,10 @@ impl Builder<'_> {
     }
 
     fn awaits_key(&self) -> bool {
-        matches!(self.open.last(), Some(Open { collection: Collection::Mapping { key: None, .. }, .. }))
+        matches!(
+            self.open.last(),
+            Some(OpenCollection { collection: Collection::Mapping { key: None, .. }, .. })
+        )
     }
 
     fn scalar(&mut self, text: &str, quoted: bool, is_key: bool, place: Span) -> Value {

@@ -72,7 +72,7 @@ pub struct EpochCoordinator {
     /// The index of the last entry passed to the store.
     entry: u64,
     /// Appends that are not committed yet, oldest first.
-    proposed: VecDeque<Proposed>,
+    proposed: VecDeque<Proposal>,
     /// The newest unwritten session entry of each key.
     records: BTreeMap<Vec<u8>, PendingRecord>,
     pace: Pace,
@@ -119,7 +119,7 @@ enum StorePhase {
 
 /// What becomes durable with an append.
 #[derive(Debug)]
-struct Proposed {
+struct Proposal {
     /// The index of the append's last entry.
     entry: u64,
     has_frame: bool,
@@ -417,7 +417,7 @@ impl EpochCoordinator {
         }
         entries.extend(frame);
         self.entry += entries.len() as u64;
-        self.proposed.push_back(Proposed { entry: self.entry, has_frame, records: pending });
+        self.proposed.push_back(Proposal { entry: self.entry, has_frame, records: pending });
         self.store = StorePhase::Appending { since: now };
         self.outputs.push_back(CoordinatorOutput::Store(StoreCommand::Append(entries)));
     }

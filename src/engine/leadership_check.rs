@@ -17,12 +17,12 @@ use fogfun_worker::io::ConnectorIndex;
 /// The queue of held actions. `T` is an action that the shell runs once leadership is confirmed.
 pub struct LeadershipCheck<T> {
     questions: u64,
-    held: VecDeque<Unconfirmed<T>>,
+    held: VecDeque<HeldAction<T>>,
     /// For each connector, the last connection that has received bytes.
     met: BTreeMap<ConnectorIndex, ConnectionNumber>,
 }
 
-struct Unconfirmed<T> {
+struct HeldAction<T> {
     question: u64,
     /// The connector that this action is input for, if any.
     connector: Option<ConnectorIndex>,
@@ -44,7 +44,7 @@ impl<T> LeadershipCheck<T> {
     /// Holds `what` until the returned check number, or a later one, is confirmed.
     pub fn hold(&mut self, connector: Option<ConnectorIndex>, what: T) -> u64 {
         self.questions += 1;
-        self.held.push_back(Unconfirmed { question: self.questions, connector, what });
+        self.held.push_back(HeldAction { question: self.questions, connector, what });
         self.questions
     }
 

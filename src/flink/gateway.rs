@@ -14,7 +14,7 @@ use fogfun_core::connector::moving::{
     FAILED, FunctionsLeft, GATEWAY, LaggingBoards, OPERATION, PHASE_KEY, RELAYED, TIMER,
 };
 use fogfun_core::connector::{
-    Condition, Connector, MessageId, Opening, Outgoing, REPLY_TYPE, Reason, SendError, Stored,
+    Condition, Connector, MessageId, Opening, Outgoing, REPLY_TYPE, Reason, SendError, StoredEntries,
     UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
@@ -98,7 +98,7 @@ impl Gateway {
         gateway
     }
 
-    fn connect(&mut self, now: Instant, stored: Stored) {
+    fn connect(&mut self, now: Instant, stored: StoredEntries) {
         let named = self.config.named(self.steps.name());
         let config = PairConfig {
             name: GATEWAY,
@@ -132,7 +132,7 @@ impl Gateway {
         let is_wanted = has_begun || self.look == Look::Due;
         if is_wanted && self.kafka.is_none() && self.discarded.is_empty() && !self.is_stopping {
             self.look = if has_begun { Look::Done } else { Look::UnderWay };
-            self.connect(now, Stored::new());
+            self.connect(now, StoredEntries::new());
         }
     }
 

@@ -19,7 +19,7 @@ use fogfun_store::sealed_block::{seal, unseal};
 
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
-struct Saved {
+struct SavedClock {
     /// The identity of the data directory, or of its cluster.
     #[n(0)]
     identity: u64,
@@ -29,7 +29,7 @@ struct Saved {
     clock: Clock,
 }
 
-impl Saved {
+impl SavedClock {
     fn load(data: &Path) -> Option<Self> {
         unseal(&read_small(&data.join(NAME)).ok()?, MAGIC)
     }
@@ -42,7 +42,7 @@ impl Saved {
 
 /// What the file knows about the runtime time of the node `identity`.
 pub fn read(data: &Path, identity: u64) -> Readings {
-    let Some(saved) = Saved::load(data).filter(|saved| saved.identity == identity) else {
+    let Some(saved) = SavedClock::load(data).filter(|saved| saved.identity == identity) else {
         return Readings::default();
     };
     Readings { continued: saved.now(), reached_ms: saved.clock.started().as_millis(), wall_ms: None }
@@ -51,7 +51,7 @@ pub fn read(data: &Path, identity: u64) -> Readings {
 pub fn save(data: &Path, identity: u64, clock: Clock) {
     let path = data.join(NAME);
     let mut bytes = Vec::new();
-    seal(&mut bytes, MAGIC, &Saved { identity, boot: boot_name(), clock });
+    seal(&mut bytes, MAGIC, &SavedClock { identity, boot: boot_name(), clock });
     // Overwriting needs no free space.
     let opened = private().create(true).truncate(false).open(&path);
     if let Err(error) = opened.and_then(|file| file.write_all_at(&bytes, 0)) {
@@ -61,7 +61,7 @@ pub fn save(data: &Path, identity: u64, clock: Clock) {
 
 /// Records how far the time has come, for the start after a reboot.
 pub fn note_stop(data: &Path) {
-    if let Some(saved) = Saved::load(data)
+    if let Some(saved) = SavedClock::load(data)
         && let Some(now) = saved.now()
     {
         save(data, saved.identity, Clock::start(now));
@@ -118,7 +118,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let mut bytes = Vec::new();
         let boot = Some("an earlier boot".to_owned());
-        seal(&mut bytes, MAGIC, &Saved { identity: 7, boot, clock: Clock::start(HOUR) });
+        seal(&mut bytes, MAGIC, &SavedClock { identity: 7, boot, clock: Clock::start(HOUR) });
         for reached_ms in [HOUR.as_millis(), 0] {
             std::fs::write(data.path().join(NAME), &bytes).unwrap();
             let readings = read(data.path(), 7);

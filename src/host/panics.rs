@@ -33,9 +33,9 @@ pub fn locate(module: Module) -> Module {
         }));
     });
     module
-        .map_functions(|function| Box::new(Located(function)))
-        .map_routers(|router| Box::new(Located(router)))
-        .map_operations(|operation| Arc::new(Located(operation)))
+        .map_functions(|function| Box::new(WithPanicLocation(function)))
+        .map_routers(|router| Box::new(WithPanicLocation(router)))
+        .map_operations(|operation| Arc::new(WithPanicLocation(operation)))
 }
 
 fn note_place(place: String) {
@@ -63,15 +63,15 @@ fn located<T>(code: impl FnOnce() -> T) -> T {
     })
 }
 
-struct Located<T>(T);
+struct WithPanicLocation<T>(T);
 
-impl StatefulFunction for Located<Box<dyn StatefulFunction>> {
+impl StatefulFunction for WithPanicLocation<Box<dyn StatefulFunction>> {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         located(|| self.0.invoke(context, message))
     }
 }
 
-impl Router for Located<Box<dyn Router>> {
+impl Router for WithPanicLocation<Box<dyn Router>> {
     fn route(
         &mut self,
         record: &IngressRecord,
@@ -81,7 +81,7 @@ impl Router for Located<Box<dyn Router>> {
     }
 }
 
-impl AsyncOperation for Located<Arc<dyn AsyncOperation>> {
+impl AsyncOperation for WithPanicLocation<Arc<dyn AsyncOperation>> {
     fn run(&self, request: &TypedValue) -> Result<TypedValue, FunctionError> {
         located(|| self.0.run(request))
     }

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 
 /// One listening port and its role.
@@ -77,7 +77,7 @@ pub enum Dialect {
 pub enum Targets {
     Every,
     /// At least one.
-    Listed(Vec<Served>),
+    Listed(Vec<ServedTypes>),
 }
 
 impl Targets {
@@ -88,8 +88,8 @@ impl Targets {
             Self::Listed(listed) => listed,
         };
         listed.iter().filter_map(|served| match served {
-            Served::Function(name) => Some(name),
-            Served::Namespace(_) => None,
+            ServedTypes::Function(name) => Some(name),
+            ServedTypes::Namespace(_) => None,
         })
     }
 
@@ -98,8 +98,8 @@ impl Targets {
         match self {
             Self::Every => true,
             Self::Listed(listed) => listed.iter().any(|served| match served {
-                Served::Function(name) => name == function_type,
-                Served::Namespace(namespace) => namespace == function_type.namespace(),
+                ServedTypes::Function(name) => name == function_type,
+                ServedTypes::Namespace(namespace) => namespace == function_type.namespace(),
             }),
         }
     }
@@ -117,9 +117,9 @@ mod tests {
         let fridge = TypeName::from_static("example/fridge");
         let oven = TypeName::from_static("other/oven");
         assert!(Targets::Every.allow(&fridge));
-        let exact = Targets::Listed(vec![Served::Function(fridge.clone())]);
+        let exact = Targets::Listed(vec![ServedTypes::Function(fridge.clone())]);
         assert!(exact.allow(&fridge) && !exact.allow(&oven));
-        let namespace = Targets::Listed(vec![Served::Namespace("other".into())]);
+        let namespace = Targets::Listed(vec![ServedTypes::Namespace("other".into())]);
         assert!(namespace.allow(&oven) && !namespace.allow(&fridge));
     }
 }

@@ -14,7 +14,7 @@ use fogfun_core::connector::{
     Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Outgoing, Residence, SendError, StandIn,
     Taken, WorkerApi,
 };
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 
@@ -70,7 +70,7 @@ impl ConnectorConfig for HttpConfig {
         Residence::EveryWorker
     }
 
-    fn targets(&self) -> Vec<Served> {
+    fn targets(&self) -> Vec<ServedTypes> {
         match &self.role {
             HttpRole::Ingress(HttpIngress { targets: Targets::Listed(listed), .. }) => listed.clone(),
             _ => Vec::new(),

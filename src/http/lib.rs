@@ -26,9 +26,9 @@ pub mod replicas;
 pub mod server;
 
 /// A request's or an answer's body, in one piece.
-pub struct Whole(pub Option<Bytes>);
+pub struct FullBody(pub Option<Bytes>);
 
-impl Body for Whole {
+impl Body for FullBody {
     type Data = Bytes;
     type Error = Infallible;
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use fogfun_core::admin::{CallQuery, IdCalls, Rename};
 use fogfun_core::connector::REPLY_TYPE;
-use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, Sent};
+use fogfun_core::journal::{Call, Effect, Entry, Event, Gap, Outcome, SentMessage};
 use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::value::{Address, TypedValue};
 
@@ -13,8 +13,8 @@ use super::expiries::Expiries;
 use super::files::File;
 use super::gaps::Gaps;
 use super::series::Chart;
-use super::shown_call::{Shown, has_text, searched};
-use super::timeline::{IN_MEMORY, Section, Timeline, Wanted};
+use super::shown_call::{CallFormatter, has_text, searched};
+use super::timeline::{IN_MEMORY, Section, Timeline, WantedTimes};
 
 /// With [`VALUE_BYTES_MAX`], this bounds the reply, which thread 0 encodes.
 const CALLS_MAX: u32 = 1_000;
@@ -29,7 +29,7 @@ pub(super) struct Search {
     query: CallQuery,
     now_unix_ms: u64,
     found: IdCalls,
-    shown: Shown,
+    shown: CallFormatter,
     chart: Option<Chart>,
     gaps: Gaps,
     /// Only a search for one address has these.
@@ -39,7 +39,7 @@ pub(super) struct Search {
     /// The newest first.
     clues: Vec<Clue>,
     /// The block that was read last, and what was wanted of it.
-    later: Option<(Header, Wanted)>,
+    later: Option<(Header, WantedTimes)>,
     /// Whether the search has come as far back as the span.
     has_reached_span: bool,
 }
@@ -70,7 +70,7 @@ impl Search {
         let is_poll = query.calls_max == Some(1);
         Self {
             chart: (query.has_series && id.is_some()).then(|| Chart::new(span_ms)),
-            shown: Shown { is_whole: query.is_whole, bytes: 0 },
+            shown: CallFormatter { is_whole: query.is_whole, bytes: 0 },
             expiries: (function_type.is_some() && id.is_some() && !is_poll)
                 .then(|| Expiries::new(found.now_ms)),
             function_types: Vec::from_iter(function_type),
@@ -119,7 +119,8 @@ impl Search {
         }
         if !is_active {
             // The present is like the start of a run: it follows a gap, unless the node has stopped cleanly.
-            self.later = Some((Header { from_unix_ms: self.now_unix_ms, ..Header::default() }, Wanted::NONE));
+            self.later =
+                Some((Header { from_unix_ms: self.now_unix_ms, ..Header::default() }, WantedTimes::NONE));
         }
         let sections = |file| has_span.then(|| timeline.of_file(file));
         self.read_file(&in_memory, sections(IN_MEMORY));
@@ -188,23 +189,23 @@ impl Search {
                 return;
             }
             let section = sections.unwrap_or_default().iter().find(|it| it.blocks.contains(&position));
-            self.read(block, section.map_or(&Wanted::ALL, |section| &section.wanted));
+            self.read(block, section.map_or(&WantedTimes::ALL, |section| &section.wanted));
         }
     }
 
     /// Notes what lies between the blocks from `first` to `last`, and the block that was read before.
-    fn pass(&mut self, first: Header, last: Header, wanted: &Wanted) {
+    fn pass(&mut self, first: Header, last: Header, wanted: &WantedTimes) {
         let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
         let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
         if is_in_span && !self.found.has_more && last.step_before(&later).is_some() {
             self.gaps.add_step(last.until_unix_ms, later.from_unix_ms, self.found.calls.len());
         }
         if let Some(Entry { unix_ms, event: Event::Gap(gap), .. }) = last.gap_before(&later) {
-            self.take_gap(unix_ms, &gap, if is_in_span { &Wanted::ALL } else { wanted });
+            self.take_gap(unix_ms, &gap, if is_in_span { &WantedTimes::ALL } else { wanted });
         }
     }
 
-    fn read(&mut self, block: &Block, wanted: &Wanted) {
+    fn read(&mut self, block: &Block, wanted: &WantedTimes) {
         self.pass(block.head, block.head, wanted);
         let is_in_span = self.wants_calls() && wanted.overlaps(&block.times());
         self.has_reached_span |= is_in_span;
@@ -223,11 +224,11 @@ impl Search {
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
         for entry in entries.iter().rev() {
             let is_displaced = !usual.contains(&entry.unix_ms) && wanted.contains(from_unix_ms);
-            self.take(entry, if is_displaced { &Wanted::ALL } else { wanted });
+            self.take(entry, if is_displaced { &WantedTimes::ALL } else { wanted });
         }
     }
 
-    fn take(&mut self, entry: &Entry, wanted: &Wanted) {
+    fn take(&mut self, entry: &Entry, wanted: &WantedTimes) {
         match &entry.event {
             // The failed attempt before a dead letter has said why.
             Event::Baseline(_) | Event::Call(Call { outcome: Outcome::GivenUp(_), .. }) => {}
@@ -249,7 +250,7 @@ impl Search {
         }
     }
 
-    fn take_gap(&mut self, from_unix_ms: u64, gap: &Gap, wanted: &Wanted) {
+    fn take_gap(&mut self, from_unix_ms: u64, gap: &Gap, wanted: &WantedTimes) {
         let busy = gap.busy.as_ref().map(|busy| &busy.address);
         // The cause may lie in the gap, and an earlier call would be taken for it.
         self.clues.retain(|clue| busy.is_some_and(|address| *address != clue.sender));
@@ -349,7 +350,7 @@ impl Search {
 }
 
 impl Clue {
-    fn is(&self, entry: &Entry, call: &Call, sent: &Sent) -> bool {
+    fn is(&self, entry: &Entry, call: &Call, sent: &SentMessage) -> bool {
         self.sender == call.address
             && self.target == sent.target
             && self.value == sent.value

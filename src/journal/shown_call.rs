@@ -23,14 +23,14 @@ const SHOWN_MAX: usize = EARLIER_VALUES_MAX;
 /// Approximate bytes of a value in a reply, beyond its own.
 const VALUE_OVERHEAD_BYTES: usize = 100;
 
-pub(super) struct Shown {
+pub(super) struct CallFormatter {
     /// Whether long values stay whole.
     pub(super) is_whole: bool,
     /// The size of all that has been shown.
     pub(super) bytes: usize,
 }
 
-impl Shown {
+impl CallFormatter {
     pub(super) fn call(&mut self, entry: &Entry, call: &Call) -> Option<CallEntry> {
         let mut shown = self.message(entry, call)?;
         if call.messages.len() > 1 {

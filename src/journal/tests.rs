@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use fogfun_core::admin::{CallQuery, IdCalls};
 use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{
-    Baseline, Busy, Call, Effect, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS, Sent,
+    Baseline, Busy, Call, Effect, Entry, Event, Gap, GapCause, Outcome, SEGMENT_MS, SentMessage,
 };
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypeName, TypedValue, UnknownFields};
@@ -49,7 +49,7 @@ fn reading(second: u64) -> Vec<u8> {
 }
 
 fn sends(id: &str, text: &str, delay_us: Option<u64>) -> Vec<Effect> {
-    vec![Effect::Send(Sent { target: address(id), value: text.into(), delay_us, token: None })]
+    vec![Effect::Send(SentMessage { target: address(id), value: text.into(), delay_us, token: None })]
 }
 
 /// A stopped node's directory with a block for each second, from 0 on.

@@ -38,12 +38,12 @@ pub(super) struct Section {
     pub(super) first: Header,
     pub(super) last: Header,
     pub(super) times: RangeInclusive<u64>,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: WantedTimes,
 }
 
 /// The recorded times of a section that are in the span.
 #[derive(Clone)]
-pub(super) struct Wanted([RangeInclusive<u64>; 2]);
+pub(super) struct WantedTimes([RangeInclusive<u64>; 2]);
 
 impl Timeline {
     /// Reads the files that have changed, one at a time.
@@ -79,7 +79,7 @@ impl Timeline {
                     first: head,
                     last: head,
                     times,
-                    wanted: Wanted::ALL,
+                    wanted: WantedTimes::ALL,
                 }),
             }
         }
@@ -103,7 +103,7 @@ impl Timeline {
             let recorded_until = if correction_ms == 0 { until } else { until_unix_ms.unwrap_or(now_ms) };
             let corrected =
                 since.saturating_sub_signed(correction_ms)..=until.saturating_sub_signed(correction_ms);
-            section.wanted = Wanted([since..=recorded_until, corrected]);
+            section.wanted = WantedTimes([since..=recorded_until, corrected]);
         }
         // A clock that was far ahead until its run ended must not make all later calls recent.
         let credible_until = now_ms.max(since).saturating_add(DAY_MS);
@@ -167,7 +167,7 @@ impl Section {
     }
 }
 
-impl Wanted {
+impl WantedTimes {
     /// Wants no time that a clock shows.
     pub(super) const NONE: Self = Self([u64::MAX..=u64::MAX, u64::MAX..=u64::MAX]);
     pub(super) const ALL: Self = Self([0..=u64::MAX, 0..=u64::MAX]);

@@ -41,11 +41,11 @@ struct Connection {
     renew_at: Option<Instant>,
     /// The correlation id of the last request, which counts the requests.
     correlation: i32,
-    asked: Option<Asked>,
+    asked: Option<RequestInFlight>,
     received: BytesMut,
 }
 
-struct Asked {
+struct RequestInFlight {
     request: Request,
     version: i16,
     /// When it was sent, or when bytes of its answer last arrived.
@@ -207,7 +207,7 @@ impl BrokerChannel {
             .flatten();
         let upload_ms = bytes.as_ref().map_or(0, |bytes| bytes.len() as u64 / UPLOAD_BYTES_PER_MS);
         let patience = if connection.is_ready { ANSWER_TIME_MAX } else { HANDSHAKE_TIME_MAX };
-        connection.asked = Some(Asked {
+        connection.asked = Some(RequestInFlight {
             request,
             version,
             silent_since: now,

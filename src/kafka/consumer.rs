@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice};
-use fogfun_core::connector::{Condition, Connector, MemoryUse, Stored, WorkerApi};
+use fogfun_core::connector::{Condition, Connector, MemoryUse, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::{Envelope, encode};
@@ -92,7 +92,7 @@ impl Consumer {
         name: TypeName,
         config: Ingress,
         brokers: Brokers,
-        stored: Stored,
+        stored: StoredEntries,
     ) -> Self {
         let mut partitions = BTreeMap::new();
         for (key, value) in stored {

@@ -46,7 +46,7 @@ use fogfun_core::connector::{
     BrokerAddress, Connector, ConnectorConfig, ConnectorRole, NOT_AN_EGRESS, Opening, Outgoing, Source,
     StandIn,
 };
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
@@ -101,8 +101,13 @@ impl ConnectorConfig for KafkaConfig {
         self.role() == ConnectorRole::Egress
     }
 
-    fn targets(&self) -> Vec<Served> {
-        self.topics_read().iter().flat_map(|topic| &topic.targets).cloned().map(Served::Function).collect()
+    fn targets(&self) -> Vec<ServedTypes> {
+        self.topics_read()
+            .iter()
+            .flat_map(|topic| &topic.targets)
+            .cloned()
+            .map(ServedTypes::Function)
+            .collect()
     }
 
     fn pattern_of(&self, topic: &str) -> Option<&str> {

@@ -8,7 +8,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use fogfun_core::admin::WorkerStatus;
-use fogfun_core::connector::{ConnectorConfig, KeptKeys, Leftover, Retired, Stored};
+use fogfun_core::connector::{ConnectorConfig, KeptKeys, Leftover, Retired, StoredEntries};
 use fogfun_core::state::value::encode;
 
 use super::config::{KafkaConfig, Topic};
@@ -32,12 +32,12 @@ pub struct UnusedOffsets {
     /// Describes the records that the id has missed, until the operator accepts that loss.
     pub gap: Option<String>,
     /// The entries to write when the operator accepts the loss.
-    accepted: Stored,
+    accepted: StoredEntries,
     refusals: Vec<String>,
 }
 
 impl UnusedOffsets {
-    pub fn survey(id: &str, stored: &Stored) -> Self {
+    pub fn survey(id: &str, stored: &StoredEntries) -> Self {
         let mut unused = Self::default();
         let mut missed = 0_i64;
         for (key, value) in stored {
@@ -67,7 +67,7 @@ impl KeptKeys for UnusedOffsets {
         status.gaps.extend(self.gap.clone());
     }
 
-    fn accept_loss(&mut self) -> Stored {
+    fn accept_loss(&mut self) -> StoredEntries {
         self.gap = None;
         std::mem::take(&mut self.accepted)
     }

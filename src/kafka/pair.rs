@@ -10,7 +10,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::format::Format;
 use fogfun_core::connector::io::ConnectorInput;
-use fogfun_core::connector::{Condition, Connector, MemoryUse, MessageId, Stored, WorkerApi};
+use fogfun_core::connector::{Condition, Connector, MemoryUse, MessageId, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
@@ -45,7 +45,7 @@ pub struct PairConfig<'a> {
 }
 
 impl Pair {
-    pub fn open(now: Instant, config: PairConfig<'_>, stored: Stored) -> Self {
+    pub fn open(now: Instant, config: PairConfig<'_>, stored: StoredEntries) -> Self {
         let PairConfig { name, cluster, written, read, memory_bytes, seed, earlier } = config;
         let is_offset = |(key, _): &(Vec<u8>, _)| matches!(Key::decode(key), Some(Key::Accepted { incarnation, .. }) if incarnation == topic_number(&read));
         let (offsets, outbox) = stored.into_iter().partition(is_offset);

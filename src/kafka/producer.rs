@@ -15,7 +15,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus, DeadLetterKind};
 use fogfun_core::connector::io::{ClockSource, ConnectorInput, Notice, WallClock};
 use fogfun_core::connector::{
-    Condition, Connector, MemoryUse, MessageId, Outgoing, Reason, SendError, Stored, WorkerApi,
+    Condition, Connector, MemoryUse, MessageId, Outgoing, Reason, SendError, StoredEntries, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -77,7 +77,7 @@ impl Producer {
         name: TypeName,
         config: Egress,
         brokers: Brokers,
-        stored: Stored,
+        stored: StoredEntries,
     ) -> Self {
         let mut producer = Self {
             name,
@@ -103,7 +103,7 @@ impl Producer {
         producer
     }
 
-    fn recover(&mut self, stored: Stored) {
+    fn recover(&mut self, stored: StoredEntries) {
         let mut records = BTreeMap::new();
         let mut stranded = 0;
         // The keys of the outbox come before those of the batches.

@@ -103,7 +103,7 @@ impl<'a> Method<'a> {
         let passed_cx = self.takes_cx.then(|| quote!(#cx,));
         let signature = &self.function.sig;
         let ident = &signature.ident;
-        let shape = Returned::of(&signature.output);
+        let shape = ReturnShape::of(&signature.output);
         let span = shape.value.span();
         returned.set_span(returned.span().located_at(span));
         let unwrap =
@@ -126,7 +126,7 @@ impl<'a> Method<'a> {
         let Self { function, own, stored, .. } = self;
         let visibility = &function.vis;
         let ident = &function.sig.ident;
-        let returned = Returned::of(&function.sig.output).value;
+        let returned = ReturnShape::of(&function.sig.output).value;
         let made = match self.parameters.iter().find(|it| matches!(it.role, Role::Answer)) {
             Some(Parameter { written, .. }) => quote!(::fogfun::objects::Then<#own, #written, #returned>),
             None => quote!(::fogfun::objects::Call<#returned>),
@@ -232,13 +232,13 @@ impl Parameter {
 }
 
 /// A return type: `T`, which may be within a `Reply`, and that within a `Result`.
-struct Returned {
+struct ReturnShape {
     value: Type,
     is_reply: bool,
     can_fail: bool,
 }
 
-impl Returned {
+impl ReturnShape {
     fn of(output: &ReturnType) -> Self {
         let mut value = match output {
             ReturnType::Default => parse_quote!(()),

@@ -9,7 +9,7 @@ use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::router::Router;
 use fogfun_core::function::{AsyncOperation, Context, Directory, Handlers, StatefulFunction, WithKinds};
 use fogfun_core::remote::call::EndpointIndex;
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::{TypeName, TypedValue};
 use fogfun_core::wiring::{Binding, RESERVED_NAMESPACE, Wiring};
@@ -266,10 +266,10 @@ impl Application {
         for (index, endpoint) in self.specification.endpoints.iter().enumerate() {
             let bound = Bound::Remote(EndpointIndex(index));
             let (what, name, earlier) = match &endpoint.functions {
-                Served::Function(name) => {
+                ServedTypes::Function(name) => {
                     ("function", name.as_str(), self.functions.insert(name.clone(), bound))
                 }
-                Served::Namespace(name) => {
+                ServedTypes::Namespace(name) => {
                     ("namespace", name.as_str(), self.namespaces.insert(name.clone(), bound))
                 }
             };
@@ -345,8 +345,8 @@ impl Application {
     fn check_targets(&self, report: &mut Report) {
         for (target, place) in self.targets() {
             match target {
-                Served::Function(target) => self.check_target(&target, place, report),
-                Served::Namespace(namespace) => {
+                ServedTypes::Function(target) => self.check_target(&target, place, report),
+                ServedTypes::Namespace(namespace) => {
                     let of_functions = self.functions.keys().map(TypeName::namespace);
                     let bound: Vec<&str> =
                         self.namespaces.keys().map(String::as_str).chain(of_functions).collect();

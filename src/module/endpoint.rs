@@ -19,7 +19,7 @@ use super::error::{Report, Span};
 
 /// An explicitly configured number and its position.
 #[derive(Clone, Copy)]
-struct Configured {
+struct ConfiguredNumber {
     number: u64,
     place: Span,
 }
@@ -28,7 +28,7 @@ struct Configured {
 pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile, report: &mut Report) {
     let asked = |path| {
         let node = endpoint.explicit(path)?;
-        Some(Configured { number: node.text()?.parse().ok()?, place: node.place })
+        Some(ConfiguredNumber { number: node.text()?.parse().ok()?, place: node.place })
     };
     let asked_payload = asked("transport/payload_max_bytes");
     let asked_pool = asked("transport/pool_size");
@@ -70,7 +70,11 @@ pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile,
 }
 
 /// Returns the body size in bytes and the number of connections that fit into `calls_bytes`.
-fn affordable(payload: Option<Configured>, pool: Option<Configured>, calls_bytes: u64) -> (u64, u64) {
+fn affordable(
+    payload: Option<ConfiguredNumber>,
+    pool: Option<ConfiguredNumber>,
+    calls_bytes: u64,
+) -> (u64, u64) {
     let pool = pool.map_or(POOL_SIZE, |asked| asked.number.max(1));
     let payload = match payload {
         Some(asked) => asked.number.clamp(1, calls_bytes),
@@ -138,7 +142,7 @@ pub(super) fn check_header_value(value: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn warn_if_less(name: &str, asked: Option<Configured>, used: u64, help: &str, report: &mut Report) {
+fn warn_if_less(name: &str, asked: Option<ConfiguredNumber>, used: u64, help: &str, report: &mut Report) {
     if let Some(asked) = asked.filter(|asked| used < asked.number) {
         let message = format!("`{name}` {} is too large for this board's memory; using {used}", asked.number);
         report.warn(asked.place, message, help.to_owned());

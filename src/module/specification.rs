@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::limits::PUBLISH_RESERVE_BYTES;
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::credentials::Secret;
 use fogfun_mqtt::client::metrics::status_topic;
 use fogfun_mqtt::config::{Broker, EgressConfig, Level, Role};
@@ -319,8 +319,8 @@ impl Specification {
                 continue;
             };
             let (what, name) = match &endpoint.functions {
-                Served::Function(function_type) => ("the function", function_type.as_str()),
-                Served::Namespace(namespace) => ("the namespace", namespace.as_str()),
+                ServedTypes::Function(function_type) => ("the function", function_type.as_str()),
+                ServedTypes::Namespace(namespace) => ("the namespace", namespace.as_str()),
             };
             let help = format!("the first is in {}", report.line(earlier.place(&["functions"])));
             let message = format!("{what} `{name}` has a second endpoint");

@@ -34,9 +34,9 @@ pub use io::{BrokerInput, BrokerOutput, BrokerSettings};
 pub struct Broker {
     settings: BrokerSettings,
     connections: BTreeMap<u64, Connection>,
-    sessions: BTreeMap<String, Stored>,
+    sessions: BTreeMap<String, BrokerSession>,
     /// Sessions as of their last save.
-    saved: BTreeMap<String, Stored>,
+    saved: BTreeMap<String, BrokerSession>,
     retained: BTreeMap<String, Publish>,
     /// The round-robin position of each shared subscription.
     turns: BTreeMap<String, usize>,
@@ -58,7 +58,7 @@ struct Connection {
 }
 
 #[derive(Debug, Clone, Default)]
-struct Stored {
+struct BrokerSession {
     connection: Option<u64>,
     filters: Vec<Filter>,
     /// QoS 2 PUBLISHes that wait for PUBREL.
@@ -151,7 +151,7 @@ impl Broker {
         if let Some(connection) = self.sessions.get(client_id).and_then(|session| session.connection) {
             self.close(now, connection);
         }
-        let restored = Stored { connection: None, expires_at: None, ..saved };
+        let restored = BrokerSession { connection: None, expires_at: None, ..saved };
         let lost = self.sessions.insert(client_id.to_owned(), restored);
         lost.map_or(0, |lost| lost.flights.len() + lost.queue.len())
     }
@@ -520,7 +520,7 @@ impl Connection {
     }
 }
 
-impl Stored {
+impl BrokerSession {
     /// Returns the next packet id that is not in flight.
     fn take_id(&mut self, ids_max: u16) -> u16 {
         loop {

@@ -14,7 +14,7 @@ use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::object::Object;
 use crate::questions::TaskCall;
-use crate::served::Served;
+use crate::served::ServedClass;
 use crate::shape::Tracer;
 use crate::warnings;
 use crate::wiring::{Settings, Wiring};
@@ -27,7 +27,7 @@ use crate::wiring::{Settings, Wiring};
 pub struct App {
     settings: Settings,
     tracer: Tracer,
-    objects: Vec<(Served, Run)>,
+    objects: Vec<(ServedClass, Run)>,
 }
 
 impl App {
@@ -43,7 +43,7 @@ impl App {
 
     /// Adds a type of object.
     pub fn with<F: Object>(mut self) -> Self {
-        let served = Served::new(F::class(), F::fields(), || Box::new(F::default()), &mut self.tracer);
+        let served = ServedClass::new(F::class(), F::fields(), || Box::new(F::default()), &mut self.tracer);
         self.objects.push((served, run::<F>));
         self
     }
@@ -68,7 +68,7 @@ impl App {
     }
 
     fn describe(&mut self) -> Objects {
-        let all: Vec<&Served> = self.objects.iter().map(|(served, _)| served).collect();
+        let all: Vec<&ServedClass> = self.objects.iter().map(|(served, _)| served).collect();
         let mut wiring = Wiring::default();
         all.iter().for_each(|served| wiring.add(served));
         let function_types: Vec<TypeName> =

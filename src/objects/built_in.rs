@@ -14,12 +14,12 @@ use jiff::civil::DateTime;
 use crate::Result;
 use crate::encoding::json_value;
 use crate::fields::{State, StoredField};
-use crate::served::Served;
+use crate::served::ServedClass;
 use crate::shape::Shape;
 
 struct BuiltInCall<'a, 'c> {
     context: &'a mut Context<'c>,
-    served: &'a Served,
+    served: &'a ServedClass,
     object: Box<dyn State>,
     answer: ObjectAnswer,
 }
@@ -27,7 +27,7 @@ struct BuiltInCall<'a, 'c> {
 /// `ticket` is the value of the header that marks the message.
 pub(crate) fn handle(
     context: &mut Context<'_>,
-    served: &Served,
+    served: &ServedClass,
     ticket: &str,
     message: &TypedValue,
 ) -> Result {

@@ -11,12 +11,12 @@ use crate::declarations::{
     Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, Language, VERSION,
 };
 use crate::fields::StoredField;
-use crate::served::Served;
+use crate::served::ServedClass;
 use crate::shape::{Shape, Structs};
 use crate::wiring::Settings;
 
-pub(crate) fn declarations(settings: &Settings, all: &[&Served], structs: Structs) -> Value {
-    let name_of = |served: &Served| served.class.function_type.to_string();
+pub(crate) fn declarations(settings: &Settings, all: &[&ServedClass], structs: Structs) -> Value {
+    let name_of = |served: &ServedClass| served.class.function_type.to_string();
     let mut declarations = json!(Declarations {
         version: VERSION,
         name: settings.name.clone(),
@@ -31,7 +31,7 @@ pub(crate) fn declarations(settings: &Settings, all: &[&Served], structs: Struct
     declarations
 }
 
-fn of_class(Served { class, fields, .. }: &Served) -> DeclaredClass {
+fn of_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredClass {
     let mut declared = DeclaredClass {
         name: class.title.to_owned(),
         language: Language::Rust,
@@ -96,7 +96,7 @@ fn of_method(method: &Method) -> DeclaredMethod {
     }
 }
 
-fn class_for_operator(served: &Served) -> for_operator::Class {
+fn class_for_operator(served: &ServedClass) -> for_operator::Class {
     let id = served.class.id.clone();
     let own_topics: Vec<String> =
         served.own_egresses(id.as_deref()).filter_map(|egress| egress.topic()).map(str::to_owned).collect();

@@ -34,13 +34,13 @@ use crate::cx::{Cx, Effects};
 use crate::egress::Egresses;
 use crate::fields::{Access, Snapshot, State};
 use crate::object::Object;
-use crate::questions::{self, Open, ReplyTo, TASK_TYPENAME};
+use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
-use crate::served::Served;
+use crate::served::ServedClass;
 
 /// Each worker has one for each type of object.
 pub(crate) struct Dispatcher {
-    served: Arc<Served>,
+    served: Arc<ServedClass>,
     egresses: Arc<Egresses>,
     run: Run,
     snapshot: Snapshot,
@@ -48,19 +48,19 @@ pub(crate) struct Dispatcher {
 }
 
 /// Is [`run`] for one type, which is all that is compiled for each type.
-pub(crate) type Run = fn(MethodCall<'_, '_>) -> Handled;
+pub(crate) type Run = fn(MethodCall<'_, '_>) -> HandlerResult;
 
-type Handled = Result<(), Stop>;
+type HandlerResult = Result<(), Stop>;
 
 pub(crate) struct MethodCall<'a, 'c> {
-    served: &'a Served,
+    served: &'a ServedClass,
     index: usize,
     snapshot: &'a mut Snapshot,
     arguments: Arguments<'a>,
     effects: Effects<'a, 'c>,
 }
 
-pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> Handled {
+pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     let MethodCall { served, index, snapshot, mut arguments, effects } = call;
     let method = &served.class.methods[index];
     let assigned = arguments.assigned_field();
@@ -80,12 +80,12 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> Handled {
 }
 
 fn finish(
-    served: &Served,
+    served: &ServedClass,
     snapshot: &mut Snapshot,
     object: &mut dyn State,
     effects: Effects<'_, '_>,
     called: Called,
-) -> Handled {
+) -> HandlerResult {
     let Effects { context, reply, fault, is_forgotten, .. } = effects;
     if let Some(fault) = fault {
         return Err(Stop::Fault(fault));
@@ -102,7 +102,7 @@ fn finish(
     stored.map_err(Stop::Fault).and(outcome)
 }
 
-fn assign(object: &mut dyn State, served: &Served, index: usize, payload: &TypedValue) -> Handled {
+fn assign(object: &mut dyn State, served: &ServedClass, index: usize, payload: &TypedValue) -> HandlerResult {
     let field = &served.fields[index];
     let Err(error) = object.slot(index).assign_payload(payload, &field.shape) else { return Ok(()) };
     let reason = format!("`{}` cannot take this value: {error}", field.declared.name);
@@ -133,11 +133,11 @@ impl StatefulFunction for Dispatcher {
 }
 
 impl Dispatcher {
-    pub(crate) fn new(served: Arc<Served>, egresses: Arc<Egresses>, run: Run) -> Self {
+    pub(crate) fn new(served: Arc<ServedClass>, egresses: Arc<Egresses>, run: Run) -> Self {
         Self { served, egresses, run, snapshot: Snapshot::default(), buffer: Vec::new() }
     }
 
-    fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+    fn route(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         if let Some(headers) = context.headers() {
             if let Some(method) = headers.text(METHOD) {
                 return self.on_record(context, method, message, headers);
@@ -163,7 +163,7 @@ impl Dispatcher {
         name: &str,
         message: &TypedValue,
         headers: &Headers,
-    ) -> Handled {
+    ) -> HandlerResult {
         let Some(index) = self.position(|method| method.stored == name) else {
             return self.set_field(context, name, message);
         };
@@ -180,7 +180,7 @@ impl Dispatcher {
         }
     }
 
-    fn set_field(&mut self, context: &mut Context<'_>, setter: &str, message: &TypedValue) -> Handled {
+    fn set_field(&mut self, context: &mut Context<'_>, setter: &str, message: &TypedValue) -> HandlerResult {
         let fields = &self.served.fields;
         let index = fields.iter().position(|field| field.setter.as_deref() == Some(setter));
         let index = index.ok_or_else(|| self.no_method(setter))?;
@@ -199,7 +199,7 @@ impl Dispatcher {
         Ok(self.snapshot.store(context, fields, &mut *object)?)
     }
 
-    fn on_tick(&mut self, context: &mut Context<'_>, schedule: &str, message: &TypedValue) -> Handled {
+    fn on_tick(&mut self, context: &mut Context<'_>, schedule: &str, message: &TypedValue) -> HandlerResult {
         let index = self.named(schedule)?;
         let names_id = |kind: &InputKind| matches!(kind, InputKind::Schedule(keys) if !keys["id"].is_null());
         let class = &self.served.class;
@@ -211,7 +211,12 @@ impl Dispatcher {
         self.call(context, index, message, Source::Tick(message), None)
     }
 
-    fn on_message(&mut self, context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Handled {
+    fn on_message(
+        &mut self,
+        context: &mut Context<'_>,
+        caller: &Address,
+        message: &TypedValue,
+    ) -> HandlerResult {
         match message.typename.as_str() {
             ANSWER_TYPENAME => Ok(questions::on_answer(context, caller, message)?),
             _ if caller.function_type().namespace() == RESERVED_NAMESPACE => self.on_other(context, message),
@@ -229,7 +234,7 @@ impl Dispatcher {
         }
     }
 
-    fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+    fn on_call(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let call: StoredCall = parse(message)?;
         match (self.named(&call.method), call.method.as_str()) {
             (Ok(index), _) => self.call(context, index, message, Source::Call(&call, None), None),
@@ -243,12 +248,17 @@ impl Dispatcher {
     }
 
     /// A rejection becomes the answer. The worker answers for any other error, and reports it in `status`.
-    fn on_question(&mut self, context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Handled {
+    fn on_question(
+        &mut self,
+        context: &mut Context<'_>,
+        caller: &Address,
+        message: &TypedValue,
+    ) -> HandlerResult {
         #[derive(Deserialize)]
-        struct Asked {
+        struct QuestionBody {
             call: StoredCall,
         }
-        let Asked { call } = parse(message)?;
+        let QuestionBody { call } = parse(message)?;
         let question =
             Question::of(message).ok_or_else(|| FunctionError::terminal("the question is malformed"))?;
         let reply = ReplyTo::new(caller, question.answer());
@@ -269,8 +279,8 @@ impl Dispatcher {
 
     /// The method that has asked keeps its effects, and only its continuation can clean up after it. So that
     /// keeps its own unless it becomes a dead letter, and an object that waits gets no rejection.
-    fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
-        let Open { then, answers, reply, .. } = parse(message)?;
+    fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
+        let StoredQuestion { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(Stop::Error(error)), None) if is_rejection(&error) => {
@@ -284,7 +294,7 @@ impl Dispatcher {
                     // A client does not get the reason, so the continuation runs again to become a dead
                     // letter.
                     context.forget_effects();
-                    let mut open: Open = parse(message)?;
+                    let mut open: StoredQuestion = parse(message)?;
                     open.reply = None;
                     open.send_continuation(context)?;
                 }
@@ -294,7 +304,7 @@ impl Dispatcher {
         }
     }
 
-    fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+    fn on_windows(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let state = windows_of(message)?;
         let index = self.position(|method| method.windows() == Some(&state)).ok_or_else(|| {
             FunctionError::terminal(format!(
@@ -304,7 +314,7 @@ impl Dispatcher {
         self.call(context, index, message, Source::Window(message), None)
     }
 
-    fn on_other(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Handled {
+    fn on_other(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let is_of_operator = context.caller().is_none() && context.headers().is_none();
         let mut index = self.position(Method::takes_any_message);
         if index.is_none() && is_of_operator {
@@ -334,7 +344,7 @@ impl Dispatcher {
         message: &TypedValue,
         source: Source<'_>,
         reply: Option<ReplyTo>,
-    ) -> Handled {
+    ) -> HandlerResult {
         let Self { served, egresses, run, snapshot, buffer } = self;
         let method = &served.class.methods[index];
         if let Source::Call(call, answers) = &source

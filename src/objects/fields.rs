@@ -69,10 +69,10 @@ pub(crate) enum Access {
 pub(crate) struct Snapshot {
     access: Access,
     json: Vec<u8>,
-    fields: Vec<Before>,
+    fields: Vec<FieldBefore>,
 }
 
-struct Before {
+struct FieldBefore {
     is_stored: bool,
     /// Its place in the JSON. It is empty if the method cannot change the object.
     json: Range<usize>,
@@ -96,7 +96,7 @@ impl Snapshot {
             if access == Access::Change {
                 field.write(slot, &mut self.json)?;
             }
-            self.fields.push(Before { is_stored, json: start..self.json.len() });
+            self.fields.push(FieldBefore { is_stored, json: start..self.json.len() });
         }
         Ok(())
     }

@@ -50,13 +50,13 @@ pub struct Task<Q, R> {
 /// A question for a [`Service`] or a [`Task`], whose answer is an `R`.
 #[must_use = "pass the request to `cx.ask`"]
 pub struct Request<R> {
-    pub(crate) asked: Asked,
+    pub(crate) asked: QuestionTarget,
     pub(crate) body: serde_json::Result<Box<RawValue>>,
     pub(crate) placeholders: Placeholders,
     answer: PhantomData<fn() -> R>,
 }
 
-pub(crate) enum Asked {
+pub(crate) enum QuestionTarget {
     Service(Destination),
     Task(&'static str),
 }
@@ -150,7 +150,7 @@ impl<Q: Serialize, R> Service<Q, R> {
 
     /// Makes the question with this body.
     pub fn with(self, body: Q) -> Request<R> {
-        Request::new(Asked::Service(self.destination), &body)
+        Request::new(QuestionTarget::Service(self.destination), &body)
     }
 }
 
@@ -177,12 +177,12 @@ impl<Q: Serialize, R> Task<Q, R> {
 
     /// Makes the question with this argument for the work.
     pub fn with(self, argument: Q) -> Request<R> {
-        Request::new(Asked::Task(self.name), &argument)
+        Request::new(QuestionTarget::Task(self.name), &argument)
     }
 }
 
 impl<R> Request<R> {
-    fn new(asked: Asked, body: &impl Serialize) -> Self {
+    fn new(asked: QuestionTarget, body: &impl Serialize) -> Self {
         Self { asked, body: to_raw_value(body), placeholders: Vec::new(), answer: PhantomData }
     }
 

@@ -23,7 +23,7 @@ mod types;
 
 pub(crate) use answers::{on_answer, on_outcome, on_timeout};
 pub(crate) use asking::{Question, ask};
-pub(crate) use open::{Open, QUESTIONS_STATE, ReplyTo};
+pub(crate) use open::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
 pub(crate) use tasks::{TASK_TYPENAME, TASKS_STATE, TaskCall};
 pub use types::{Answer, Ask};
 pub(crate) use types::{Answers, Part};

@@ -17,7 +17,7 @@ use crate::outputs::Output;
 use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
 use crate::shape::{Shape, Tracer};
 
-pub(crate) struct Served {
+pub(crate) struct ServedClass {
     /// Its egresses include those of the fields.
     pub(crate) class: Class,
     pub(crate) fields: Vec<StoredField>,
@@ -25,7 +25,7 @@ pub(crate) struct Served {
     pub(crate) make: fn() -> Box<dyn State>,
 }
 
-impl Served {
+impl ServedClass {
     pub(crate) fn new(
         class: Class,
         fields: Vec<Field>,

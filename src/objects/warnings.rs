@@ -6,7 +6,7 @@ use fogfun_core::TypeName;
 
 use crate::class::{Class, Compiled, Input, InputKind, Method};
 use crate::egress::placeholders_in;
-use crate::served::Served;
+use crate::served::ServedClass;
 
 /// Warns of each object of the program that the application lacks. The compiler cannot find those.
 pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
@@ -23,7 +23,7 @@ pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
 }
 
 /// `is_alone` says that the application has no other type of object, which could call this one.
-pub(crate) fn of_object(served: &Served, is_alone: bool) -> Vec<String> {
+pub(crate) fn of_object(served: &ServedClass, is_alone: bool) -> Vec<String> {
     let class = &served.class;
     let mut warnings = of_published(served);
     for method in &class.methods {
@@ -49,7 +49,7 @@ fn of_captures(class: &Class, method: &Method, input: &Input) -> Option<String> 
     ))
 }
 
-fn of_published(served: &Served) -> Vec<String> {
+fn of_published(served: &ServedClass) -> Vec<String> {
     let has_many_ids = served.class.methods.iter().flat_map(Method::topics).any(|it| it.contains("{id}"));
     let mut warnings = Vec::new();
     let mut earlier = Vec::new();
@@ -66,7 +66,7 @@ fn of_published(served: &Served) -> Vec<String> {
     warnings
 }
 
-fn of_idle_schedule(Served { class, fields, .. }: &Served) -> Option<String> {
+fn of_idle_schedule(ServedClass { class, fields, .. }: &ServedClass) -> Option<String> {
     let mut inputs = class.methods.iter().flat_map(|method| &method.inputs);
     let lacks_id = |input: &Input| matches!(&input.kind, InputKind::Schedule(keys) if keys["id"].is_null());
     let is_settable = fields.iter().any(|field| field.setter.is_some());

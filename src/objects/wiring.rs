@@ -13,7 +13,7 @@ use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
 use crate::outputs::To;
-use crate::served::Served;
+use crate::served::ServedClass;
 use crate::shape::Shape;
 
 /// Home Assistant's own range is from 1 to 100, and it refuses any other value.
@@ -45,7 +45,7 @@ pub(crate) struct Wiring {
 }
 
 impl Wiring {
-    pub(crate) fn add(&mut self, served: &Served) {
+    pub(crate) fn add(&mut self, served: &ServedClass) {
         let class = &served.class;
         for (index, method) in class.methods.iter().enumerate() {
             for input in &method.inputs {
@@ -62,7 +62,7 @@ impl Wiring {
         }
     }
 
-    fn add_input(&mut self, served: &Served, index: usize, Input { kind, place }: &Input) {
+    fn add_input(&mut self, served: &ServedClass, index: usize, Input { kind, place }: &Input) {
         let class = &served.class;
         let method = &class.methods[index];
         let set_by = |topic: &str| {

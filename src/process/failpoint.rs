@@ -28,9 +28,9 @@ pub enum Point {
 /// Whether this build has failpoints.
 pub const IS_BUILT_IN: bool = cfg!(any(debug_assertions, feature = "failpoints"));
 
-static ARMED: OnceLock<Option<Armed>> = OnceLock::new();
+static ARMED: OnceLock<Option<ArmedPoint>> = OnceLock::new();
 
-struct Armed {
+struct ArmedPoint {
     point: Point,
     name: String,
     passings_left: AtomicU64,
@@ -49,7 +49,7 @@ pub fn arm() {
             return None;
         };
         let passings_left = AtomicU64::new(passings.parse().unwrap_or(1));
-        Some(Armed { point, name: name.to_owned(), passings_left })
+        Some(ArmedPoint { point, name: name.to_owned(), passings_left })
     });
 }
 

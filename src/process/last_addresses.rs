@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use super::detach;
 use super::names;
 
-static KNOWN: Known = Known::new();
+static KNOWN: KnownAddresses = KnownAddresses::new();
 
 /// Returns the name's addresses, or else those that it last had. Blocks.
 pub fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
@@ -30,7 +30,7 @@ pub fn keep_in(data: &Path) {
     KNOWN.keep_in(data.join("addresses"));
 }
 
-struct Known {
+struct KnownAddresses {
     table: Mutex<Table>,
     saving: Mutex<()>,
 }
@@ -50,7 +50,7 @@ struct Name {
     saved_at: Option<Instant>,
 }
 
-impl Known {
+impl KnownAddresses {
     const fn new() -> Self {
         Self { table: Mutex::new(Table { names: BTreeMap::new(), file: None }), saving: Mutex::new(()) }
     }
@@ -155,8 +155,8 @@ const NAMES_MAX: usize = 256;
 mod tests {
     use super::*;
 
-    fn known() -> &'static Known {
-        Box::leak(Box::new(Known::new()))
+    fn known() -> &'static KnownAddresses {
+        Box::leak(Box::new(KnownAddresses::new()))
     }
 
     fn at(last: u8) -> Vec<SocketAddr> {

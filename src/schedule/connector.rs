@@ -14,7 +14,7 @@ use fogfun_core::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, Decoded, Opening, Reason, UNDECODED_TYPENAME,
     WorkerApi,
 };
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::clock::Clock;
 use super::lateness::Lateness;
 use super::rule::Rule;
-use super::ticks::{Moment, Progress, Sending, Tick, Ticks};
+use super::ticks::{Moment, Progress, Tick, TickInProgress, Ticks};
 use super::{Schedule, SchedulesConfig};
 
 impl ConnectorConfig for SchedulesConfig {
@@ -51,8 +51,13 @@ impl ConnectorConfig for SchedulesConfig {
         Some(self.schedules.iter().map(|schedule| &*schedule.name).collect::<Vec<_>>().join(", "))
     }
 
-    fn targets(&self) -> Vec<Served> {
-        self.schedules.iter().flat_map(|schedule| &schedule.targets).cloned().map(Served::Function).collect()
+    fn targets(&self) -> Vec<ServedTypes> {
+        self.schedules
+            .iter()
+            .flat_map(|schedule| &schedule.targets)
+            .cloned()
+            .map(ServedTypes::Function)
+            .collect()
     }
 
     fn follows_clock(&self) -> bool {
@@ -120,7 +125,9 @@ impl Schedules {
                 lanes.push(Lane { schedule: index, target, number, ticks, query: Query::None });
             }
         }
-        for Sending { tick, .. } in removed.iter().filter_map(|(_, progress)| progress.sending.as_ref()) {
+        for TickInProgress { tick, .. } in
+            removed.iter().filter_map(|(_, progress)| progress.sending.as_ref())
+        {
             let time = config.zone.format(tick.time_ms);
             let text = format!("a schedule was changed or removed before all ids had its tick of {time}");
             events.push((AlarmKind::TickIncomplete, text));
@@ -162,12 +169,12 @@ impl Schedules {
                         format!("`{name}` does not reach the ids in {groups}, whose storage is damaged");
                     worker.event(AlarmKind::TickIncomplete, &text);
                 }
-                ticks.progress.sending = page.next.map(|after| Sending { tick, after });
+                ticks.progress.sending = page.next.map(|after| TickInProgress { tick, after });
                 ticks.is_dirty = true;
             }
             _ => {}
         }
-        let ids = if let Some(Sending { after, .. }) = &ticks.progress.sending {
+        let ids = if let Some(TickInProgress { after, .. }) = &ticks.progress.sending {
             Ids::After(after.clone())
         } else {
             match (ticks.poll(schedule, &config.zone, moment), &schedule.id) {
@@ -180,7 +187,7 @@ impl Schedules {
                     Ids::Only(id.clone())
                 }
                 (Some(tick), None) => {
-                    ticks.progress.sending = Some(Sending { tick, after: Vec::new() });
+                    ticks.progress.sending = Some(TickInProgress { tick, after: Vec::new() });
                     ticks.is_dirty = true;
                     Ids::After(Vec::new())
                 }

@@ -26,11 +26,11 @@ pub(super) struct Progress {
     began_by_guess: bool,
     /// The tick that is on its way to all ids.
     #[n(3)]
-    pub(super) sending: Option<Sending>,
+    pub(super) sending: Option<TickInProgress>,
 }
 
 #[derive(Encode, Decode, Clone, PartialEq, Eq, Debug)]
-pub(super) struct Sending {
+pub(super) struct TickInProgress {
     #[n(0)]
     pub(super) tick: Tick,
     /// The cursor behind the ids that have the tick.

@@ -14,7 +14,7 @@ use super::workload::{Case, CaseError, Manner, Passed};
 
 /// A failing case after shrinking.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct ShrunkCase {
     pub case: Case,
     pub reason: String,
     pub events: Vec<String>,
@@ -29,12 +29,12 @@ pub fn attempt(case: &Case, recorder: Option<Recorder>) -> Result<Passed, CaseEr
 }
 
 /// Makes a failing case smaller; `None` if it does not fail.
-pub fn shrink(case: &Case) -> Option<Found> {
+pub fn shrink(case: &Case) -> Option<ShrunkCase> {
     let mut tries = 0;
     let case = smaller(case, &mut tries, &mut |candidate| attempt(candidate, None).is_err());
     let recorder = Recorder::default();
     let reason = attempt(&case, Some(recorder.clone())).err()?.to_string();
-    Some(Found { case, reason, events: recorder.lines(), tries: tries + 1 })
+    Some(ShrunkCase { case, reason, events: recorder.lines(), tries: tries + 1 })
 }
 
 fn smaller(case: &Case, tries: &mut u32, fails: &mut dyn FnMut(&Case) -> bool) -> Case {

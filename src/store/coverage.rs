@@ -6,7 +6,7 @@
 use fogfun_core::state::epoch::Epoch;
 
 use super::entry::Content;
-use super::manifest::{Manifest, Stopped};
+use super::manifest::{CleanStop, Manifest};
 use super::recovery::{Scan, Visit, scan};
 use super::segment::{Listing, SegmentHeader};
 use super::{Ballot, Degraded, Disk, Mark, OpenError};
@@ -19,7 +19,7 @@ pub struct LogCoverage<'d, D> {
     beginnings: Vec<u64>,
     has_voted: bool,
     is_lost: bool,
-    stopped: Option<Stopped>,
+    stopped: Option<CleanStop>,
     degraded: Option<Degraded>,
 }
 
@@ -88,7 +88,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
     /// Replaces a lost mark at this entry. Epoch and time are the latest that are known, from `older` or from
     /// the last stop, but the epoch is below that of the next frame.
     pub fn mark_at(&mut self, entry: u64, older: &Mark) -> Result<Mark, OpenError> {
-        let stopped = self.stopped.as_ref().map(Stopped::synced).filter(|stop| older.entry < stop.entry);
+        let stopped = self.stopped.as_ref().map(CleanStop::synced).filter(|stop| older.entry < stop.entry);
         let mut mark = Mark { entry, ..stopped.unwrap_or_else(|| older.clone()) };
         let mut next = None;
         self.scan(mark.clone(), &mut |_, content, _| {

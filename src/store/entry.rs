@@ -110,7 +110,7 @@ pub struct Ballot {
 
 /// An entry or a ballot that was read from a segment and passed its checksum.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stored<'a> {
+pub(super) struct StoredEntry<'a> {
     pub(super) number: u64,
     pub(super) term: u64,
     pub(super) synced: u64,
@@ -150,7 +150,7 @@ impl FrameHead {
     }
 }
 
-impl<'a> Stored<'a> {
+impl<'a> StoredEntry<'a> {
     /// Decodes the entry at the start of `bytes`. `None` unless it is valid and carries this random number.
     pub(super) fn decode(bytes: &'a [u8], random: u64) -> Option<Self> {
         let header = bytes.first_chunk::<ENTRY_HEADER_BYTES>()?;
@@ -177,7 +177,7 @@ impl<'a> Stored<'a> {
     }
 
     /// Returns the entry as it was appended. A compressed frame is decompressed into `buffer`.
-    pub(super) fn decompressed<'b>(self, buffer: &'b mut Vec<u8>) -> Result<Stored<'b>, MalformedFrame>
+    pub(super) fn decompressed<'b>(self, buffer: &'b mut Vec<u8>) -> Result<StoredEntry<'b>, MalformedFrame>
     where
         'a: 'b,
     {
@@ -185,7 +185,7 @@ impl<'a> Stored<'a> {
             return Ok(self);
         }
         *buffer = decompress(self.payload)?;
-        Ok(Stored { kind: Entry::FRAME, payload: buffer, ..self })
+        Ok(StoredEntry { kind: Entry::FRAME, payload: buffer, ..self })
     }
 
     /// The term and vote, if this is a ballot.
@@ -271,7 +271,12 @@ pub(super) fn encode_entries(
     let mut number = synced;
     for Entry { term, kind, payload } in entries {
         number += 1;
-        encode_one(out, Stored { number, term: *term, synced, kind: *kind, payload }, random, compression);
+        encode_one(
+            out,
+            StoredEntry { number, term: *term, synced, kind: *kind, payload },
+            random,
+            compression,
+        );
     }
     number
 }
@@ -279,12 +284,12 @@ pub(super) fn encode_entries(
 /// Appends a ballot after the entry `synced`. The bytes of `more` follow the vote.
 pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: Ballot, more: &[u8]) {
     let payload = &[&ballot.vote.to_le_bytes(), more].concat();
-    let stored = Stored { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
+    let stored = StoredEntry { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
     encode_one(out, stored, random, Compression::None);
 }
 
-fn encode_one(out: &mut Vec<u8>, stored: Stored<'_>, random: u64, compression: Compression) {
-    let Stored { number, term, synced, mut kind, payload } = stored;
+fn encode_one(out: &mut Vec<u8>, stored: StoredEntry<'_>, random: u64, compression: Compression) {
+    let StoredEntry { number, term, synced, mut kind, payload } = stored;
     assert!(term <= TERM_MAX, "a term has 56 bits");
     let start = out.len();
     out.extend_from_slice(&[0; ENTRY_HEADER_BYTES]);

@@ -85,7 +85,7 @@ impl Changes {
         }
         for (records, later) in groups.iter_mut().zip(&self.groups) {
             records.extend_from_slice(&later.records);
-            let merged = Merged::of(records);
+            let merged = MergedRecords::of(records);
             let sorted = merged.sorted(|_| true).into_iter();
             *records =
                 sorted.map(|at| &records[merged.records[at].place.clone()]).collect::<Vec<_>>().concat();
@@ -100,7 +100,7 @@ impl Changes {
         }
         let of_all: usize = self.groups.iter().map(|group| group.deletes).sum();
         let Group { records, bytes_max, deletes } = &mut self.groups[group];
-        let mut merged = Merged::of(records);
+        let mut merged = MergedRecords::of(records);
         // Most messages and handshakes are deleted before a fold has written them.
         if let Some(base) = base
             && merged.delete_count() + of_all - *deletes > DELETES_MIN.get()
@@ -130,7 +130,7 @@ impl PendingFold {
 }
 
 /// The newest record of each key, oldest first.
-struct Merged<'a> {
+struct MergedRecords<'a> {
     records: Vec<Record<'a>>,
 }
 
@@ -141,7 +141,7 @@ struct Record<'a> {
     place: Range<usize>,
 }
 
-impl<'a> Merged<'a> {
+impl<'a> MergedRecords<'a> {
     fn of(buffer: &'a [u8]) -> Self {
         let mut records = Vec::new();
         let mut rest = buffer;
@@ -196,13 +196,13 @@ pub(super) struct Fold {
     pub(super) target: Mark,
     /// Bytes of the log that this fold covers.
     pub(super) bytes: u64,
-    deletes: Sorted,
-    puts: Sorted,
+    deletes: SortedRecords,
+    puts: SortedRecords,
 }
 
 /// Records in key order, each key once.
 #[derive(Default)]
-struct Sorted {
+struct SortedRecords {
     /// The key groups that have records left, so that the fold frees memory as it proceeds.
     groups: VecDeque<Rest>,
     /// The number of records that are not in the base yet.
@@ -219,9 +219,10 @@ struct Rest {
 
 impl Fold {
     pub(super) fn new(target: Mark, bytes: u64, changes: Changes) -> Self {
-        let mut fold = Self { target, bytes, deletes: Sorted::default(), puts: Sorted::default() };
+        let mut fold =
+            Self { target, bytes, deletes: SortedRecords::default(), puts: SortedRecords::default() };
         for Group { mut records, .. } in changes.groups {
-            let merged = Merged::of(&records);
+            let merged = MergedRecords::of(&records);
             let deletes = merged.sorted(|it| it.is_delete);
             let puts = merged.sorted(|it| !it.is_delete);
             let mut places = merged.into_places();
@@ -280,7 +281,7 @@ impl Fold {
     }
 }
 
-impl Sorted {
+impl SortedRecords {
     fn push(&mut self, group: Rest) {
         if !group.starts.is_empty() {
             self.count += group.starts.len();

@@ -31,7 +31,7 @@ pub(super) struct Log<D: Disk> {
     random: fastrand::Rng,
     number_next: u64,
     closed: Vec<Segment>,
-    active: Option<Active<D::File>>,
+    active: Option<ActiveSegment<D::File>>,
     spares: Vec<u64>,
     is_directory_ahead: bool,
     buffer: Vec<u8>,
@@ -39,7 +39,7 @@ pub(super) struct Log<D: Disk> {
     pub(super) syncs: u64,
 }
 
-struct Active<F> {
+struct ActiveSegment<F> {
     segment: Segment,
     file: F,
     /// The length of the file, which holds entries, zeros or the old contents of a recycled file.
@@ -175,7 +175,7 @@ impl<D: Disk> Log<D> {
         length: u64,
         follows: u64,
         entries: &[Entry],
-    ) -> io::Result<Active<D::File>> {
+    ) -> io::Result<ActiveSegment<D::File>> {
         let number = self.number_next;
         self.number_next += 1;
         let random = self.random.u64(..);
@@ -191,7 +191,7 @@ impl<D: Disk> Log<D> {
         self.disk.sync(&mut file)?;
         self.bytes_written += in_pages(0, &self.buffer);
         self.syncs += 1;
-        Ok(Active {
+        Ok(ActiveSegment {
             segment: Segment { number, random, follows, last, end },
             file,
             length: length.max(self.buffer.len() as u64),

@@ -92,7 +92,7 @@ impl fmt::Display for Degraded {
 /// from one that was never written.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
 #[cbor(map)]
-pub(super) struct Stopped {
+pub(super) struct CleanStop {
     #[n(0)]
     entry: u64,
     #[n(1)]
@@ -111,7 +111,7 @@ pub(super) struct Stopped {
     pub(super) digest: u64,
 }
 
-impl Stopped {
+impl CleanStop {
     pub(super) fn new(synced: &Mark, folded: u64, digest: u64) -> Self {
         let Mark { entry, epoch, view, time: TimeStamp { runtime_ms, proven }, .. } = *synced;
         Self { entry, epoch: epoch.0, view, runtime_ms, proven, folded, digest }
@@ -182,7 +182,7 @@ pub(super) struct Manifest {
     #[n(6)]
     pub(super) damaged: Option<String>,
     #[n(8)]
-    pub(super) stopped: Option<Stopped>,
+    pub(super) stopped: Option<CleanStop>,
     #[n(9)]
     pub(super) lacks: Option<String>,
     #[n(10)]

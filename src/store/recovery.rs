@@ -16,7 +16,9 @@ use std::collections::{BTreeMap, VecDeque};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::MalformedFrame;
 
-use super::entry::{Content, ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, Stored, payload_length, size_of_payload};
+use super::entry::{
+    Content, ENTRY_ALIGNMENT, ENTRY_HEADER_BYTES, StoredEntry, payload_length, size_of_payload,
+};
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, SegmentBytes, SegmentHeader, log_name};
 use super::{Ballot, Degraded, Disk, Entry, Mark, OpenError};
 
@@ -24,7 +26,8 @@ use super::{Ballot, Degraded, Disk, Entry, Mark, OpenError};
 pub(super) type Replay<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
 
 /// Takes an entry that the base does not hold, and the mark that the base will have after folding it.
-pub(super) type Visit<'v> = dyn FnMut(&Stored<'_>, &Content<'_>, &Mark) -> Result<(), MalformedFrame> + 'v;
+pub(super) type Visit<'v> =
+    dyn FnMut(&StoredEntry<'_>, &Content<'_>, &Mark) -> Result<(), MalformedFrame> + 'v;
 
 #[derive(Default)]
 pub(super) struct Scan {
@@ -172,7 +175,7 @@ impl Walk {
         let mut expected = header.follows + 1;
         while expected <= limit {
             let bytes = buffer.bytes.get(offset..).unwrap_or_default();
-            let entry = Stored::decode(bytes, header.random).filter(|entry| entry.number == expected);
+            let entry = StoredEntry::decode(bytes, header.random).filter(|entry| entry.number == expected);
             let Some(entry) = entry else {
                 self.note_unreadable(buffer, header.random, offset, expected);
                 let Some((found, number)) = find_next(&buffer.bytes, header.random, offset, expected, limit)
@@ -252,7 +255,12 @@ impl Walk {
         }
     }
 
-    fn entry(&mut self, entry: &Stored<'_>, offset: usize, visit: &mut Visit<'_>) -> Result<(), OpenError> {
+    fn entry(
+        &mut self,
+        entry: &StoredEntry<'_>,
+        offset: usize,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), OpenError> {
         self.prove(entry.synced);
         self.next = entry.number + 1;
         self.term = self.term.max(entry.term);
@@ -333,7 +341,7 @@ impl Walk {
 /// Returns the offset and number of the next intact entry or ballot after the bad bytes at `offset`.
 fn find_next(bytes: &[u8], random: u64, offset: usize, expected: u64, limit: u64) -> Option<(usize, u64)> {
     (offset..bytes.len()).step_by(ENTRY_ALIGNMENT).skip(1).find_map(|place| {
-        let entry = Stored::decode(&bytes[place..], random)?;
+        let entry = StoredEntry::decode(&bytes[place..], random)?;
         (expected <= entry.number && entry.number <= limit).then_some((place, entry.number))
     })
 }

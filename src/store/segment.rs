@@ -21,7 +21,7 @@ use std::ops::Range;
 
 use fogfun_core::limits::READ_ATTEMPTS_MAX;
 
-use super::entry::{ENTRY_HEADER_BYTES, Stored, encode_ballot};
+use super::entry::{ENTRY_HEADER_BYTES, StoredEntry, encode_ballot};
 use super::sealed_block::{seal, unseal};
 use super::{Ballot, Disk};
 
@@ -79,7 +79,7 @@ impl SegmentHeader {
     /// Decodes the ballot with which a segment begins. Segments of earlier versions have none.
     fn of_ballot(bytes: &[u8]) -> Option<Self> {
         let random = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
-        let stored = Stored::decode(bytes, random)?;
+        let stored = StoredEntry::decode(bytes, random)?;
         let ballot = Some(stored.ballot()?).filter(|ballot| *ballot != Ballot::default());
         let [_vote, number, identity] = stored.payload.as_chunks().0 else { return None };
         let number = u64::from_le_bytes(*number);

@@ -13,7 +13,7 @@ use fogfun_core::state::key::{Direction, Key};
 use fogfun_core::value::key_group::KeyGroup;
 use proptest::prelude::*;
 
-use super::entry::{ENTRY_HEADER_BYTES, Stored};
+use super::entry::{ENTRY_HEADER_BYTES, StoredEntry};
 use super::io::{StoreCommand, StoreEvent, StoreFailure};
 use super::segment::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::*;
@@ -224,7 +224,9 @@ fn entries(disk: &SimDisk) -> Vec<(String, usize, usize, u64)> {
         let header = SegmentHeader::decode(&bytes).unwrap();
         found.retain(|(.., number)| *number <= header.follows);
         let mut offset = SEGMENT_HEADER_BYTES;
-        while let Some(entry) = bytes.get(offset..).and_then(|bytes| Stored::decode(bytes, header.random)) {
+        while let Some(entry) =
+            bytes.get(offset..).and_then(|bytes| StoredEntry::decode(bytes, header.random))
+        {
             let size = ENTRY_HEADER_BYTES + entry.payload.len();
             if entry.ballot().is_none() {
                 found.push((name.clone(), offset, size, entry.number));

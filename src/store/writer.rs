@@ -18,7 +18,7 @@ pub use self::start::Recovered;
 use super::commit_note::CommitNote;
 use super::fold::{Changes, Fold, PendingFold};
 use super::log::Log;
-use super::manifest::{Degraded, Manifest, SharedEnd, Stopped, manifest_name};
+use super::manifest::{CleanStop, Degraded, Manifest, SharedEnd, manifest_name};
 use super::recovery::{Replay, Scan, scan};
 use super::segment::MANIFEST_NEW;
 use super::{Ballot, Base, Disk, Entry, LogEntry, Mark, StoreCommand, StoreEvent, StoreFailure, StoreLimits};
@@ -39,7 +39,7 @@ pub struct Store<D: Disk, B: Base> {
     /// Bytes of the entries between `mark` and `synced`.
     unfolded_bytes: u64,
     /// The entries between `mark` and `synced`.
-    unfolded: Unfolded,
+    unfolded: UnfoldedChanges,
     fold: Option<Fold>,
     /// Whether the log has been verified for the next fold.
     is_verified: bool,
@@ -47,11 +47,11 @@ pub struct Store<D: Disk, B: Base> {
     last_frame: (u64, Epoch),
     /// What an earlier process has [noted](Self::note_committed).
     commit_note: Option<CommitNote>,
-    kept: Kept,
+    kept: PendingWrite,
     write_blocked: Option<(StoreFailure, String)>,
 }
 
-enum Unfolded {
+enum UnfoldedChanges {
     /// On a single board: the changes, except those that a running fold has taken.
     Alone(Changes),
     /// In a shared log: each entry, with the mark of a base that ends with it.
@@ -59,7 +59,7 @@ enum Unfolded {
 }
 
 /// The pending write, which is kept if it fails.
-struct Kept {
+struct PendingWrite {
     follows: u64,
     entries: Vec<Entry>,
     ballot: Ballot,
@@ -132,8 +132,8 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// with the store. A single board has none.
     pub fn shared_log(&self) -> SharedLog {
         let entries = match &self.unfolded {
-            Unfolded::Alone(_) => Vec::new(),
-            Unfolded::Shared(entries) => entries.iter().map(|(_, entry)| entry.clone()).collect(),
+            UnfoldedChanges::Alone(_) => Vec::new(),
+            UnfoldedChanges::Shared(entries) => entries.iter().map(|(_, entry)| entry.clone()).collect(),
         };
         let is_here = |note: &CommitNote| {
             let found = self.mark_at(note.entry);
@@ -154,7 +154,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// The digest of the base of a shared log, if the base is exactly at its mark. All boards have the same
     /// digest at the same mark.
     pub fn digest(&self) -> Option<u64> {
-        let is_shared = matches!(self.unfolded, Unfolded::Shared(_));
+        let is_shared = matches!(self.unfolded, UnfoldedChanges::Shared(_));
         (is_shared && self.mark.later.is_none()).then(|| self.base.digest())
     }
 
@@ -162,7 +162,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// position from which a node built from the base and these records continues. May be called during a
     /// fold.
     pub fn read(&self, last: u64, replay: &mut Replay<'_>) -> Recovered {
-        let Unfolded::Shared(entries) = &self.unfolded else {
+        let UnfoldedChanges::Shared(entries) = &self.unfolded else {
             unreachable!("a board alone has heard everything when its store was opened")
         };
         for (_, entry) in entries.iter().take_while(|(mark, _)| mark.entry <= last) {
@@ -175,8 +175,8 @@ impl<D: Disk, B: Base> Store<D, B> {
     /// The mark of a base that is folded up to the entry `last`, or to the end of the log if that is earlier.
     fn mark_at(&self, last: u64) -> &Mark {
         match &self.unfolded {
-            Unfolded::Alone(_) => &self.synced,
-            Unfolded::Shared(entries) => {
+            UnfoldedChanges::Alone(_) => &self.synced,
+            UnfoldedChanges::Shared(entries) => {
                 let behind = entries.partition_point(|(mark, _)| mark.entry <= last);
                 behind.checked_sub(1).and_then(|at| entries.get(at)).map_or(&self.mark, |(mark, _)| mark)
             }
@@ -222,7 +222,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 
     /// Copies the changes that the base lacks; `None` for a shared log, whose end may be uncommitted.
     pub fn pending_fold(&self) -> Option<PendingFold> {
-        let Unfolded::Alone(changes) = &self.unfolded else { return None };
+        let UnfoldedChanges::Alone(changes) = &self.unfolded else { return None };
         Some(PendingFold { mark: self.synced.clone(), groups: changes.newest(self.fold.as_ref()) })
     }
 
@@ -286,10 +286,10 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
         let mut manifest = self.manifest.clone();
         match self.unfolded {
-            Unfolded::Alone(_) => {
-                manifest.stopped = Some(Stopped::new(&self.synced, self.mark.entry, self.base.digest()));
+            UnfoldedChanges::Alone(_) => {
+                manifest.stopped = Some(CleanStop::new(&self.synced, self.mark.entry, self.base.digest()));
             }
-            Unfolded::Shared(_) => manifest.shared_end = Some(self.shared_end()),
+            UnfoldedChanges::Shared(_) => manifest.shared_end = Some(self.shared_end()),
         }
         if manifest == self.manifest { Ok(()) } else { self.replace_manifest(manifest) }
     }
@@ -351,7 +351,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 
     fn append(&mut self, entries: &[LogEntry]) -> StoreEvent {
         assert!(
-            matches!(self.unfolded, Unfolded::Alone(_)),
+            matches!(self.unfolded, UnfoldedChanges::Alone(_)),
             "a shared log has a leader, who says what comes next"
         );
         for entry in entries {
@@ -392,7 +392,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     fn write_kept(&mut self, in_new_segment: bool) -> StoreEvent {
-        let Kept { follows, ref entries, ballot } = self.kept;
+        let PendingWrite { follows, ref entries, ballot } = self.kept;
         let is_new = !entries.is_empty() || follows != self.synced.entry || ballot != self.log.ballot();
         if !is_new && !in_new_segment {
             return self.appended();
@@ -422,7 +422,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 
     /// Forgets the entries after `last`.
     fn truncate(&mut self, last: u64) {
-        let Unfolded::Shared(entries) = &mut self.unfolded else { return };
+        let UnfoldedChanges::Shared(entries) = &mut self.unfolded else { return };
         while let Some((_, entry)) = entries.pop_back_if(|(mark, _)| last < mark.entry) {
             self.unfolded_bytes -= entry.size();
         }
@@ -438,8 +438,10 @@ impl<D: Disk, B: Base> Store<D, B> {
         };
         self.synced.pass(self.synced.entry + 1, entry.term, &content);
         match &mut self.unfolded {
-            Unfolded::Alone(changes) => changes.take(&entry, self.fold.is_none().then_some(&self.base)),
-            Unfolded::Shared(entries) => entries.push_back((self.synced.clone(), entry)),
+            UnfoldedChanges::Alone(changes) => {
+                changes.take(&entry, self.fold.is_none().then_some(&self.base))
+            }
+            UnfoldedChanges::Shared(entries) => entries.push_back((self.synced.clone(), entry)),
         }
     }
 
@@ -462,7 +464,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             Some(fold) => fold,
             None => self.begin_fold(last),
         };
-        let is_shared = matches!(self.unfolded, Unfolded::Shared(_));
+        let is_shared = matches!(self.unfolded, UnfoldedChanges::Shared(_));
         if is_shared {
             fold.target.later = self.mark.later.filter(|later| *later > fold.target.entry);
             self.mark.later = self.mark.later.max(Some(fold.target.entry));
@@ -475,7 +477,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             Ok(true) => {
                 self.mark = fold.target;
                 self.unfolded_bytes -= fold.bytes;
-                if let Unfolded::Shared(entries) = &mut self.unfolded {
+                if let UnfoldedChanges::Shared(entries) = &mut self.unfolded {
                     entries.drain(..entries.partition_point(|(mark, _)| mark.entry <= self.mark.entry));
                 }
                 self.is_verified = false;
@@ -484,7 +486,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             }
             Err(error) => {
                 // A shared log still has its entries.
-                if let Unfolded::Alone(changes) = &mut self.unfolded {
+                if let UnfoldedChanges::Alone(changes) = &mut self.unfolded {
                     *changes = fold.undone(changes, &self.base);
                 }
                 StoreEvent::NotFolded { text: error.to_string() }
@@ -495,8 +497,10 @@ impl<D: Disk, B: Base> Store<D, B> {
     fn begin_fold(&mut self, last: u64) -> Fold {
         let target = self.mark_at(last).clone();
         match &mut self.unfolded {
-            Unfolded::Alone(changes) => Fold::new(target, self.unfolded_bytes, std::mem::take(changes)),
-            Unfolded::Shared(entries) => {
+            UnfoldedChanges::Alone(changes) => {
+                Fold::new(target, self.unfolded_bytes, std::mem::take(changes))
+            }
+            UnfoldedChanges::Shared(entries) => {
                 let mut changes = Changes::default();
                 let mut bytes = 0;
                 for (_, entry) in entries.iter().take_while(|(mark, _)| mark.entry <= target.entry) {

@@ -28,8 +28,8 @@ use crate::io::{AttemptNumber, Caller, Output, Outputs, Peer, Place};
 pub(crate) struct Calls {
     /// Whether the last failure hit all calls.
     pub(crate) isolates: bool,
-    waiting: VecDeque<Pending>,
-    suspects: VecDeque<Pending>,
+    waiting: VecDeque<PendingCall>,
+    suspects: VecDeque<PendingCall>,
     /// In the order of their numbers.
     attempts: VecDeque<Attempt>,
     turn: Turn,
@@ -53,7 +53,7 @@ enum Turn {
 }
 
 /// A call without an outcome.
-pub(crate) struct Pending {
+pub(crate) struct PendingCall {
     caller: Caller,
     pub(crate) call: Call,
     pub(crate) config: Arc<EndpointConfig>,
@@ -80,7 +80,7 @@ pub(crate) struct FirstFailure {
 /// A call that is under way.
 pub(crate) struct Attempt {
     pub(crate) number: AttemptNumber,
-    pub(crate) pending: Pending,
+    pub(crate) pending: PendingCall,
     pub(crate) place: Place,
     pub(crate) began: Instant,
     pub(crate) deadline: Instant,
@@ -91,12 +91,12 @@ pub(crate) struct Attempt {
 }
 
 impl Calls {
-    pub(crate) fn push(&mut self, pending: Pending) {
+    pub(crate) fn push(&mut self, pending: PendingCall) {
         if pending.is_suspect { self.suspects.push_back(pending) } else { self.waiting.push_back(pending) }
     }
 
     /// Returns the call whose turn it is.
-    pub(crate) fn next(&mut self, now: Instant) -> Option<Pending> {
+    pub(crate) fn next(&mut self, now: Instant) -> Option<PendingCall> {
         match self.turn {
             Turn::Reserved { until } if until <= now => {
                 self.turn = Turn::Open;
@@ -133,7 +133,7 @@ impl Calls {
     pub(crate) fn send(
         &mut self,
         now: Instant,
-        pending: Pending,
+        pending: PendingCall,
         place: Place,
         time_max: Duration,
         outputs: &mut Outputs,
@@ -179,7 +179,7 @@ impl Calls {
     pub(crate) fn answer(
         &mut self,
         now: Instant,
-        pending: Pending,
+        pending: PendingCall,
         outcome: CallOutcome,
         outputs: &mut Outputs,
     ) {
@@ -194,7 +194,7 @@ impl Calls {
     }
 
     /// Queues a call again. A suspect keeps its turn.
-    pub(crate) fn repeat(&mut self, now: Instant, pending: Pending) {
+    pub(crate) fn repeat(&mut self, now: Instant, pending: PendingCall) {
         if pending.is_suspect {
             self.turn = Turn::Draining { until: now + self.head_start(&pending) };
             self.suspects.push_front(pending);
@@ -204,7 +204,7 @@ impl Calls {
     }
 
     /// Queues a call again that may have caused a failure. A probe runs no function, so it is no suspect.
-    pub(crate) fn repeat_as_suspect(&mut self, now: Instant, mut pending: Pending) {
+    pub(crate) fn repeat_as_suspect(&mut self, now: Instant, mut pending: PendingCall) {
         if pending.is_suspect {
             return self.repeat(now, pending);
         }
@@ -213,7 +213,7 @@ impl Calls {
     }
 
     /// Removes the calls that `chosen` picks among those that are not under way.
-    pub(crate) fn withdraw(&mut self, chosen: &dyn Fn(&Pending) -> bool) -> Vec<Pending> {
+    pub(crate) fn withdraw(&mut self, chosen: &dyn Fn(&PendingCall) -> bool) -> Vec<PendingCall> {
         let queued = std::mem::take(&mut self.waiting).into_iter().chain(std::mem::take(&mut self.suspects));
         let (withdrawn, kept): (Vec<_>, Vec<_>) = queued.partition(chosen);
         kept.into_iter().for_each(|pending| self.push(pending));
@@ -223,7 +223,7 @@ impl Calls {
     /// Forgets a call of the shell. Returns whether it was under way.
     pub(crate) fn cancel(&mut self, number: CallNumber, outputs: &mut Outputs) -> bool {
         let is_cancelled =
-            |pending: &Pending| pending.caller == Caller::Shell && pending.call.number == number;
+            |pending: &PendingCall| pending.caller == Caller::Shell && pending.call.number == number;
         self.withdraw(&is_cancelled);
         !self.abandon(&|attempt| is_cancelled(&attempt.pending), outputs).is_empty()
     }
@@ -255,7 +255,7 @@ impl Calls {
     }
 
     /// It doubles with each further break, so that a slow suspect is alone for all of its call in the end.
-    fn head_start(&self, suspect: &Pending) -> Duration {
+    fn head_start(&self, suspect: &PendingCall) -> Duration {
         if !self.isolates {
             return Duration::MIN;
         }
@@ -264,7 +264,7 @@ impl Calls {
     }
 }
 
-impl Pending {
+impl PendingCall {
     pub(crate) fn new(now: Instant, caller: Caller, config: Arc<EndpointConfig>, call: Call) -> Self {
         Self {
             caller,

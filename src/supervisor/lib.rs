@@ -59,11 +59,11 @@ use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::remote::program::{Process, ProcessIndex};
 use fogfun_core::remote::url::Server;
 
-use self::calls::Pending;
+use self::calls::PendingCall;
 use self::io::Outputs;
 pub use self::io::{AttemptNumber, Caller, Input, Output, Peer, Place, ProbeResult, ProcessNumber, Role};
 use self::life::Life;
-use self::process::Supervised;
+use self::process::SupervisedProcess;
 use self::replicas::Replicas;
 
 /// After each call of a method with `&mut self`, drain [`poll_output`](Self::poll_output).
@@ -71,7 +71,7 @@ pub struct Supervisor {
     role: Role,
     endpoints: Vec<Arc<EndpointConfig>>,
     /// The processes of one program are adjacent.
-    processes: Vec<Supervised>,
+    processes: Vec<SupervisedProcess>,
     replicas: Option<Replicas>,
     outputs: Outputs,
 }
@@ -80,7 +80,7 @@ impl Supervisor {
     /// Starts the processes of the endpoints' distinct programs, unless replicas run them.
     pub fn new(now: Instant, role: Role, endpoints: Vec<Arc<EndpointConfig>>) -> Self {
         let mut outputs = Outputs::default();
-        let mut processes: Vec<Supervised> = Vec::new();
+        let mut processes: Vec<SupervisedProcess> = Vec::new();
         let local = if role == Role::NodeWithReplicas { &[] } else { endpoints.as_slice() };
         for config in local {
             let Some(program) = config.program() else { continue };
@@ -92,7 +92,7 @@ impl Supervisor {
                 let number = ProcessNumber(processes.len());
                 let life = Life::start(now, role, number, process, &config.transport, &mut outputs);
                 let served = indices(&endpoints, |other| other.program() == Some(program));
-                processes.push(Supervised::new(life, served));
+                processes.push(SupervisedProcess::new(life, served));
             }
         }
         let replicas = (role == Role::NodeWithReplicas)
@@ -147,7 +147,7 @@ impl Supervisor {
 
     pub fn poll_timeout(&self) -> Option<Instant> {
         let of_replicas = self.replicas.as_ref().and_then(Replicas::poll_timeout);
-        self.processes.iter().filter_map(Supervised::poll_timeout).chain(of_replicas).min()
+        self.processes.iter().filter_map(SupervisedProcess::poll_timeout).chain(of_replicas).min()
     }
 
     /// The processes, in the order of their [`ProcessNumber`].
@@ -171,7 +171,7 @@ impl Supervisor {
     }
 
     fn on_call(&mut self, now: Instant, caller: Caller, call: Call) {
-        let pending = Pending::new(now, caller, Arc::clone(&self.endpoints[call.endpoint.0]), call);
+        let pending = PendingCall::new(now, caller, Arc::clone(&self.endpoints[call.endpoint.0]), call);
         if let Some(replicas) = &mut self.replicas {
             return replicas.calls.push(pending);
         }
@@ -199,7 +199,7 @@ impl Supervisor {
         chosen.ok_or_else(|| self.of(endpoint).take(1).map(|(_, process)| process.life.absence()).collect())
     }
 
-    fn of(&self, endpoint: EndpointIndex) -> impl Iterator<Item = (usize, &Supervised)> {
+    fn of(&self, endpoint: EndpointIndex) -> impl Iterator<Item = (usize, &SupervisedProcess)> {
         self.processes.iter().enumerate().filter(move |(_, process)| process.endpoints.contains(&endpoint))
     }
 

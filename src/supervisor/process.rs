@@ -7,12 +7,12 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::status::ProgramStatus;
 use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 
-use crate::calls::{Attempt, Calls, Pending};
+use crate::calls::{Attempt, Calls, PendingCall};
 use crate::io::{AttemptNumber, Output, Outputs, Place, Role};
 use crate::life::Life;
 
 /// Only a process that serves has attempts.
-pub(crate) struct Supervised {
+pub(crate) struct SupervisedProcess {
     pub(crate) life: Life,
     pub(crate) endpoints: Vec<EndpointIndex>,
     pub(crate) calls: Calls,
@@ -31,7 +31,7 @@ pub(crate) struct Supervised {
     hangs_in_a_row: u32,
 }
 
-impl Supervised {
+impl SupervisedProcess {
     pub(crate) fn new(life: Life, endpoints: Vec<EndpointIndex>) -> Self {
         Self {
             life,
@@ -216,7 +216,7 @@ impl Supervised {
     }
 
     /// The process has just ended, or its backlog of connections is full.
-    fn on_refusal(&mut self, now: Instant, pending: Pending, outputs: &mut Outputs) {
+    fn on_refusal(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
         let text = "the program accepts no connection";
         let hangs = now >= *self.refused.get_or_insert(now) + pending.timeout();
         if hangs {
@@ -230,7 +230,7 @@ impl Supervised {
     }
 
     /// If the process had stopped answering altogether, any of its calls may have blocked it.
-    fn replace_hung(&mut self, now: Instant, witness: &Pending, why: &str, outputs: &mut Outputs) {
+    fn replace_hung(&mut self, now: Instant, witness: &PendingCall, why: &str, outputs: &mut Outputs) {
         self.calls.isolates = self.is_silent(now, witness);
         self.hangs_in_a_row = self.hangs_in_a_row.saturating_add(1);
         self.interrupt(
@@ -241,11 +241,16 @@ impl Supervised {
         self.life.replace_hung(now, why, outputs);
     }
 
-    fn is_silent(&self, now: Instant, witness: &Pending) -> bool {
+    fn is_silent(&self, now: Instant, witness: &PendingCall) -> bool {
         self.answered.is_none_or(|answered| now - answered > witness.timeout() / 2)
     }
 
-    fn interrupt(&mut self, now: Instant, repeat: fn(&mut Calls, Instant, Pending), outputs: &mut Outputs) {
+    fn interrupt(
+        &mut self,
+        now: Instant,
+        repeat: fn(&mut Calls, Instant, PendingCall),
+        outputs: &mut Outputs,
+    ) {
         for attempt in self.calls.abandon(&|_| true, outputs) {
             repeat(&mut self.calls, now, attempt.pending);
         }

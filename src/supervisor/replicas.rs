@@ -15,7 +15,7 @@ use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::remote::url::Url;
 
-use crate::calls::{Attempt, Calls, FirstFailure, Pending};
+use crate::calls::{Attempt, Calls, FirstFailure, PendingCall};
 use crate::io::{AttemptNumber, Output, Outputs, Peer, Place, ProbeResult};
 
 pub(crate) struct Replicas {
@@ -216,7 +216,7 @@ impl Replicas {
         self.all.iter().filter(|replica| !replica.is_retired).map(status).collect()
     }
 
-    fn send(&mut self, now: Instant, pending: Pending, outputs: &mut Outputs) {
+    fn send(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
         let may_take = |replica: &&mut Replica| {
             // The failure of a sick replica would confirm nothing.
             let may_judge = pending.failure.is_none() || replica.sickness().is_none();
@@ -261,7 +261,7 @@ impl Replicas {
     }
 
     /// Ends a call that no further replica can take.
-    fn give_up(&mut self, mut pending: Pending, outputs: &mut Outputs) {
+    fn give_up(&mut self, mut pending: PendingCall, outputs: &mut Outputs) {
         let outcome = match (self.believed_failure(&pending).cloned(), pending.refusal.take()) {
             (Some(outcome), _) => outcome,
             (None, Some(text)) => return pending.fail(CallFailure::Refused, text, outputs),
@@ -275,13 +275,13 @@ impl Replicas {
         self.fail(pending, outcome, outputs);
     }
 
-    fn fail(&mut self, pending: Pending, outcome: CallOutcome, outputs: &mut Outputs) {
+    fn fail(&mut self, pending: PendingCall, outcome: CallOutcome, outputs: &mut Outputs) {
         self.owes_notice |= matches!(outcome, CallOutcome::Failed { .. });
         pending.end(outcome, outputs);
     }
 
     /// The call's first failure, unless that replica is sick.
-    fn believed_failure<'p>(&self, pending: &'p Pending) -> Option<&'p CallOutcome> {
+    fn believed_failure<'p>(&self, pending: &'p PendingCall) -> Option<&'p CallOutcome> {
         let failure = pending.failure.as_ref()?;
         let is_sick = self.position(&failure.peer).is_some_and(|at| self.all[at].sickness().is_some());
         (!is_sick).then_some(&failure.outcome)

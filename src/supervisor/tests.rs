@@ -11,7 +11,7 @@ use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::config::{
-    BatchLimits, EndpointConfig, OnFailure, RetryPolicy, Served, Transport, UrlTemplate,
+    BatchLimits, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate,
 };
 use fogfun_core::remote::outcome::CONTENT_TYPE;
 use fogfun_core::remote::program::{Process, ProcessIndex, Program};
@@ -143,7 +143,7 @@ impl Bench {
 fn endpoint(program: &Arc<Program>) -> EndpointConfig {
     let millis = std::time::Duration::from_millis;
     EndpointConfig {
-        functions: Served::Namespace("test".to_owned()),
+        functions: ServedTypes::Namespace("test".to_owned()),
         url: UrlTemplate::Program(Arc::clone(program)),
         batch: BatchLimits { invocations_max: 1, bytes_max: 1 },
         transport: Transport {

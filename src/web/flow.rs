@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fogfun_core::admin::Status;
 use fogfun_core::connector::ConnectorConfig as _;
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::key::Direction;
 use fogfun_module::Application;
 use fogfun_mqtt::config::{Format, Protocol, Role, SessionConfig};
@@ -110,7 +110,7 @@ pub fn declared_flows(application: &Application) -> Flows {
     }
     for (_, config) in application.named(Direction::In) {
         for served in config.targets() {
-            if let Served::Function(target) = served {
+            if let ServedTypes::Function(target) = served {
                 add(config.flow_name(), target.as_str());
             }
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use embassy_time::Instant;
 pub(super) use find::Search;
-use find::Wanted;
+use find::SearchFilter;
 use fogfun_core::admin::LISTENER_NAME;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
@@ -64,12 +64,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match question {
             AdminRequest::Status => Ok(AdminReply::Status(Box::new(self.status(now)?))),
             AdminRequest::StateList { states, after, entries_max } => {
-                let (entries, next) =
-                    self.search(now).list_state(&Wanted::of(states), &cursor(after)?, count(entries_max))?;
+                let (entries, next) = self.search(now).list_state(
+                    &SearchFilter::of(states),
+                    &cursor(after)?,
+                    count(entries_max),
+                )?;
                 Ok(AdminReply::State { entries, next })
             }
             AdminRequest::IdList { ids, after, entries_max } => {
-                let wanted = Wanted::of(ids);
+                let wanted = SearchFilter::of(ids);
                 let after = cursor(after)?;
                 let ids_max = count(entries_max);
                 self.search(now).list_ids(&wanted, &after, ids_max, &self.dead_letters, &self.journal)

@@ -15,7 +15,7 @@ use fogfun_core::state::key::Key;
 use super::catch_up::{self, CatchUp};
 use super::channels::{credit_of, join};
 use super::connectors::relayed_timer;
-use super::delayed::{Delayed, TimerKey};
+use super::delayed::{DelayedMessage, TimerKey};
 use super::downtime::{Downtime, Pass};
 use super::expiry::is_newest_in_base;
 use super::migration::{Migrator, Parts};
@@ -55,7 +55,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    pub(super) fn fire(&mut self, now: Instant, timer: &TimerKey, mut delayed: Delayed) {
+    pub(super) fn fire(&mut self, now: Instant, timer: &TimerKey, mut delayed: DelayedMessage) {
         if let Some(token) = &delayed.token
             && self.config.application.is_class(delayed.target.function_type())
         {
@@ -167,7 +167,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             // This deletes the stored copy.
             self.timers.take_shown(&timer, &delayed, &mut self.epochs);
-            self.fire(now, &timer, Delayed { persisted: Epoch(0), ..delayed });
+            self.fire(now, &timer, DelayedMessage { persisted: Epoch(0), ..delayed });
         }
     }
 

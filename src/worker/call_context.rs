@@ -34,7 +34,7 @@ pub(super) struct CallContext<'a, B> {
 
 /// What the worker must do with the address after a step.
 #[must_use]
-pub(super) enum Next {
+pub(super) enum NextAction {
     /// The protocol has queued or suspended the address.
     Nothing,
     Retry(Duration),
@@ -50,7 +50,7 @@ pub(super) enum Next {
 }
 
 /// Why none of an invocation's effects were applied.
-pub(crate) enum Unapplied {
+pub(crate) enum ApplyError {
     /// The account has no room for this many bytes at the moment.
     NoRoom(usize),
     /// The messages would add to the waiting ids, which have their share of the account.
@@ -63,9 +63,9 @@ impl<B: BaseRead> CallContext<'_, B> {
         self.instances.at(self.index)
     }
 
-    pub(super) fn requeue(&mut self) -> Next {
+    pub(super) fn requeue(&mut self) -> NextAction {
         self.instances.requeue(self.index);
-        Next::Nothing
+        NextAction::Nothing
     }
 
     /// Fills `effects` from an answer, through a context that checks them as it does an invocation's.

@@ -11,11 +11,11 @@ use fogfun_core::function::effects::Effects;
 use fogfun_core::remote::call::{CallNumber, CallOutcome};
 use fogfun_core::state::base::BaseRead;
 
-use super::call_context::{CallContext, Next, Unapplied};
+use super::call_context::{ApplyError, CallContext, NextAction};
 use super::functions::RemoteIndex;
 use super::instances::{InstanceIndex, Status};
 use super::offload::Offload;
-use super::remote::{Handled, Remote};
+use super::remote::{HandledMessages, Remote};
 use super::{FunctionIndex, Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -34,7 +34,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let applied = match remote.read_reply(context, &reply, effects) {
                 Ok(Some(handled)) => self.apply_reply(now, index, handled, effects),
                 Ok(None) => return,
-                Err(error) => Err(Unapplied::Failed(error)),
+                Err(error) => Err(ApplyError::Failed(error)),
             };
             let (context, remote, _) = &mut self.context(now, index);
             remote.finish_reply(context, applied, reply.body.len())
@@ -54,9 +54,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         &mut self,
         now: Instant,
         index: InstanceIndex,
-        mut handled: Handled,
+        mut handled: HandledMessages,
         effects: &mut Effects,
-    ) -> Result<Handled, Unapplied> {
+    ) -> Result<HandledMessages, ApplyError> {
         // A function that has stopped at the first message has no effects.
         if handled.messages > 0 {
             self.apply(now, index, handled.messages, effects)?;
@@ -65,7 +65,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(handled)
     }
 
-    fn keep_skipped_records(&mut self, now: Instant, index: InstanceIndex, handled: &mut Handled) {
+    fn keep_skipped_records(&mut self, now: Instant, index: InstanceIndex, handled: &mut HandledMessages) {
         for (record, reason) in handled.take_kept_records() {
             let address = self.instances.at(index).address.clone();
             // The reason begins with the topic, which a dead letter shows by itself.
@@ -116,21 +116,21 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         index: InstanceIndex,
         function: FunctionIndex,
-    ) -> Result<Next, FunctionError> {
+    ) -> Result<NextAction, FunctionError> {
         let wall_ms = self.notes.wall_ms_of_call(now);
         let (context, _, offload) = &mut self.context(now, index);
         if !offload.admit(context) {
-            return Ok(Next::Nothing);
+            return Ok(NextAction::Nothing);
         }
         let Some((request, bytes)) = offload.build_request(context, function, wall_ms)? else {
             return Ok(offload.keep_here(context));
         };
         if !self.fits(bytes) {
-            return Ok(Next::WaitForMemory(bytes));
+            return Ok(NextAction::WaitForMemory(bytes));
         }
         let (context, _, offload) = &mut self.context(now, index);
         offload.call(context, request, bytes);
-        Ok(Next::Nothing)
+        Ok(NextAction::Nothing)
     }
 
     /// Applies the steps in order, and schedules the address again. An error concerns its first message.
@@ -141,7 +141,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         function: FunctionIndex,
         response: &[u8],
         effects: &mut Effects,
-    ) -> Result<Next, FunctionError> {
+    ) -> Result<NextAction, FunctionError> {
         let last = self.offload.begin_response(index, function, response.len());
         for step in steps(response) {
             let (context, _, offload) = &mut self.context(now, index);
@@ -151,16 +151,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if offload.read_step(context, function, step, effects)? {
                 match self.apply(now, index, 1, effects) {
                     Ok(()) => {}
-                    Err(Unapplied::Failed(error)) => return Err(error),
-                    Err(Unapplied::NoRoom(bytes)) => return Ok(Next::WaitForMemory(bytes)),
-                    Err(Unapplied::TooManyIds) => return Ok(Next::WaitForFewerIds),
+                    Err(ApplyError::Failed(error)) => return Err(error),
+                    Err(ApplyError::NoRoom(bytes)) => return Ok(NextAction::WaitForMemory(bytes)),
+                    Err(ApplyError::TooManyIds) => return Ok(NextAction::WaitForFewerIds),
                 }
                 let (context, _, offload) = &mut self.context(now, index);
                 offload.load_first(context)?;
             }
         }
         self.instances.queue_next(index);
-        Ok(Next::Nothing)
+        Ok(NextAction::Nothing)
     }
 
     /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
@@ -170,19 +170,19 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         offload.abandon(index, context.instances);
     }
 
-    fn proceed(&mut self, now: Instant, index: InstanceIndex, next: Next) {
+    fn proceed(&mut self, now: Instant, index: InstanceIndex, next: NextAction) {
         match next {
-            Next::Nothing => {}
-            Next::Retry(wait) => self.retry_after(now, index, wait),
-            Next::RetryTooLarge(wait, reason) => {
+            NextAction::Nothing => {}
+            NextAction::Retry(wait) => self.retry_after(now, index, wait),
+            NextAction::RetryTooLarge(wait, reason) => {
                 self.too_large.insert(index, reason);
                 self.retry_after(now, index, wait);
             }
-            Next::WaitForMemory(bytes) => self.wait_for_memory(index, bytes),
-            Next::WaitForFewerIds => self.wait_for_fewer_ids(index),
-            Next::WaitForRepair => _ = self.waits_for_repair(now, index),
-            Next::WaitForLimit(reason) => self.wait_for_limit(now, index, reason),
-            Next::GiveUp(reason) => self.give_up(now, index, &reason),
+            NextAction::WaitForMemory(bytes) => self.wait_for_memory(index, bytes),
+            NextAction::WaitForFewerIds => self.wait_for_fewer_ids(index),
+            NextAction::WaitForRepair => _ = self.waits_for_repair(now, index),
+            NextAction::WaitForLimit(reason) => self.wait_for_limit(now, index, reason),
+            NextAction::GiveUp(reason) => self.give_up(now, index, &reason),
         }
     }
 

@@ -56,7 +56,7 @@ pub(super) struct CatchUp {
     /// The round for which this worker has not reported yet.
     round: Option<OpenRound>,
     /// What that round last waited for.
-    awaited: Option<Awaited>,
+    awaited: Option<WaitReason>,
     /// The last reading of the wall clock. Only a module with a connector that follows the clock has any.
     clock: Option<WallClock>,
     /// Whether the node has learned its downtime, and the connectors have not seen the new time yet.
@@ -92,7 +92,7 @@ struct MailboxScan {
 
 /// What keeps a worker from reporting.
 #[derive(Debug)]
-enum Awaited {
+enum WaitReason {
     Connector { name: TypeName, what: &'static str },
     Clock,
     Sockets,
@@ -322,28 +322,28 @@ impl CatchUp {
     }
 
     /// Checks the four conditions of a round, in their order.
-    fn find_awaited(&self, now: Instant, open: &mut OpenRound, parts: &mut Parts<'_>) -> Option<Awaited> {
+    fn find_awaited(&self, now: Instant, open: &mut OpenRound, parts: &mut Parts<'_>) -> Option<WaitReason> {
         let round = &open.round;
         if now < self.reading_until {
-            return Some(Awaited::Sockets);
+            return Some(WaitReason::Sockets);
         }
         if round.waits_for_records && open.mailboxes.is_none() {
             if let Some((name, what)) = parts.connectors.awaited(now) {
-                return Some(Awaited::Connector { name: name.clone(), what });
+                return Some(WaitReason::Connector { name: name.clone(), what });
             }
             if parts.are_timers_moving || self.is_clock_outdated {
-                return Some(Awaited::Clock);
+                return Some(WaitReason::Clock);
             }
         }
         for (from, sent) in round.sent_here.iter().enumerate() {
             if from != self.own.0 && parts.channels.received_from(WorkerIndex(from)) < *sent {
-                return Some(Awaited::OtherWorkers);
+                return Some(WaitReason::OtherWorkers);
             }
         }
         let mut overdue =
             parts.timers.overdue_ms(now).into_iter().chain(parts.connectors.overdue_ms(now, &self.failing));
         if overdue.any(|due_ms| round.hold.releases(due_ms)) {
-            return Some(Awaited::EarlierTimers);
+            return Some(WaitReason::EarlierTimers);
         }
         if !round.waits_for_records {
             return None;
@@ -351,7 +351,7 @@ impl CatchUp {
         let begin_scan = || MailboxScan { last_arrivals: parts.arrivals.to_vec(), position: 0 };
         let instance =
             open.mailboxes.get_or_insert_with(begin_scan).advance(parts.instances, parts.remote)?;
-        Some(Awaited::Function(instance.address.function_type().clone()))
+        Some(WaitReason::Function(instance.address.function_type().clone()))
     }
 }
 
@@ -371,7 +371,7 @@ impl MailboxScan {
     }
 }
 
-impl fmt::Display for Awaited {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Connector { name, what } => write!(f, "{what} (`{name}`)"),

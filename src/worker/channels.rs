@@ -38,7 +38,7 @@ pub(super) struct Channels {
 #[derive(Default)]
 struct Channel {
     outgoing: Vec<ChannelItem>,
-    unsent: VecDeque<Unsent>,
+    unsent: VecDeque<UnsentMessage>,
     /// Messages that have entered the channel since the start.
     sent: u64,
     /// Messages that have come from the peer since the start.
@@ -53,7 +53,7 @@ struct Channel {
 
 /// A message that waits for credit.
 #[derive(Debug)]
-struct Unsent {
+struct UnsentMessage {
     /// The sender's key group, which together with `number` identifies the message.
     group: KeyGroup,
     number: u64,
@@ -91,7 +91,7 @@ impl Channels {
             return self.transmit(to, message);
         }
         let bytes = credit_of(&message) as usize;
-        channel.unsent.push_back(Unsent { group, number: number(), persisted: Epoch(0), message });
+        channel.unsent.push_back(UnsentMessage { group, number: number(), persisted: Epoch(0), message });
         self.unsent_bytes += bytes;
     }
 

@@ -18,7 +18,7 @@ use fogfun_core::connector::moving::Phase;
 use fogfun_core::connector::shared::{News, RESULT_TYPENAME};
 use fogfun_core::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence,
-    SenderQueue, Stored,
+    SenderQueue, StoredEntries,
 };
 use fogfun_core::function::router::Router;
 use fogfun_core::state::epoch::Epoch;
@@ -54,7 +54,7 @@ mod stored_keys;
 use backlog::Backlog;
 use held_senders::{Allowance, Room};
 use listings::Listings;
-use moving::Moving;
+use moving::MoveState;
 pub(super) use moving::{relayed_timer, stand_in};
 use orphans::Orphan;
 use outflow::{Counts, Outflow};
@@ -79,7 +79,7 @@ pub(super) struct Connectors {
     /// The messages of one record. Kept to save an allocation.
     routed: Vec<Message>,
     listings: Listings,
-    moving: Moving,
+    moving: MoveState,
     /// Whether the module has a listener, on any worker.
     has_listener: bool,
     /// What all members of the cluster understand.
@@ -162,7 +162,7 @@ impl Connectors {
             kept: Vec::new(),
             routed: Vec::new(),
             listings: Listings::default(),
-            moving: Moving::new(find(ConnectorRole::Gateway)),
+            moving: MoveState::new(find(ConnectorRole::Gateway)),
             has_listener: find(ConnectorRole::Listener).is_some(),
             features: Features::NONE,
             failures: Failures::default(),
@@ -191,7 +191,7 @@ impl Connectors {
         &mut self.listings
     }
 
-    pub(super) fn moving(&mut self) -> &mut Moving {
+    pub(super) fn moving(&mut self) -> &mut MoveState {
         &mut self.moving
     }
 
@@ -315,7 +315,7 @@ impl Connectors {
     }
 
     /// Returns the entries that record in the kept keys that the operator has accepted a loss.
-    fn accept_loss(&mut self) -> Stored {
+    fn accept_loss(&mut self) -> StoredEntries {
         self.kept.iter_mut().flat_map(|kept| kept.accept_loss()).collect()
     }
 

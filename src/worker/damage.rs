@@ -43,9 +43,9 @@ impl<B: BaseRead> BaseRead for Peek<'_, B> {
 }
 
 /// What can still be read of a damaged group. A seek takes its first key as a prefix.
-pub(super) struct Surviving<'b, B>(pub(super) &'b B);
+pub(super) struct SurvivingEntries<'b, B>(pub(super) &'b B);
 
-impl<B: BaseRead> BaseRead for Surviving<'_, B> {
+impl<B: BaseRead> BaseRead for SurvivingEntries<'_, B> {
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError> {
         self.0.get(key, value)
     }

@@ -36,7 +36,7 @@ use super::{GroupSet, REPLAYED};
 
 #[derive(Default, Debug)]
 pub(crate) struct Timers {
-    waiting: BTreeMap<TimerKey, Delayed>,
+    waiting: BTreeMap<TimerKey, DelayedMessage>,
     /// For each key group, a lower bound of the messages that are only in the base.
     heads: BTreeSet<TimerKey>,
     fired: TimerKey,
@@ -62,7 +62,7 @@ pub(crate) struct Timers {
 pub(crate) struct TimerKey(Box<[u8]>);
 
 #[derive(Clone, Debug)]
-pub(crate) struct Delayed {
+pub(crate) struct DelayedMessage {
     pub(crate) target: Address,
     pub(crate) envelope: Envelope,
     pub(crate) token: Option<SmolStr>,
@@ -71,7 +71,7 @@ pub(crate) struct Delayed {
 }
 
 impl Timers {
-    pub(crate) fn insert(&mut self, timer: TimerKey, delayed: Delayed) {
+    pub(crate) fn insert(&mut self, timer: TimerKey, delayed: DelayedMessage) {
         if let Some(token) = &delayed.token {
             timer.with_id(|id| self.tokens.insert(id, token, timer.due_ms()));
         }
@@ -82,7 +82,7 @@ impl Timers {
         self.hold(timer, delayed);
     }
 
-    fn hold(&mut self, timer: TimerKey, delayed: Delayed) {
+    fn hold(&mut self, timer: TimerKey, delayed: DelayedMessage) {
         self.memory_bytes += entry_bytes(&timer, &delayed);
         self.waiting.insert(timer, delayed);
     }
@@ -105,7 +105,7 @@ impl Timers {
                     return ControlFlow::Break(());
                 };
                 if self.is_in_base_alone(&timer) && decode_delayed_token(value) == Some(Some(token)) {
-                    found = Delayed::read(value).map(|delayed| (timer, delayed));
+                    found = DelayedMessage::read(value).map(|delayed| (timer, delayed));
                 }
                 if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
@@ -135,7 +135,7 @@ impl Timers {
         base: &B,
         now_ms: u64,
         page_bytes: usize,
-    ) -> Result<Option<(TimerKey, Delayed)>, BaseError> {
+    ) -> Result<Option<(TimerKey, DelayedMessage)>, BaseError> {
         while let Some(head) = self.heads.first()
             && head.due_ms() <= now_ms
             && self.waiting.first_key_value().is_none_or(|(first, _)| head <= first)
@@ -164,7 +164,7 @@ impl Timers {
                 return ControlFlow::Break(());
             }
             if self.is_in_base_alone(timer) {
-                let Some(delayed) = Delayed::read(value) else {
+                let Some(delayed) = DelayedMessage::read(value) else {
                     damaged.push(timer.key().escape_ascii().to_string());
                     return ControlFlow::Continue(());
                 };
@@ -179,7 +179,7 @@ impl Timers {
         if damaged.is_empty() { walked } else { Err(BaseError::Damaged { key: damaged.join(", ") }) }
     }
 
-    fn remove(&mut self, timer: &TimerKey) -> Option<Delayed> {
+    fn remove(&mut self, timer: &TimerKey) -> Option<DelayedMessage> {
         let delayed = self.waiting.remove(timer)?;
         self.memory_bytes -= entry_bytes(timer, &delayed);
         self.count -= 1;
@@ -194,7 +194,7 @@ impl Timers {
         let timer = TimerKey::of(key)?;
         self.remove(&timer);
         match value {
-            Some(value) => self.insert(timer, Delayed::read(value)?),
+            Some(value) => self.insert(timer, DelayedMessage::read(value)?),
             None if hides => self.note_cancelled(timer, REPLAYED),
             None => {}
         }
@@ -241,7 +241,7 @@ impl Timers {
             let Some(delayed) = self.waiting.get_mut(&timer) else {
                 continue;
             };
-            let Delayed { target, envelope, token, persisted } = delayed;
+            let DelayedMessage { target, envelope, token, persisted } = delayed;
             timer.with_key(|key| {
                 frame.put(key, |out| encode_delayed(target, envelope, token.as_deref(), out))
             });
@@ -282,7 +282,7 @@ impl Timers {
         &self,
         base: &B,
         after: &TimerKey,
-        visit: &mut dyn FnMut(&TimerKey, &Delayed) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
     ) -> Result<(), BaseError> {
         let mut heads: BTreeSet<TimerKey> =
             self.heads.iter().map(|head| head.clone().max(after.in_group_of(head))).collect();
@@ -295,7 +295,7 @@ impl Timers {
                 flow?;
             }
             let is_wanted = timer > after && self.is_in_base_alone(timer);
-            if is_wanted && let Some(delayed) = Delayed::read(value) {
+            if is_wanted && let Some(delayed) = DelayedMessage::read(value) {
                 flow = visit(timer, &delayed);
             }
             flow
@@ -314,7 +314,7 @@ impl Timers {
         &self,
         base: &B,
         sender: &Address,
-        visit: &mut dyn FnMut(&TimerKey, &Delayed),
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage),
     ) -> usize {
         let mut cost = 0;
         for (timer, delayed) in &self.waiting {
@@ -332,7 +332,7 @@ impl Timers {
         let _found_in_part = walk(base, &mut heads, &mut |timer, value| {
             cost += value.len();
             if self.is_in_base_alone(timer)
-                && let Some(delayed) = Delayed::read(value)
+                && let Some(delayed) = DelayedMessage::read(value)
                 && delayed.envelope.caller.as_ref() == Some(sender)
             {
                 visit(timer, &delayed);
@@ -347,14 +347,14 @@ impl Timers {
         &self,
         base: &B,
         sender: &Address,
-    ) -> Result<Vec<(TimerKey, Delayed)>, BaseError> {
+    ) -> Result<Vec<(TimerKey, DelayedMessage)>, BaseError> {
         let in_memory = self.waiting.iter().filter(|(_, it)| it.envelope.caller.as_ref() == Some(sender));
         let mut found: Vec<_> = in_memory.map(|(timer, delayed)| (timer.clone(), delayed.clone())).collect();
         let mut heads =
             self.heads.iter().filter(|head| head.group() == sender.key_group()).cloned().collect();
         walk(base, &mut heads, &mut |timer, value| {
             if timer.sender().as_ref() == Some(sender) && self.is_in_base_alone(timer) {
-                found.extend(Delayed::read(value).map(|delayed| (timer.clone(), delayed)));
+                found.extend(DelayedMessage::read(value).map(|delayed| (timer.clone(), delayed)));
             }
             ControlFlow::Continue(())
         })?;
@@ -415,7 +415,12 @@ impl Timers {
 
     /// Cancels the message that [`check_tokens`](Self::check_tokens) has loaded. Returns it, with its due
     /// time.
-    pub(crate) fn cancel(&mut self, id: &str, token: &str, epochs: &mut Epochs) -> Option<(u64, Delayed)> {
+    pub(crate) fn cancel(
+        &mut self,
+        id: &str,
+        token: &str,
+        epochs: &mut Epochs,
+    ) -> Option<(u64, DelayedMessage)> {
         let timer = self.find(id, token)?;
         let delayed = self.remove(&timer)?;
         let due_ms = timer.due_ms();
@@ -427,7 +432,7 @@ impl Timers {
     }
 
     /// Removes a message that [`visit`](Self::visit) has shown.
-    pub(crate) fn take_shown(&mut self, timer: &TimerKey, shown: &Delayed, epochs: &mut Epochs) {
+    pub(crate) fn take_shown(&mut self, timer: &TimerKey, shown: &DelayedMessage, epochs: &mut Epochs) {
         if !self.waiting.contains_key(timer) {
             self.hold(timer.clone(), shown.clone());
         }
@@ -590,7 +595,7 @@ impl TimerKey {
     }
 }
 
-impl Delayed {
+impl DelayedMessage {
     /// Decodes a value from the log or the base.
     fn read(value: &[u8]) -> Option<Self> {
         let (target, envelope, token) = decode_delayed(value)?;
@@ -611,8 +616,8 @@ impl Delayed {
     }
 }
 
-pub(super) fn entry_bytes(timer: &TimerKey, delayed: &Delayed) -> usize {
-    2 * (size_of::<TimerKey>() + size_of::<Delayed>()) + timer.0.len() + delayed.envelope.heap_bytes()
+pub(super) fn entry_bytes(timer: &TimerKey, delayed: &DelayedMessage) -> usize {
+    2 * (size_of::<TimerKey>() + size_of::<DelayedMessage>()) + timer.0.len() + delayed.envelope.heap_bytes()
 }
 
 fn cancelled_bytes(timer: &TimerKey) -> usize {

@@ -26,7 +26,7 @@ use fogfun_core::value::Address;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::admin::Search;
-use super::delayed::{Delayed, TimerKey, Timers, entry_bytes};
+use super::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
 use super::epochs::Epochs;
 use super::instances::Instances;
 use super::memory::Account;
@@ -143,7 +143,7 @@ impl Downtime {
             let number = storage.next_arrival(timer.group());
             let earlier =
                 TimerKey::new(timer.due_ms().saturating_sub(self.time.as_millis()), &sender, number);
-            timers.insert(earlier, Delayed { persisted: Epoch(0), ..delayed });
+            timers.insert(earlier, DelayedMessage { persisted: Epoch(0), ..delayed });
             epochs.mark_dirty(now);
         }
         Ok(last)

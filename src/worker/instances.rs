@@ -26,7 +26,7 @@ use foldhash::fast::FixedState;
 use pause::{Detours, Pause};
 pub(crate) use timers::is_forget;
 
-use super::mailbox::{Mailbox, Waiting};
+use super::mailbox::{Mailbox, WaitingMessage};
 use super::states::States;
 use super::{FunctionIndex, GroupSet, WORKING};
 use crate::permits::Pace;
@@ -353,7 +353,7 @@ impl Instances {
     pub(super) fn append(&mut self, since: Instant, index: InstanceIndex, arrival: u64, envelope: Envelope) {
         self.touch(index);
         let instance = self.at(index);
-        instance.mailbox.push(Waiting { arrival, persisted: Epoch(0), since, envelope });
+        instance.mailbox.push(WaitingMessage { arrival, persisted: Epoch(0), since, envelope });
         if instance.status == Status::Idle {
             self.requeue(index);
         }

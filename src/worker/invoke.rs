@@ -23,19 +23,19 @@ use fogfun_core::value::message::{EgressRecord, METHOD, QUEUED};
 use fogfun_core::value::question::ANSWER_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::call_context::Unapplied;
+use super::call_context::ApplyError;
 use super::channels::{join, split};
 use super::connectors::stand_in;
-use super::delayed::{Delayed, TimerKey};
+use super::delayed::{DelayedMessage, TimerKey};
 use super::functions::Bound;
 use super::instances::{Instance, InstanceIndex, Status};
 use super::invocation_outcome::InvocationOutcome;
 use super::io::ConnectorIndex;
-use super::mailbox::{Waiting, key_of};
+use super::mailbox::{WaitingMessage, key_of};
 use super::operations::{Operation, OperationKey};
 use super::states::Deletes;
 use super::tokens::DUE_MS_MAX;
-use super::{Notes, Sent, Suspect, UNCLEAN_ENDS_MAX, Worker};
+use super::{Notes, SendOutcome, Suspect, UNCLEAN_ENDS_MAX, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Invokes an instance with its first message.
@@ -67,9 +67,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match outcome {
             InvocationOutcome::Succeeded => match self.apply(now, index, 1, effects) {
                 Ok(()) => self.instances.queue_next(index),
-                Err(Unapplied::NoRoom(bytes)) => self.wait_for_memory(index, bytes),
-                Err(Unapplied::TooManyIds) => self.wait_for_fewer_ids(index),
-                Err(Unapplied::Failed(error)) => self.fail(now, index, &error),
+                Err(ApplyError::NoRoom(bytes)) => self.wait_for_memory(index, bytes),
+                Err(ApplyError::TooManyIds) => self.wait_for_fewer_ids(index),
+                Err(ApplyError::Failed(error)) => self.fail(now, index, &error),
             },
             InvocationOutcome::Remote(function) => self.run_remote(now, index, function, effects),
             InvocationOutcome::Helper(function) => self.run_in_helper(now, index, function, effects),
@@ -218,29 +218,29 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         index: InstanceIndex,
         envelopes: u32,
         effects: &mut Effects,
-    ) -> Result<(), Unapplied> {
+    ) -> Result<(), ApplyError> {
         let unread = std::mem::take(&mut self.journal.next_call().unread);
         let own_timers = self
             .prepare_removal(now, index, effects)
-            .map_err(|text| Unapplied::Failed(FunctionError::new(text)))?;
+            .map_err(|text| ApplyError::Failed(FunctionError::new(text)))?;
         let cancellations = self
             .instances
             .prepare_cancellations(index, &effects.delayed, self.storage.base())
-            .map_err(|error| Unapplied::Failed(error.into()))?;
+            .map_err(|error| ApplyError::Failed(error.into()))?;
         let bytes = effects_bytes(effects) + cancellations.bytes();
         if let Err(size) = self.config.limits.sizes.check_effects(bytes) {
-            return Err(Unapplied::Failed(too_many_effects(size)));
+            return Err(ApplyError::Failed(too_many_effects(size)));
         }
         if self.wakes_too_many(index, envelopes, effects) {
-            return Err(Unapplied::TooManyIds);
+            return Err(ApplyError::TooManyIds);
         }
-        let deletes = self.prepare_clears(index, effects, bytes).map_err(Unapplied::Failed)?;
+        let deletes = self.prepare_clears(index, effects, bytes).map_err(ApplyError::Failed)?;
         let bytes = bytes + deletes.bytes;
         if !self.fits(bytes) {
             // The address must not wait for memory that its own tables can release.
             self.instances.at(index).states.shed(self.epochs.folded());
             if !self.fits(bytes) {
-                return Err(Unapplied::NoRoom(bytes));
+                return Err(ApplyError::NoRoom(bytes));
             }
         }
         self.admission.on_applied(index, envelopes);
@@ -280,7 +280,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.instances.at(index).mailbox.forget_first();
         }
         for message in effects.messages.drain(..) {
-            let Sent { is_here, to } = self.forward(now, group, message);
+            let SendOutcome { is_here, to } = self.forward(now, group, message);
             sent_here += u64::from(is_here);
             if let (Some(from), Some(to)) = (function, to) {
                 self.functions.flows().passed(from, to);
@@ -389,7 +389,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if !is_deferrable {
                     self.epochs.mark_dirty(now);
                 }
-                self.timers.insert(key, Delayed { target, envelope, token, persisted: Epoch(0) });
+                self.timers.insert(key, DelayedMessage { target, envelope, token, persisted: Epoch(0) });
             }
             DelayedEffect::Cancel { token } => {
                 if self.timers.cancel(sender.id(), &token, &mut self.epochs).is_some() {
@@ -403,7 +403,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn consume_first(&mut self, now: Instant, at: InstanceIndex) {
         let Instance { address, hash, mailbox, failures, .. } = self.instances.at(at);
         *failures = 0;
-        let Some(Waiting { arrival, persisted, envelope, .. }) = mailbox.in_memory().next() else { return };
+        let Some(WaitingMessage { arrival, persisted, envelope, .. }) = mailbox.in_memory().next() else {
+            return;
+        };
         if *persisted != Epoch(0) {
             self.epochs.delete(&key_of(address, *arrival));
         }
@@ -582,6 +584,6 @@ fn effects_bytes(effects: &Effects) -> usize {
 }
 
 /// Approximate bytes of a message in a mailbox, without its value.
-const MESSAGE_BYTES: usize = size_of::<Waiting>();
+const MESSAGE_BYTES: usize = size_of::<WaitingMessage>();
 /// Approximate bytes of a changed state in a frame, without its value.
 const STATE_BYTES: usize = 128;

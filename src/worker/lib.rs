@@ -268,7 +268,7 @@ struct Passes {
 }
 
 /// Where a message went.
-struct Sent {
+struct SendOutcome {
     is_here: bool,
     /// The target's function. `None` for a connector or a waiting client.
     to: Option<FunctionIndex>,
@@ -515,13 +515,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Delivers a message locally or over a channel. `from` is the sender's key group.
-    fn send(&mut self, now: Instant, from: KeyGroup, message: Message) -> Sent {
+    fn send(&mut self, now: Instant, from: KeyGroup, message: Message) -> SendOutcome {
         self.epochs.mark_dirty(now);
         self.forward(now, from, message)
     }
 
     /// Sends a message whose cause has marked the working epoch, which may so stay deferrable.
-    fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> Sent {
+    fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> SendOutcome {
         self.follow_rename(&mut message);
         if let Some(index) = self.instances.find(&message.target) {
             // An instance in memory belongs to one of this worker's groups, and is never a connector.
@@ -530,7 +530,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let arrival = self.storage.next_arrival(*group);
             let (_, envelope) = split(message);
             self.instances.enqueue(now, index, arrival, envelope);
-            return Sent { is_here: true, to: Some(function) };
+            return SendOutcome { is_here: true, to: Some(function) };
         }
         let group = message.target.key_group();
         let owner = self.config.placement.owner(group);
@@ -542,7 +542,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else {
             self.channels.send(owner, from, message, || self.storage.next_arrival(from));
         }
-        Sent { is_here, to }
+        SendOutcome { is_here, to }
     }
 
     /// Puts a message into its mailbox, or passes it to its connector. `group` is the target's key group.

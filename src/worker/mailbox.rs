@@ -26,15 +26,15 @@ use super::damage::damaged;
 
 #[derive(Default, Debug)]
 pub(crate) struct Mailbox {
-    front: VecDeque<Waiting>,
-    spilled: Option<Spilled>,
-    back: VecDeque<Waiting>,
+    front: VecDeque<WaitingMessage>,
+    spilled: Option<SpilledRange>,
+    back: VecDeque<WaitingMessage>,
     memory_bytes: usize,
     timers: OwnTimers,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitingMessage {
     /// The message's number in its key group, which together with the address identifies it.
     pub(crate) arrival: u64,
     /// The epoch whose frame holds it; 0 if none does yet.
@@ -46,7 +46,7 @@ pub(crate) struct Waiting {
 
 /// The `count` messages with arrival numbers `from..=to` that only the base holds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Spilled {
+pub(crate) struct SpilledRange {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) count: u64,
@@ -55,7 +55,7 @@ pub(crate) struct Spilled {
 }
 
 impl Mailbox {
-    pub(crate) fn push(&mut self, waiting: Waiting) {
+    pub(crate) fn push(&mut self, waiting: WaitingMessage) {
         let end = if self.spilled.is_none() { &mut self.front } else { &mut self.back };
         debug_assert!(end.back().is_none_or(|last| last.arrival < waiting.arrival));
         self.memory_bytes += waiting.memory_bytes();
@@ -72,7 +72,7 @@ impl Mailbox {
         address: &Address,
         base: &B,
         page_bytes: usize,
-    ) -> Result<Option<&Waiting>, BaseError> {
+    ) -> Result<Option<&WaitingMessage>, BaseError> {
         if self.front.is_empty() && self.spilled.is_some() {
             self.read_page(address, base, page_bytes)?;
         }
@@ -88,13 +88,13 @@ impl Mailbox {
     }
 
     /// The leading messages that are in memory, oldest first.
-    pub(crate) fn in_memory(&self) -> impl Iterator<Item = &Waiting> {
+    pub(crate) fn in_memory(&self) -> impl Iterator<Item = &WaitingMessage> {
         self.front.iter()
     }
 
     /// The leading messages that one call may carry. They end before the address's next own timer, which they
     /// may still cancel.
-    pub(crate) fn batch(&self) -> impl Iterator<Item = &Waiting> {
+    pub(crate) fn batch(&self) -> impl Iterator<Item = &WaitingMessage> {
         let following = self.front.iter().skip(1).take_while(|it| self.timers.mark_of(it.arrival).is_none());
         self.front.front().into_iter().chain(following)
     }
@@ -129,7 +129,7 @@ impl Mailbox {
         address: &Address,
         arrival: u64,
         base: &impl BaseRead,
-    ) -> Result<Waiting, BaseError> {
+    ) -> Result<WaitingMessage, BaseError> {
         for part in [&self.front, &self.back] {
             if let Ok(index) = part.binary_search_by_key(&arrival, |waiting| waiting.arrival) {
                 return Ok(part[index].clone());
@@ -139,11 +139,11 @@ impl Mailbox {
         let mut value = Vec::new();
         base.get(&key, &mut value)?;
         let envelope = decode_envelope(&value).ok_or_else(|| damaged(&key))?;
-        Ok(Waiting::recovered(arrival, envelope))
+        Ok(WaitingMessage::recovered(arrival, envelope))
     }
 
     /// Cancels a timer that [`read`](Self::read) returned.
-    pub(crate) fn cancel_timer(&mut self, timer: Waiting) {
+    pub(crate) fn cancel_timer(&mut self, timer: WaitingMessage) {
         self.timers.mark(timer.arrival, TimerMark::Cancelled);
         if timer.persisted != Epoch(0) {
             self.timers.rewrite(timer.arrival, timer.envelope);
@@ -160,7 +160,7 @@ impl Mailbox {
     }
 
     /// Removes the message that [`first`](Self::first) returned.
-    pub(crate) fn pop(&mut self) -> Option<Waiting> {
+    pub(crate) fn pop(&mut self) -> Option<WaitingMessage> {
         let waiting = self.front.pop_front()?;
         self.memory_bytes -= waiting.memory_bytes();
         self.timers.remove(waiting.arrival);
@@ -196,13 +196,13 @@ impl Mailbox {
     pub(crate) fn spill(&mut self, folded: Epoch, keep: usize) {
         let mut freed = 0;
         let mut range = self.spilled;
-        let mut evict = |waiting: &Waiting| {
+        let mut evict = |waiting: &WaitingMessage| {
             freed += waiting.memory_bytes();
             range
-                .get_or_insert(Spilled::at(waiting.arrival, waiting.since))
+                .get_or_insert(SpilledRange::at(waiting.arrival, waiting.since))
                 .add(waiting.arrival, waiting.since);
         };
-        let is_held = |waiting: &Waiting| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
+        let is_held = |waiting: &WaitingMessage| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
         if self.spilled.is_none() {
             // Newer messages step aside, or a mailbox that keeps getting some would never spill.
             let held = self.front.iter().take_while(|waiting| is_held(waiting)).count();
@@ -251,7 +251,7 @@ impl Mailbox {
     }
 
     /// At startup: the base holds these messages, all older than those in memory.
-    pub(crate) fn adopt_spilled(&mut self, spilled: Spilled) {
+    pub(crate) fn adopt_spilled(&mut self, spilled: SpilledRange) {
         debug_assert!(self.spilled.is_none() && self.back.is_empty());
         debug_assert!(self.front.front().is_none_or(|first| spilled.to < first.arrival));
         self.back = std::mem::take(&mut self.front);
@@ -260,7 +260,7 @@ impl Mailbox {
 
     /// Inserts a replayed message in arrival order, unless it is present. Late messages make the log's order
     /// differ from the arrival order.
-    pub(crate) fn replay_put(&mut self, waiting: Waiting) {
+    pub(crate) fn replay_put(&mut self, waiting: WaitingMessage) {
         if let Err(index) = self.front.binary_search_by_key(&waiting.arrival, |other| other.arrival) {
             self.memory_bytes += waiting.memory_bytes();
             self.front.insert(index, waiting);
@@ -287,7 +287,7 @@ impl Mailbox {
 
     pub(crate) fn assert_sum(&self) {
         let envelopes = self.front.iter().chain(&self.back);
-        debug_assert_eq!(self.memory_bytes, envelopes.map(Waiting::memory_bytes).sum::<usize>());
+        debug_assert_eq!(self.memory_bytes, envelopes.map(WaitingMessage::memory_bytes).sum::<usize>());
     }
 
     /// The number of waiting messages, in memory or spilled.
@@ -343,7 +343,7 @@ impl Mailbox {
             };
             last = arrival;
             let since = spilled.since_of(front.len() as u64);
-            let waiting = Waiting { arrival, persisted: REPLAYED, since, envelope };
+            let waiting = WaitingMessage { arrival, persisted: REPLAYED, since, envelope };
             bytes += waiting.memory_bytes();
             self.memory_bytes += waiting.memory_bytes();
             front.push_back(waiting);
@@ -356,13 +356,13 @@ impl Mailbox {
         } else {
             let count = spilled.count - front.len() as u64;
             let since = [spilled.since_of(front.len() as u64), spilled.since[1]];
-            self.spilled = Some(Spilled { from: last + 1, to: spilled.to, count, since });
+            self.spilled = Some(SpilledRange { from: last + 1, to: spilled.to, count, since });
         }
         Ok(())
     }
 }
 
-impl Spilled {
+impl SpilledRange {
     /// A range that has no message yet.
     pub(crate) fn at(arrival: u64, since: Instant) -> Self {
         Self { from: arrival, to: arrival, count: 0, since: [since; 2] }
@@ -383,7 +383,7 @@ impl Spilled {
     }
 }
 
-impl Waiting {
+impl WaitingMessage {
     /// A message that the log or the base holds.
     pub(crate) fn recovered(arrival: u64, envelope: Envelope) -> Self {
         Self { arrival, persisted: REPLAYED, since: Instant::MIN, envelope }
@@ -394,7 +394,13 @@ impl Waiting {
     }
 }
 
-fn put(address: &Address, waiting: &mut Waiting, timers: &OwnTimers, epoch: Epoch, frame: &mut FrameBuilder) {
+fn put(
+    address: &Address,
+    waiting: &mut WaitingMessage,
+    timers: &OwnTimers,
+    epoch: Epoch,
+    frame: &mut FrameBuilder,
+) {
     let mark = timers.mark_of(waiting.arrival);
     frame.put(&key_of(address, waiting.arrival), |out| encode_marked_envelope(&waiting.envelope, mark, out));
     waiting.persisted = epoch;

@@ -30,7 +30,7 @@ use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit};
 use fogfun_core::state::base::{BaseError, BaseRead};
 use reads::{MessageReads, TypeReads};
 
-use super::call_context::{CallContext, Next};
+use super::call_context::{CallContext, NextAction};
 use super::call_table::CallTable;
 use super::flows::entry;
 use super::instances::{Instance, InstanceIndex, Instances, Status};
@@ -41,14 +41,14 @@ use super::{FunctionIndex, UNCLEAN_ENDS_MAX};
 #[derive(Default)]
 pub(crate) struct Offload {
     /// What the worker has learned about each function type, by [`FunctionIndex`].
-    types: Vec<Learned>,
+    types: Vec<TypeProfile>,
     calls: CallTable<Batch>,
     /// Addresses that wait until there are fewer calls.
     held: VecDeque<InstanceIndex>,
 }
 
 #[derive(Default)]
-struct Learned {
+struct TypeProfile {
     cost: Cost,
     reads: TypeReads,
     /// Twice the size of recent responses.
@@ -287,7 +287,7 @@ impl Offload {
 
     /// Has this worker invoke the first message, unless it is known to have ended a helper. One end may
     /// be the fault of another message in the same call.
-    pub(super) fn keep_here(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> Next {
+    pub(super) fn keep_here(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> NextAction {
         if self.calls.batch(context.index).ends > 1 {
             return self.blame_for_end(context, "it is too large for another attempt");
         }
@@ -297,7 +297,11 @@ impl Offload {
     }
 
     /// Counts a helper's end against every message of its call, and gives up the first after too many.
-    pub(super) fn blame_for_end(&mut self, context: &mut CallContext<'_, impl BaseRead>, why: &str) -> Next {
+    pub(super) fn blame_for_end(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        why: &str,
+    ) -> NextAction {
         let batch = self.calls.batch(context.index);
         batch.ends += 1;
         batch.suspects_until = batch.suspects_until.max(batch.last);
@@ -311,7 +315,7 @@ impl Offload {
         let reason = format!("it ended its helper process {ends} times: {why}");
         context.record_failure(&reason);
         context.instance().failures = u32::try_from(ends).unwrap_or(u32::MAX);
-        Next::GiveUp(reason)
+        NextAction::GiveUp(reason)
     }
 
     fn may_call(&self, account: &Account) -> bool {

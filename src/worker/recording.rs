@@ -7,7 +7,7 @@ use embassy_time::Instant;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
 use fogfun_core::journal::{
-    Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, Sent,
+    Baseline, Call, EARLIER_VALUES_MAX, Effect, Event, Outcome, Output, Refusal, SentMessage,
 };
 use fogfun_core::limits::{EFFECTS_BYTES_DEFAULT, Limit, SizeLimits, VALUE_BYTES_DEFAULT};
 use fogfun_core::state::base::BaseRead;
@@ -122,7 +122,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         let mut timers = Vec::new();
         let now_ms = self.now.as_millis();
         let looked_at = self.timers.visit_sent_by(self.storage.base(), &address, &mut |timer, delayed| {
-            timers.push(Sent {
+            timers.push(SentMessage {
                 target: delayed.target.clone(),
                 value: delayed.envelope.value.clone(),
                 delay_us: Some(timer.due_ms().saturating_sub(now_ms) * 1000),
@@ -239,7 +239,12 @@ fn sent(message: &Message, delay_us: Option<u64>, token: Option<&str>) -> Effect
     if *message.target.function_type() == REPLY_TYPE && delay_us.is_none() {
         return Effect::Output(Output { to: message.target.to_string(), value, published: None });
     }
-    Effect::Send(Sent { target: message.target.clone(), value, delay_us, token: token.map(str::to_owned) })
+    Effect::Send(SentMessage {
+        target: message.target.clone(),
+        value,
+        delay_us,
+        token: token.map(str::to_owned),
+    })
 }
 
 /// Gives the first message the changes of its batch that only renew a state's lifetime.

@@ -28,7 +28,7 @@ use super::damage::{Peek, damaged, scan, unless_damaged};
 use super::dead_letters::DeadLetters;
 use super::delayed::Timers;
 use super::instances::Instances;
-use super::mailbox::{Spilled, Waiting};
+use super::mailbox::{SpilledRange, WaitingMessage};
 use super::operations::{Operation, OperationKey};
 use super::storage::Storage;
 
@@ -60,7 +60,7 @@ pub(crate) struct Recovery {
 
 /// What a start still has to do after [`Recovery::finish`].
 #[derive(Default)]
-pub(super) struct Unfinished {
+pub(super) struct RemainingWork {
     pub(super) connectors: StoredConnectors,
     /// Messages to send again once the connectors are open, each with its sender's group and its number.
     pub(super) unsent: Vec<(KeyGroup, u64, Message)>,
@@ -81,7 +81,7 @@ impl Recovery {
         instances: &mut Instances,
         timers: &mut Timers,
         dead_letters: &mut DeadLetters,
-    ) -> Result<Unfinished, BaseError> {
+    ) -> Result<RemainingWork, BaseError> {
         storage.replay_into().0.shrink();
         let mut in_base = BTreeMap::new();
         for group in storage.groups(&[]) {
@@ -109,7 +109,7 @@ impl Recovery {
         for index in waiting.map(|(index, _)| index).collect::<Vec<_>>() {
             instances.requeue(index);
         }
-        let mut unfinished = Unfinished { connectors: self.connectors, ..Unfinished::default() };
+        let mut unfinished = RemainingWork { connectors: self.connectors, ..RemainingWork::default() };
         for (key, value) in self.pending {
             if group_of(&key).is_none_or(|group| storage.is_sound(group))
                 && let Some(value) = value
@@ -155,7 +155,7 @@ impl Recovery {
                 let mailbox = &mut instances.at(index).mailbox;
                 if let Some(value) = value {
                     let envelope = decode_envelope(value).ok_or_else(damaged)?;
-                    mailbox.replay_put(Waiting::recovered(arrival, envelope));
+                    mailbox.replay_put(WaitingMessage::recovered(arrival, envelope));
                     if let Some(mark) = decode_timer_mark(value) {
                         instances.mark_timer(index, arrival, mark);
                     }
@@ -251,7 +251,7 @@ impl Recovery {
         base: &impl BaseRead,
         instances: &mut Instances,
         group: KeyGroup,
-        in_base: &mut BTreeMap<Address, Spilled>,
+        in_base: &mut BTreeMap<Address, SpilledRange>,
     ) -> Result<(), BaseError> {
         scan(base, &kind_prefix(group, Kind::Mailbox), |key, value| {
             let Key::Mailbox { id, function_type, arrival } = key else { return None };
@@ -272,11 +272,14 @@ impl Recovery {
                 let mailbox = &mut instances.at(index).mailbox;
                 if !mailbox.leave_in_base(arrival) {
                     let envelope = decode_envelope(value)?;
-                    mailbox.replay_put(Waiting::recovered(arrival, envelope));
+                    mailbox.replay_put(WaitingMessage::recovered(arrival, envelope));
                     return Some(());
                 }
             }
-            in_base.entry(address).or_insert(Spilled::at(arrival, Instant::MIN)).add(arrival, Instant::MIN);
+            in_base
+                .entry(address)
+                .or_insert(SpilledRange::at(arrival, Instant::MIN))
+                .add(arrival, Instant::MIN);
             Some(())
         })
     }
@@ -293,7 +296,7 @@ impl Recovery {
     }
 }
 
-impl Unfinished {
+impl RemainingWork {
     /// Also raises the group's counter: if epochs were lost during a fold, the base may hold higher numbers.
     fn adopt(&mut self, storage: &mut Storage<impl BaseRead>, key: &[u8], value: &[u8]) -> Option<()> {
         match Key::decode(key)? {

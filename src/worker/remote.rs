@@ -49,14 +49,14 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::wiring::Wiring;
 
 use self::batch::{Batch, Phase, Probe, ReceivedReply, Validity};
-use self::breaker::{CircuitBreaker, Ended};
+use self::breaker::{CallEnd, CircuitBreaker};
 use self::budget::CallBudget;
 use self::history::Suspicion;
 use self::methods::Methods;
-pub(super) use self::replies::Handled;
+pub(super) use self::replies::HandledMessages;
 use self::requests::NoRequest;
 use self::sizes::{ReplyBounds, ReplyGrowth};
-use super::call_context::{CallContext, Next};
+use super::call_context::{CallContext, NextAction};
 use super::call_table::CallTable;
 use super::functions::RemoteIndex;
 use super::instances::{InstanceIndex, Instances, Status};
@@ -95,7 +95,7 @@ struct RemoteType {
     extension: Extension,
     breaker: usize,
     specs: Specs,
-    learning: Learning,
+    learning: StateDiscovery,
     /// Addresses that are held until the states are known.
     held: VecDeque<InstanceIndex>,
     /// Limits the concurrent calls of this type.
@@ -113,7 +113,7 @@ struct RemoteType {
 
 /// Whether this worker knows which states a type declares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Learning {
+enum StateDiscovery {
     /// No address has called yet.
     Unknown,
     /// The leader's call will reveal the states. Other addresses wait for it until `until`, then call too.
@@ -167,7 +167,7 @@ impl Remote {
                 process,
                 breaker,
                 specs: Specs::default(),
-                learning: Learning::Unknown,
+                learning: StateDiscovery::Unknown,
                 held: VecDeque::new(),
                 reply_growth: ReplyGrowth::default(),
                 per_message_us: [0; 2],
@@ -236,13 +236,13 @@ impl Remote {
 
     /// Returns an address's permit and its slot at the circuit breaker, and wakes the next in line.
     fn leave(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
-        let breaker = self.leave_breaker(context, Ended::Unused);
+        let breaker = self.leave_breaker(context, CallEnd::Unused);
         self.return_permit(context);
         self.release(context.now, breaker, context.instances);
     }
 
     /// Ends an address's call at its circuit breaker, and returns the breaker's index.
-    fn leave_breaker(&mut self, context: &mut CallContext<'_, impl BaseRead>, ended: Ended) -> usize {
+    fn leave_breaker(&mut self, context: &mut CallContext<'_, impl BaseRead>, ended: CallEnd) -> usize {
         let jitter = context.instances.jitter();
         let batch = self.calls.batch(context.index);
         batch.phase = Phase::Waiting;
@@ -253,7 +253,7 @@ impl Remote {
         url.breaker.ended(context.now, ended, began, jitter);
         if url.breaker.is_down().is_some() {
             url.down_since.get_or_insert(context.now);
-        } else if ended == Ended::Answered
+        } else if ended == CallEnd::Answered
             && let Some(since) = url.down_since.take()
         {
             let name = url.url.to_string();
@@ -280,9 +280,9 @@ impl Remote {
         }
         self.return_permit(context);
         let learning = &mut self.types[function.0].learning;
-        if *learning == Learning::Unknown {
+        if *learning == StateDiscovery::Unknown {
             // The address may have been woken to ask for the states, and the others wait for it.
-            *learning = Learning::Asking { leader: context.index, until: None };
+            *learning = StateDiscovery::Asking { leader: context.index, until: None };
         }
         self.hand_on_learning(context);
         self.discard_reply(context.index, context.instances);
@@ -291,22 +291,24 @@ impl Remote {
 
     /// Sends a request, unless the address must wait for the type's states, memory, a permit or the breaker.
     /// `room` is the memory that effects may still take.
-    pub(super) fn call(&mut self, context: &mut CallContext<'_, impl BaseRead>, room: usize) -> Next {
+    pub(super) fn call(&mut self, context: &mut CallContext<'_, impl BaseRead>, room: usize) -> NextAction {
         let batch = self.calls.batch(context.index);
         if batch.probe.is_none() {
             batch.waits_since.get_or_insert(context.now);
         }
         let function = &mut self.types[batch.function.0];
         match function.learning {
-            Learning::Known => {}
+            StateDiscovery::Known => {}
             // An address with a permit is never held here, because others may wait for that permit.
-            Learning::Unknown | Learning::Asking { .. } if batch.permit.is_some() => {}
-            Learning::Unknown => function.learning = Learning::Asking { leader: context.index, until: None },
-            Learning::Asking { leader, until } => {
+            StateDiscovery::Unknown | StateDiscovery::Asking { .. } if batch.permit.is_some() => {}
+            StateDiscovery::Unknown => {
+                function.learning = StateDiscovery::Asking { leader: context.index, until: None }
+            }
+            StateDiscovery::Asking { leader, until } => {
                 if leader != context.index && until.is_none_or(|until| context.now < until) {
                     function.held.push_back(context.index);
                     context.instances.set_status(context.index, Status::Held);
-                    return Next::Nothing;
+                    return NextAction::Nothing;
                 }
             }
         }
@@ -317,7 +319,7 @@ impl Remote {
         // Reserves room for the reply. One call is always allowed, because only replies free memory.
         let reply_bytes = batch.sizes.needed_bytes(bounds, 0).min(context.account.share(Share::Call));
         if self.calls.in_flight() > 0 && room < reply_bytes {
-            return Next::WaitForMemory(reply_bytes);
+            return NextAction::WaitForMemory(reply_bytes);
         }
         let batch = self.calls.batch(context.index);
         let instance = context.instances.at(context.index);
@@ -345,12 +347,12 @@ impl Remote {
             batch.permit.is_some() && (batch.is_admitted() || breaker.ask(context.now, context.index));
         if !may_go {
             context.instances.set_status(context.index, Status::Held);
-            return Next::Nothing;
+            return NextAction::Nothing;
         }
         if !batch.is_admitted() {
             batch.admit(context.now);
         }
-        if let Learning::Asking { leader, until } = &mut function.learning
+        if let StateDiscovery::Asking { leader, until } = &mut function.learning
             && *leader == context.index
         {
             until.get_or_insert(context.now + HELD_MAX);
@@ -368,7 +370,7 @@ impl Remote {
                 self.calls.batch(context.index).sizes.choose_room(bounds, body.len(), spare_bytes);
                 self.transmit(context, body)
             }
-            Err(NoRequest::TooLarge(reason)) => Next::WaitForLimit(reason),
+            Err(NoRequest::TooLarge(reason)) => NextAction::WaitForLimit(reason),
             Err(NoRequest::Unread(error)) => {
                 self.leave(context);
                 self.blame(context, &Failure::new(CallFailure::BadResponse, error.to_string()))
@@ -376,7 +378,7 @@ impl Remote {
         }
     }
 
-    fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> Next {
+    fn transmit(&mut self, context: &mut CallContext<'_, impl BaseRead>, body: Bytes) -> NextAction {
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
         batch.phase = Phase::InFlight(Validity::Current);
@@ -398,7 +400,7 @@ impl Remote {
             kind,
             reply_bytes_max,
         }));
-        Next::Nothing
+        NextAction::Nothing
     }
 
     /// Ends a batch whose `envelopes` messages were consumed or became dead letters.
@@ -415,8 +417,8 @@ impl Remote {
     fn hand_on_learning(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let function = self.calls.batch(context.index).function;
         let function = &mut self.types[function.0];
-        if matches!(function.learning, Learning::Asking { leader, .. } if leader == context.index) {
-            function.learning = Learning::Unknown;
+        if matches!(function.learning, StateDiscovery::Asking { leader, .. } if leader == context.index) {
+            function.learning = StateDiscovery::Unknown;
             if let Some(next) = function.held.pop_front() {
                 context.instances.requeue(next);
             }
@@ -461,8 +463,8 @@ impl RemoteType {
     /// The deadline of the addresses that wait for this type's states.
     fn held_until(&self) -> Option<Instant> {
         match self.learning {
-            Learning::Asking { until, .. } if !self.held.is_empty() => until,
-            Learning::Asking { .. } | Learning::Unknown | Learning::Known => None,
+            StateDiscovery::Asking { until, .. } if !self.held.is_empty() => until,
+            StateDiscovery::Asking { .. } | StateDiscovery::Unknown | StateDiscovery::Known => None,
         }
     }
 }

@@ -11,11 +11,11 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::value::Address;
 
 use super::admin::Search;
-use super::delayed::{Delayed, TimerKey};
+use super::delayed::{DelayedMessage, TimerKey};
 use super::instances::{InstanceIndex, is_forget};
 use super::{Notes, Worker};
 
-pub(super) type FoundTimers = Vec<(TimerKey, Delayed)>;
+pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// If a call forgets its address, completes its effects, and returns the timers to cancel with them. The
@@ -53,7 +53,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.own_timers(&address)
     }
 
-    pub(super) fn cancel_found(&mut self, now: Instant, timers: &[(TimerKey, Delayed)]) {
+    pub(super) fn cancel_found(&mut self, now: Instant, timers: &[(TimerKey, DelayedMessage)]) {
         for (key, timer) in timers {
             self.timers.take_shown(key, timer, &mut self.epochs);
             self.epochs.mark_dirty(now);

@@ -37,13 +37,13 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
-use self::past::{Past, States, Timer};
+use self::past::{RecordedState, States, Timer};
 use self::questions::Questions;
 use self::report::is_same_state;
 pub use self::report::{DifferentResult, DifferentState, Listed, Report, Side};
 use self::routes::{Routes, Turn};
 use self::sandbox::Sandbox;
-use super::delayed::{Delayed, TimerKey};
+use super::delayed::{DelayedMessage, TimerKey};
 use super::{Notes, Worker};
 
 /// How long an entry waits for earlier ones of other workers (chosen: an epoch on a disk that stalls).
@@ -91,7 +91,7 @@ pub struct Replay<'a, B, N> {
     new_worker: &'a dyn Fn() -> Box<Worker<B, N>>,
     shell: &'a mut dyn ReplayShell,
     waiting: VecDeque<Entry>,
-    past: Past,
+    past: RecordedState,
     sandbox: Sandbox<B, N>,
     loaded: BTreeSet<Address>,
     routes: Routes,
@@ -116,7 +116,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
             new_worker,
             shell,
             waiting: VecDeque::new(),
-            past: Past::default(),
+            past: RecordedState::default(),
             sandbox,
             loaded: BTreeSet::new(),
             routes: Routes::default(),
@@ -192,7 +192,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         self.routes = Routes::default();
         self.questions = Questions::default();
         if gap.cause != GapCause::Overload {
-            self.past = Past::default();
+            self.past = RecordedState::default();
         }
     }
 
@@ -326,8 +326,9 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     }
 
     fn fire_twin(&mut self, timer: &Timer) {
-        let is_equal =
-            |key: &_, new: &Delayed| is_twin(timer, key, new) && new.envelope.value == timer.sent.value;
+        let is_equal = |key: &_, new: &DelayedMessage| {
+            is_twin(timer, key, new) && new.envelope.value == timer.sent.value
+        };
         let equal = self.sandbox.find_timer(timer.due_ms, &is_equal);
         let twin =
             equal.or_else(|| self.sandbox.find_timer(timer.due_ms, &|key, new| is_twin(timer, key, new)));
@@ -374,7 +375,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         Ok(())
     }
 
-    fn has_twin(&self, key: &TimerKey, new: &Delayed) -> bool {
+    fn has_twin(&self, key: &TimerKey, new: &DelayedMessage) -> bool {
         let sender = new.envelope.caller.as_ref();
         sender.is_some_and(|sender| self.past.timers_of(sender).any(|timer| is_twin(timer, key, new)))
     }
@@ -461,7 +462,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     }
 }
 
-fn is_twin(recorded: &Timer, key: &TimerKey, new: &Delayed) -> bool {
+fn is_twin(recorded: &Timer, key: &TimerKey, new: &DelayedMessage) -> bool {
     // The token of windows contains names that a rename may have changed.
     let is_of_windows =
         new.envelope.value.typename == windows::MESSAGE_TYPENAME && new.envelope.value == recorded.sent.value;

@@ -18,7 +18,7 @@ use fogfun_core::state::key::group_of;
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
-use super::damage::Surviving;
+use super::damage::SurvivingEntries;
 use super::overlay::Overlay;
 use super::replayed_states::{ReplayedStates, WithLog};
 use super::states::{SizeCheck, StateView, States};
@@ -196,7 +196,7 @@ impl<B: BaseRead> Storage<B> {
 
     /// Visits the keys with `prefix` that can still be read in a damaged group. Some may be missing or old.
     pub(super) fn read_surviving(&self, prefix: &[u8], visit: &mut Visit<'_>) {
-        let _never_fails = self.overlay.scan(&Surviving(self.base()), prefix, &[], visit);
+        let _never_fails = self.overlay.scan(&SurvivingEntries(self.base()), prefix, &[], visit);
     }
 }
 

@@ -21,11 +21,11 @@ pub(super) type Entries = BTreeMap<Payload, StateValue>;
 pub(super) struct Table {
     /// The common prefix of the entries' keys.
     prefix: Vec<u8>,
-    changes: BTreeMap<Payload, Changed>,
+    changes: BTreeMap<Payload, ChangedEntry>,
     changes_bytes: usize,
     /// The subkeys that the working epoch has changed.
     dirty: Vec<Payload>,
-    copy: Option<Whole>,
+    copy: Option<TableCopy>,
     /// The entry that [`get`](Self::get) last read from the base.
     read: Option<StateValue>,
     /// The cached result of [`last`](Self::last).
@@ -33,7 +33,7 @@ pub(super) struct Table {
 }
 
 #[derive(Debug)]
-struct Changed {
+struct ChangedEntry {
     /// `None` is a delete.
     value: Option<Box<StateValue>>,
     written: Epoch,
@@ -41,7 +41,7 @@ struct Changed {
 
 /// All unexpired entries of a table. The copy is dropped when it outgrows `bytes_max`.
 #[derive(Debug)]
-struct Whole {
+struct TableCopy {
     entries: Entries,
     bytes: usize,
     bytes_max: usize,
@@ -86,7 +86,7 @@ impl Table {
             self.last = Some(subkey.clone());
         }
         self.changes_bytes += entry_bytes(&subkey, value.as_ref());
-        let old = self.changes.insert(subkey.clone(), Changed { value: value.map(Box::new), written });
+        let old = self.changes.insert(subkey.clone(), ChangedEntry { value: value.map(Box::new), written });
         self.changes_bytes -= old.as_ref().map_or(0, |old| entry_bytes(&subkey, old.value.as_deref()));
         if written == WORKING && old.is_none_or(|old| old.written != WORKING) {
             self.dirty.push(subkey);
@@ -107,7 +107,7 @@ impl Table {
         if let Some(copy) = &self.copy {
             return Ok(Some(copy.entries.clone()));
         }
-        let mut whole = Whole::new(account_bytes);
+        let mut whole = TableCopy::new(account_bytes);
         let mut damage = Ok(());
         self.in_memory().for_each(|(subkey, value)| whole.set(subkey, Some(value)));
         self.scan_unchanged(base, &mut |subkey, value| {
@@ -156,7 +156,7 @@ impl Table {
         for subkey in self.in_memory().map(|(subkey, _)| subkey.clone()).collect::<Vec<_>>() {
             self.set(subkey, None, WORKING);
         }
-        self.copy = Some(Whole::new(account_bytes));
+        self.copy = Some(TableCopy::new(account_bytes));
         self.last = None;
     }
 
@@ -277,7 +277,7 @@ impl Table {
     }
 }
 
-impl Whole {
+impl TableCopy {
     fn new(account_bytes: usize) -> Self {
         Self { entries: Entries::new(), bytes: 0, bytes_max: account_bytes / 100 * COPY_PERCENT }
     }

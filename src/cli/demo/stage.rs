@@ -85,7 +85,7 @@ struct Stage<'a> {
     begin: Instant,
     kills: u64,
     /// Set from a restart (in a cluster: from a kill) until the node's next record.
-    restarting: Option<Restarting>,
+    restarting: Option<Restart>,
     restarts: Vec<Duration>,
     /// The time of the next restart, while a killed node is down.
     start_at: Option<Instant>,
@@ -100,7 +100,7 @@ struct Stage<'a> {
 }
 
 /// A node that has been started and has not yet sent a record.
-struct Restarting {
+struct Restart {
     since: Instant,
     /// The subscriber's connections until then. Their records came from the killed process.
     connections: u64,
@@ -327,7 +327,7 @@ impl<'a> Stage<'a> {
         };
         self.kills += 1;
         let connections = self.subscriber.connections();
-        self.restarting = (self.plan.boards > 1).then_some(Restarting { since, connections });
+        self.restarting = (self.plan.boards > 1).then_some(Restart { since, connections });
         let what = if self.plan.boards == 1 { "the node" } else { "the active board" };
         self.add_news(format!("kill -9 {process}: {what} is dead"));
         // If the next kill is imminent, the node restarts without delay.
@@ -342,7 +342,7 @@ impl<'a> Stage<'a> {
         let since = Instant::now();
         self.node.start().map_err(DemoError::Start)?;
         if self.plan.boards == 1 {
-            self.restarting = Some(Restarting { since, connections: self.subscriber.connections() });
+            self.restarting = Some(Restart { since, connections: self.subscriber.connections() });
         }
         Ok(())
     }

@@ -30,13 +30,13 @@ const OTHER_BINARY: &str = "The previous version has another binary, whose FogFu
                             Build your old code with the present FogFun, and run `fogfun deploy`.";
 
 /// A version that a board has sent.
-pub(crate) struct Packed {
+pub(crate) struct PackedVersion {
     directory: TemporaryDirectory,
     origin: Origin,
     kept_version: Option<String>,
 }
 
-impl Packed {
+impl PackedVersion {
     pub(super) fn previous(ssh: &Ssh, boards: &[Facts]) -> Result<Self, Failure> {
         let (board, kept) = choose(boards)?;
         let mut previous = Self::fetch(ssh, board, kept.slot, Origin::Previous)?;

@@ -43,7 +43,7 @@ use self::application::Application;
 use self::application::bundle::Bundle;
 use self::application::release::Architecture;
 use self::application::values::Values;
-use self::back::Packed;
+use self::back::PackedVersion;
 use self::board::facts::Facts;
 use self::board::ssh::{Ssh, SshError};
 use self::checks::Checks;
@@ -117,7 +117,7 @@ pub(crate) trait Backend {
     /// Undoes [`Self::pack`], for a version that comes from a board.
     fn unpack(
         &self,
-        _packed: &Packed,
+        _packed: &PackedVersion,
         _application: &mut Application,
         _settings: &Settings,
         _before: &Values,

@@ -13,7 +13,7 @@ use fogfun_disk::files::replace_file;
 use super::Mode;
 use super::application::outline::name_of;
 use super::application::users::UserList;
-use super::back::Packed;
+use super::back::PackedVersion;
 use super::board::calls::{Call, Change};
 use super::board::facts::Facts;
 use super::board::ssh::{Input, Ssh};
@@ -124,7 +124,7 @@ fn deploy_again(
     name: String,
     list: UserList,
 ) -> Result<(), Failure> {
-    let mut source = Source::of_boards(Packed::running(ssh, &survey.boards)?, &settings, survey)?;
+    let mut source = Source::of_boards(PackedVersion::running(ssh, &survey.boards)?, &settings, survey)?;
     source.application.user_lists.insert(name, list);
     settings.name.clone_from(&source.application.name);
     Ok(Update::prepare(ssh, &settings, survey, &source, Vec::new())?.roll_out()?)

@@ -7,7 +7,7 @@ use super::application::bundle::Bundle;
 use super::application::difference::{Difference, Effect, Subject};
 use super::application::users::UserList;
 use super::application::values::{ACCESS_LIST, DEVICES_PASSWORD, Values};
-use super::back::Packed;
+use super::back::PackedVersion;
 use super::board::facts::newest;
 use super::checks;
 use super::settings::Settings;
@@ -24,7 +24,7 @@ pub(crate) struct Source {
     /// Those of the remembered values that stay although the application lacks them.
     pub(crate) kept: Values,
     /// Holds the folder of a version from a board.
-    packed: Option<Packed>,
+    packed: Option<PackedVersion>,
 }
 
 impl Source {
@@ -58,7 +58,11 @@ impl Source {
         Ok(Self { application, remembered, kept, packed: None })
     }
 
-    pub(crate) fn of_boards(packed: Packed, settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
+    pub(crate) fn of_boards(
+        packed: PackedVersion,
+        settings: &Settings,
+        survey: &Survey,
+    ) -> Result<Self, Failure> {
         let remembered = Values::remembered(settings.mode, &survey.boards)?;
         let mut application = packed.application(settings, &remembered, &survey.boards)?;
         for name in survey.names_of_user_lists(settings.mode) {

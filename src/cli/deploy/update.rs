@@ -8,8 +8,8 @@ use fogfun_core::admin::wording::shell_quoted;
 use super::application::Origin;
 use super::application::build;
 use super::application::bundle::Bundle;
-use super::application::release::{self, Built, Files};
-use super::back::{self, Packed};
+use super::application::release::{self, BuiltBinary, Files};
+use super::back::{self, PackedVersion};
 use super::board::calls::Call;
 use super::board::password::Passwords;
 use super::board::ssh::{self, Ssh};
@@ -111,7 +111,7 @@ fn survey_of(
 /// `written` are the settings of the last run.
 fn run_after(
     survey: &Survey,
-    programs: Vec<Built>,
+    programs: Vec<BuiltBinary>,
     arguments: &Deploy,
     ssh: &Ssh,
     mut settings: Settings,
@@ -171,7 +171,8 @@ fn load(arguments: &Deploy, ssh: &Ssh, settings: &Settings, survey: &Survey) -> 
     let source = if !arguments.back {
         Source::of_folder(settings, survey)
     } else if survey.problems.is_empty() {
-        Packed::previous(ssh, &survey.boards).and_then(|packed| Source::of_boards(packed, settings, survey))
+        PackedVersion::previous(ssh, &survey.boards)
+            .and_then(|packed| Source::of_boards(packed, settings, survey))
     } else {
         return Err(refusal(&survey.problems));
     };
@@ -202,7 +203,7 @@ impl<'u> Update<'u> {
         settings: &'u Settings,
         survey: &'u Survey,
         source: &'u Source,
-        programs: Vec<Built>,
+        programs: Vec<BuiltBinary>,
     ) -> Result<Self, Failure> {
         let application = &source.application;
         let boards = &survey.boards;

@@ -65,7 +65,7 @@ pub(crate) enum Binary {
 }
 
 /// A version that a board is about to get.
-pub(crate) struct Incoming<'i> {
+pub(crate) struct IncomingVersion<'i> {
     pub(crate) digest: &'i str,
     /// Whether it is the version of `--back`.
     pub(crate) is_returning: bool,
@@ -144,7 +144,7 @@ impl Versions {
         candidates
     }
 
-    pub(crate) fn staging(&self, incoming: &Incoming<'_>) -> Staging {
+    pub(crate) fn staging(&self, incoming: &IncomingVersion<'_>) -> Staging {
         let current = self.digest(Slot::Current);
         let mut unproven = Vec::new();
         if incoming.replaces_unproven {

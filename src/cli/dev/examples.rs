@@ -1,6 +1,6 @@
 //! The lines with which `dev` shows how to send a first record.
 
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_http::config::{Dialect, HttpConfig, HttpRole, Targets};
 use fogfun_mqtt::config::{Format, IdPart, IdSource, Subscription};
 use serde_json::Value;
@@ -16,8 +16,8 @@ pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
     let HttpRole::Ingress(ingress) = &http.role else { return None };
     let function = match &ingress.targets {
         Targets::Listed(listed) => match listed.first()? {
-            Served::Function(function) => function.to_string(),
-            Served::Namespace(namespace) => format!("{namespace}/NAME"),
+            ServedTypes::Function(function) => function.to_string(),
+            ServedTypes::Namespace(namespace) => format!("{namespace}/NAME"),
         },
         Targets::Every => "NAMESPACE/NAME".to_owned(),
     };

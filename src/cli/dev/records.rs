@@ -25,7 +25,7 @@ use super::console::Console;
 use super::examples;
 use super::hints::KafkaHints;
 use super::mode::Mode;
-use super::watched::Watched;
+use super::watched::WatchedTopics;
 use crate::cli::load::is_this_machine;
 use crate::cli::{Failure, ask, print, print_error};
 
@@ -295,7 +295,7 @@ impl Records {
         let Some(login) = with_login.or(sessions.first()) else { return Ok(()) };
         if listener.users_file.is_some() && !listener.is_login_optional && with_login.is_none() {
             print_error(&format!("Records are not shown: {NO_LOGIN}."));
-            let mut watched = Watched::default();
+            let mut watched = WatchedTopics::default();
             sessions.iter().for_each(|session| watched.add(&session.role));
             let (records, _closed) = smol::channel::bounded(WAITING_MAX);
             self.connections.push(Connection { name: None, subscriptions: watched.subscriptions, records });
@@ -311,7 +311,7 @@ impl Records {
         sessions: &[&Declared<SessionConfig>],
         place: Place,
     ) -> Result<(), String> {
-        let mut watched = Watched::default();
+        let mut watched = WatchedTopics::default();
         sessions.iter().for_each(|session| watched.add(&session.role));
         let shows_all = place != Place::Broker;
         let filters = if shows_all { vec!["#".to_owned()] } else { watched.filters() };

@@ -3,12 +3,12 @@
 use fogfun_mqtt::config::{Level, Role, Subscription, TemplatePart, TopicPattern, TopicTemplate};
 
 #[derive(Default)]
-pub(super) struct Watched {
+pub(super) struct WatchedTopics {
     pub(super) subscriptions: Vec<Subscription>,
     published: Vec<TopicTemplate>,
 }
 
-impl Watched {
+impl WatchedTopics {
     pub(super) fn add(&mut self, role: &Role) {
         match role {
             Role::Ingress { subscriptions } => self.subscriptions.extend_from_slice(subscriptions),

@@ -9,13 +9,13 @@ use fogfun_core::admin::{AdminReply, AdminRequest, AlarmKind, Status};
 use fogfun_host::node::pause::DamagedBaseReply;
 use fogfun_host::operator::admin;
 
-use crate::cli::repair::{self, Accepted, Rebuilt};
+use crate::cli::repair::{self, AcceptedDamage, RebuiltBase};
 use crate::cli::{Exit, Failure, ask, print};
 
 pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
     let running =
         ask::running(data, &AdminRequest::Status)?.map(|it| Status::decode(&it).unwrap_or_default());
-    let Accepted { lost, rebuilt } = match &running {
+    let AcceptedDamage { lost, rebuilt } = match &running {
         Some(status) => of_running(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
@@ -50,10 +50,10 @@ fn loss_of(status: &Status) -> Option<String> {
 }
 
 /// A node with a damaged base releases the data directory to this command, and starts again afterwards.
-fn of_running(data: &Path, lost: Option<String>) -> Result<Accepted, Failure> {
+fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failure> {
     let answer = admin::ask(data, &AdminRequest::AcceptDegraded).ok().flatten();
     match answer.map(|answer| AdminReply::decode(answer.as_bytes())) {
-        Some(Ok(AdminReply::Done { .. })) => return Ok(Accepted { lost, rebuilt: None }),
+        Some(Ok(AdminReply::Done { .. })) => return Ok(AcceptedDamage { lost, rebuilt: None }),
         Some(Ok(reply)) if DamagedBaseReply::decode(&reply) == Some(DamagedBaseReply::Pauses) => {}
         Some(Ok(AdminReply::Error { text })) => return Err(text.into()),
         // The node may stop before its answer is sent.
@@ -68,7 +68,7 @@ fn of_running(data: &Path, lost: Option<String>) -> Result<Accepted, Failure> {
     Ok(accepted)
 }
 
-fn show(Rebuilt { kept, list }: &Rebuilt) -> Result<(), Failure> {
+fn show(RebuiltBase { kept, list }: &RebuiltBase) -> Result<(), Failure> {
     print(&format!("the base was rebuilt; the damaged file is in {}: replace the storage", kept.display()));
     let Some(list) = list else {
         print("the new base has every entry: the sums of all key groups match");

@@ -45,7 +45,7 @@ enum Reader<'a> {
     Other(Source<'a>),
 }
 
-type Converted = Result<Envelope, (Refusal, String)>;
+type ConversionResult = Result<Envelope, (Refusal, String)>;
 
 impl<'a> Conversion<'a> {
     pub(super) fn new(application: &Application, recording: &'a Recording) -> Self {
@@ -56,7 +56,7 @@ impl<'a> Conversion<'a> {
     }
 
     /// Returns `None` if the record stays as it is.
-    pub(super) fn convert(&mut self, target: &Address, record: &Envelope) -> Option<Converted> {
+    pub(super) fn convert(&mut self, target: &Address, record: &Envelope) -> Option<ConversionResult> {
         if record.caller.is_some() {
             return None;
         }
@@ -134,7 +134,7 @@ impl<'a> Conversion<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn convert(self, record: &Envelope, note: &mut Option<String>) -> Option<Converted> {
+    fn convert(self, record: &Envelope, note: &mut Option<String>) -> Option<ConversionResult> {
         let recorded = &record.value;
         recorded.value.as_ref()?;
         let (pattern, format, _) = self.settings();

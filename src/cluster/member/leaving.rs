@@ -13,7 +13,7 @@ use crate::members::BoardId;
 use crate::membership::Membership;
 
 #[derive(Default)]
-pub(super) struct Leaving {
+pub(super) struct StopDelay {
     is_requested: bool,
     /// The deadline of the wait, once a stop has been requested.
     until: Option<Instant>,
@@ -21,7 +21,7 @@ pub(super) struct Leaving {
     others: BTreeSet<BoardId>,
 }
 
-impl Leaving {
+impl StopDelay {
     pub(super) fn due(&self) -> Option<Instant> {
         self.until
     }

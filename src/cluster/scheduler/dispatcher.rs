@@ -18,9 +18,9 @@ pub(super) struct Dispatcher {
     /// The boards that have made a recent offer with the same module.
     boards: BTreeMap<BoardId, Board>,
     /// Requests that no board has room for. The workers bound their number.
-    waiting: VecDeque<Pending>,
+    waiting: VecDeque<PendingJob>,
     /// Open calls by number.
-    calls: BTreeMap<u64, (BoardId, Pending)>,
+    calls: BTreeMap<u64, (BoardId, PendingJob)>,
     last_call: u64,
     round: u64,
     round_began: Instant,
@@ -39,7 +39,7 @@ struct Board {
     last_call: u64,
 }
 
-struct Pending {
+struct PendingJob {
     job: Job,
     /// How often a call with this request was lost.
     losses: u32,
@@ -68,7 +68,7 @@ impl Dispatcher {
         if self.is_idle() {
             self.busy_since = now;
         }
-        self.waiting.push_back(Pending { job, losses: 0 });
+        self.waiting.push_back(PendingJob { job, losses: 0 });
         self.assign();
     }
 
@@ -90,7 +90,7 @@ impl Dispatcher {
     pub(super) fn handle_reply(&mut self, from: BoardId, ticket: Ticket, outcome: Outcome) {
         let is_open = ticket == self.ticket(ticket.number)
             && self.calls.get(&ticket.number).is_some_and(|(board, _)| *board == from);
-        let Some((_, Pending { job, .. })) = is_open.then(|| self.calls.remove(&ticket.number)).flatten()
+        let Some((_, PendingJob { job, .. })) = is_open.then(|| self.calls.remove(&ticket.number)).flatten()
         else {
             self.replies_ignored += 1;
             return;
@@ -140,9 +140,9 @@ impl Dispatcher {
     /// Moves lost calls to the front of the queue, in their order.
     fn take_back(&mut self, from: BoardId, is_lost: impl Fn(u64) -> bool) {
         let lost = self.calls.extract_if(.., |number, (board, _)| *board == from && is_lost(*number));
-        for (_, (_, Pending { job, losses })) in lost.collect::<Vec<_>>().into_iter().rev() {
+        for (_, (_, PendingJob { job, losses })) in lost.collect::<Vec<_>>().into_iter().rev() {
             self.boards.entry(from).and_modify(|board| board.calls -= 1);
-            self.waiting.push_front(Pending { job, losses: losses.saturating_add(1) });
+            self.waiting.push_front(PendingJob { job, losses: losses.saturating_add(1) });
         }
     }
 
@@ -161,7 +161,7 @@ impl Dispatcher {
     }
 
     /// Chooses the board with the fewest calls per helper. Boards with equally few take turns.
-    fn choose(&self, pending: &Pending) -> Option<BoardId> {
+    fn choose(&self, pending: &PendingJob) -> Option<BoardId> {
         // A request that is too large for a slow link would make each board look silent in turn.
         let avoids = |board: BoardId| pending.losses >= LOSSES_MAX && board != self.settings.board;
         let with_room =

@@ -21,7 +21,7 @@ pub(super) struct Runner {
     settings: Settings,
     queue: VecDeque<(Caller, Vec<u8>)>,
     /// What each helper is doing.
-    helpers: Vec<Option<Running>>,
+    helpers: Vec<Option<RunningCall>>,
     /// When a call becomes slow, so that a spare helper takes the next one.
     spare_at: Option<Instant>,
     /// Replies that have not left yet, each with the time at which it was ready.
@@ -38,7 +38,7 @@ struct Caller {
     ticket: Ticket,
 }
 
-struct Running {
+struct RunningCall {
     caller: Caller,
     function_type: String,
     began: Instant,
@@ -71,7 +71,8 @@ impl Runner {
 
     /// Answers with an offer. A board that cannot start its queued calls gives them up.
     pub(super) fn handle_probe(&mut self, now: Instant, from: BoardId, probe: Probe) {
-        let is_slow = |helper: &Option<Running>| helper.as_ref().is_some_and(|it| now >= it.began + STALLED);
+        let is_slow =
+            |helper: &Option<RunningCall>| helper.as_ref().is_some_and(|it| now >= it.began + STALLED);
         let is_available = !self.is_failing(now) && !self.helpers.iter().all(is_slow);
         if !is_available {
             self.queue.clear();
@@ -91,7 +92,7 @@ impl Runner {
     }
 
     pub(super) fn finish(&mut self, now: Instant, helper: usize, outcome: Outcome) {
-        let Running { caller, function_type, .. } = self.release(now, helper);
+        let RunningCall { caller, function_type, .. } = self.release(now, helper);
         if let Outcome::Returned(response) = &outcome {
             self.load.count(function_type, response::invocations_in(response));
             self.failure = None;
@@ -140,7 +141,7 @@ impl Runner {
             // The last invocation of a call begins within `BATCH_US`.
             let deadline =
                 (now + Duration::from_micros(cost::BATCH_US)).checked_add(self.settings.invocation_max);
-            self.helpers[helper] = Some(Running { caller, function_type, began: now, deadline });
+            self.helpers[helper] = Some(RunningCall { caller, function_type, began: now, deadline });
             self.load.begin(now);
             self.outputs.push_back(ComputeOutput::Start { helper, request });
         }
@@ -164,7 +165,7 @@ impl Runner {
         }
     }
 
-    fn release(&mut self, now: Instant, helper: usize) -> Running {
+    fn release(&mut self, now: Instant, helper: usize) -> RunningCall {
         let Some(running) = self.helpers[helper].take() else { unreachable!("a start is answered once") };
         self.load.end(now);
         running

@@ -168,13 +168,13 @@ pub struct StateCopy {
     sizes: SizeLimits,
     /// Whether the address has no other states.
     is_whole: bool,
-    states: BTreeMap<SmolStr, Known>,
+    states: BTreeMap<SmolStr, KnownEntries>,
     /// The first read of the running invocation that the copy could not answer.
     missed: Option<Read>,
 }
 
 #[derive(Clone, Default)]
-struct Known {
+struct KnownEntries {
     /// `None` is an entry that is known to be absent.
     entries: BTreeMap<Payload, Option<StateValue>>,
     /// Whether all other entries are absent too.
@@ -216,14 +216,14 @@ impl StateCopy {
         match change {
             Change::Put { subkey, value } => drop(known.entries.insert(subkey, Some(value))),
             Change::Delete { subkey } => drop(known.entries.insert(subkey, None)),
-            Change::Clear => *known = Known { is_whole: true, ..Known::default() },
+            Change::Clear => *known = KnownEntries { is_whole: true, ..KnownEntries::default() },
         }
     }
 
-    fn known(&mut self, name: &str) -> &mut Known {
+    fn known(&mut self, name: &str) -> &mut KnownEntries {
         self.states
             .entry(name.into())
-            .or_insert_with(|| Known { is_whole: self.is_whole, ..Known::default() })
+            .or_insert_with(|| KnownEntries { is_whole: self.is_whole, ..KnownEntries::default() })
     }
 
     fn miss(&mut self, read: Read) -> BaseError {

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use super::io::Parcel;
-use super::{ConnectorConfig, Stored};
+use super::{ConnectorConfig, StoredEntries};
 use crate::admin::WorkerStatus;
 use crate::state::key::Key;
 
 /// The keys that one [kind](crate::state::key::Writer) has stored under a name, and no connector uses.
 pub struct Leftover<'a> {
     pub name: &'a str,
-    pub stored: Stored,
+    pub stored: StoredEntries,
     /// A number that is unique to the data directory.
     pub identity: u64,
     /// The settings of all connectors of the module.
@@ -65,5 +65,5 @@ pub trait KeptKeys {
     fn add_status(&self, status: &mut WorkerStatus);
 
     /// The operator has run `doctor --accept`. Returns the entries to write.
-    fn accept_loss(&mut self) -> Stored;
+    fn accept_loss(&mut self) -> StoredEntries;
 }

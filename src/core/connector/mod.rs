@@ -50,7 +50,7 @@ use smol_str::SmolStr;
 pub use worker_api::*;
 
 use crate::admin::{ConnectorStatus, WorkerStatus};
-use crate::remote::config::Served;
+use crate::remote::config::ServedTypes;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
@@ -136,7 +136,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     }
 
     /// The lists under the keys `targets`, in the document's order. The start checks that they are bound.
-    fn targets(&self) -> Vec<Served> {
+    fn targets(&self) -> Vec<ServedTypes> {
         Vec::new()
     }
 
@@ -255,7 +255,7 @@ pub enum Residence {
 
 /// What a connector starts with.
 pub struct Opening<'a> {
-    pub stored: Stored,
+    pub stored: StoredEntries,
     pub start: SessionStart,
     /// A number that is unique to the data directory.
     pub identity: u64,
@@ -268,7 +268,7 @@ pub struct Opening<'a> {
 }
 
 /// A connector's keys of kind `Session`, `Progress`, `Outbox` and `Accepted` with their values, in key order.
-pub type Stored = Vec<(Vec<u8>, Vec<u8>)>;
+pub type StoredEntries = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The state machine of one ingress or egress. It has no socket or clock.
 ///

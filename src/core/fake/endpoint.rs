@@ -152,7 +152,7 @@ fn merge(
     for effect in effects.delayed {
         response.delayed_invocations.push(match effect {
             DelayedEffect::Send { delay, message, token } => {
-                let wire::Sent { target, argument } = sent(message);
+                let wire::SentMessage { target, argument } = sent(message);
                 let cancellation_token = token.map(String::from).unwrap_or_default();
                 wire::DelayedInvocation {
                     delay_in_ms: i64::try_from(delay.as_millis()).unwrap_or(i64::MAX),
@@ -186,8 +186,8 @@ fn merge(
     }
 }
 
-fn sent(message: Message) -> wire::Sent {
-    wire::Sent { target: Some((&message.target).into()), argument: Some(message.argument.into()) }
+fn sent(message: Message) -> wire::SentMessage {
+    wire::SentMessage { target: Some((&message.target).into()), argument: Some(message.argument.into()) }
 }
 
 /// Counts the messages of a request.

@@ -455,9 +455,9 @@ impl Context<'_> {
         decode: impl FnOnce(&StateValue) -> Result<T, FunctionError>,
     ) -> Result<Option<T>, FunctionError> {
         match staged(&self.effects.mutations, name, subkey) {
-            Staged::Put(value) => return decode(value).map(Some),
-            Staged::Gone => return Ok(None),
-            Staged::Untouched => {}
+            StagedValue::Put(value) => return decode(value).map(Some),
+            StagedValue::Gone => return Ok(None),
+            StagedValue::Untouched => {}
         }
         let Some(value) = self.state.entry(name, subkey)? else {
             return Ok(None);
@@ -589,22 +589,22 @@ impl Context<'_> {
     }
 }
 
-enum Staged<'e> {
+enum StagedValue<'e> {
     Untouched,
     Gone,
     Put(&'e StateValue),
 }
 
-fn staged<'e>(mutations: &'e [Mutation], name: &SmolStr, wanted: &Payload) -> Staged<'e> {
+fn staged<'e>(mutations: &'e [Mutation], name: &SmolStr, wanted: &Payload) -> StagedValue<'e> {
     for mutation in mutations.iter().rev().filter(|mutation| mutation.name == *name) {
         match &mutation.change {
-            Change::Put { subkey, value } if subkey == wanted => return Staged::Put(value),
-            Change::Delete { subkey } if subkey == wanted => return Staged::Gone,
-            Change::Clear => return Staged::Gone,
+            Change::Put { subkey, value } if subkey == wanted => return StagedValue::Put(value),
+            Change::Delete { subkey } if subkey == wanted => return StagedValue::Gone,
+            Change::Clear => return StagedValue::Gone,
             Change::Put { .. } | Change::Delete { .. } => {}
         }
     }
-    Staged::Untouched
+    StagedValue::Untouched
 }
 
 /// Finds a recent change that `change` supersedes: of the same entry, with no clear in between.

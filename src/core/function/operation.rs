@@ -89,7 +89,7 @@ impl Value for OperationResult {
             OperationOutcome::Failure(text) => (FAILURE, None, text.as_str()),
             OperationOutcome::Unknown => (UNKNOWN, None, ""),
         };
-        let encoded = Encoded {
+        let encoded = EncodedOutcome {
             operation: self.operation.as_str(),
             request: (&self.request).into(),
             status,
@@ -104,7 +104,8 @@ impl Value for OperationResult {
 
     fn decode(bytes: &[u8]) -> Result<Self, ValueError> {
         let malformed = |what: String| ValueError::malformed(Self::TYPENAME, what);
-        let encoded: Encoded<'_> = minicbor::decode(bytes).map_err(|error| malformed(error.to_string()))?;
+        let encoded: EncodedOutcome<'_> =
+            minicbor::decode(bytes).map_err(|error| malformed(error.to_string()))?;
         let operation = TypeName::parse(encoded.operation).map_err(|error| malformed(error.to_string()))?;
         let outcome = match (encoded.status, encoded.value) {
             (SUCCESS, Some(value)) => OperationOutcome::Success(value.into()),
@@ -122,7 +123,7 @@ const UNKNOWN: u8 = 2;
 
 #[derive(Encode, Decode)]
 #[cbor(array)]
-struct Encoded<'a> {
+struct EncodedOutcome<'a> {
     #[b(0)]
     operation: &'a str,
     #[b(1)]

@@ -260,10 +260,10 @@ fn milliseconds(time: Duration) -> u64 {
 
 /// The timers and closed windows that wait for delivery, in the order in which they were sent.
 #[derive(Debug, Default)]
-struct OwnMessages(Vec<Waiting>);
+struct OwnMessages(Vec<WaitingMessage>);
 
 #[derive(Debug)]
-struct Waiting {
+struct WaitingMessage {
     due_ms: u64,
     token: Option<SmolStr>,
     message: Message,
@@ -272,7 +272,7 @@ struct Waiting {
 impl OwnMessages {
     fn note(&mut self, sender: &Address, effects: &Effects, now_ms: u64) {
         for message in effects.messages.iter().filter(|message| is_of_windows(message)) {
-            self.0.push(Waiting { due_ms: now_ms, token: None, message: message.clone() });
+            self.0.push(WaitingMessage { due_ms: now_ms, token: None, message: message.clone() });
         }
         for effect in &effects.delayed {
             if let Some(token) = effect.token() {
@@ -285,7 +285,7 @@ impl OwnMessages {
                 // A timer that renews itself without a delay must not stop the clock.
                 let delay_ms_min = if is_of_windows(message) { 0 } else { 1 };
                 let due_ms = now_ms.saturating_add(milliseconds(*delay).max(delay_ms_min));
-                self.0.push(Waiting { due_ms, token: token.clone(), message: message.clone() });
+                self.0.push(WaitingMessage { due_ms, token: token.clone(), message: message.clone() });
             }
         }
     }
@@ -299,7 +299,7 @@ impl OwnMessages {
         }
     }
 
-    fn pop_due(&mut self, end_ms: u64, is_wanted: fn(&Message) -> bool) -> Option<Waiting> {
+    fn pop_due(&mut self, end_ms: u64, is_wanted: fn(&Message) -> bool) -> Option<WaitingMessage> {
         let wanted = self.0.iter().enumerate().filter(|(_, waiting)| is_wanted(&waiting.message));
         let (index, next) = wanted.min_by_key(|(_, waiting)| waiting.due_ms)?;
         (next.due_ms <= end_ms).then(|| self.0.remove(index))

@@ -13,7 +13,7 @@ use crate::value::{Address, TypeName};
 /// An endpoint, which serves function types at one shared URL or at one URL each.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EndpointConfig {
-    pub functions: Served,
+    pub functions: ServedTypes,
     pub url: UrlTemplate,
     pub batch: BatchLimits,
     pub transport: Transport,
@@ -51,7 +51,7 @@ impl EndpointConfig {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Served {
+pub enum ServedTypes {
     Function(TypeName),
     /// Every type of this namespace that has no endpoint or binding of its own.
     Namespace(String),

@@ -30,7 +30,7 @@ pub(super) type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The entries of a page that pass their checksums.
 #[derive(Default)]
-pub(super) struct Sealed {
+pub(super) struct IntactEntries {
     pub(super) entries: Entries,
     /// The keys, possibly garbled, of entries that fail their checksums.
     pub(super) broken: Vec<Vec<u8>>,
@@ -105,10 +105,10 @@ impl Pages {
 
     /// Reads a leaf whose values end with a checksum. In a damaged page it corrects single flipped bits, and
     /// looks for entries that no pointer leads to.
-    pub(super) fn sealed(&self, page: &mut Block) -> Sealed {
+    pub(super) fn sealed(&self, page: &mut Block) -> IntactEntries {
         let pointers: Vec<usize> = page.page().pointers().into_iter().flatten().collect();
         let is_complete = page.is_intact(Kind::Leaf);
-        let mut leaf = Sealed { is_complete, is_whole: is_complete, ..Sealed::default() };
+        let mut leaf = IntactEntries { is_complete, is_whole: is_complete, ..IntactEntries::default() };
         let mut failed = Vec::new();
         for &at in &pointers {
             match self.entry(page, at) {

@@ -17,7 +17,7 @@ use fogfun_store::coverage::LogCoverage;
 use fogfun_store::{Disk, Mark, OpenError};
 
 use super::pages::Pages;
-use super::tree::{Hidden, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
+use super::tree::{DivertedKeys, Keys, Leaf, Meta, NO_SUMS, Record, Roots, Sums, Tree, Version, add_up};
 use crate::page::{Header, Kind};
 
 pub(super) struct Plan {
@@ -26,7 +26,7 @@ pub(super) struct Plan {
     pub(super) has_record: bool,
     /// Per key group, the leaves that prove it.
     proofs: Vec<Option<Proof>>,
-    found: Found,
+    found: FileContents,
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ struct Proof {
 }
 
 /// Everything that the file holds.
-struct Found {
+struct FileContents {
     newest: Version,
     /// Every leaf with values, of any commit.
     leaves: Vec<Leaf>,
@@ -65,7 +65,7 @@ impl Plan {
         {
             return Ok(None);
         }
-        let found = Found::search(pages, &headers, newest);
+        let found = FileContents::search(pages, &headers, newest);
         let latest = found.records.first().map(|record| record.mark.clone()).unwrap_or_default();
         let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
         let mut best: Option<(Mark, Vec<Option<Proof>>)> = None;
@@ -90,7 +90,7 @@ impl Plan {
         Ok(Some(Self { mark, has_record, proofs, found }))
     }
 
-    pub(super) fn hidden(&self) -> &Hidden {
+    pub(super) fn hidden(&self) -> &DivertedKeys {
         &self.found.newest.meta.hidden
     }
 
@@ -109,7 +109,7 @@ impl Plan {
     /// The group's other leaves, each with whether it is known to be outdated. Those of older trees come
     /// first.
     pub(super) fn other_leaves(&self, group: u16) -> Vec<(&Leaf, bool)> {
-        let Found { newest, leaves, views, .. } = &self.found;
+        let FileContents { newest, leaves, views, .. } = &self.found;
         let is_in = |view: &[Leaf], leaf: &Leaf| view.iter().any(|other| other.page == leaf.page);
         let of_group = |leaves: &'_ [Leaf]| -> Vec<Leaf> {
             leaves.iter().filter(|leaf| leaf.sum(group).is_some()).cloned().collect()
@@ -134,7 +134,7 @@ impl Plan {
     }
 }
 
-impl Found {
+impl FileContents {
     fn search(pages: &Pages, headers: &[Header], newest: Version) -> Self {
         let mut leaves = Vec::new();
         let mut strays = Vec::new();

@@ -7,7 +7,7 @@ use fogfun_core::state::key::group_number;
 use fogfun_store::Mark;
 use fogfun_store::audit::{unseal, weight};
 
-use super::pages::{Block, Entries, Pages, Sealed, is_delete};
+use super::pages::{Block, Entries, IntactEntries, Pages, is_delete};
 use crate::base::decode_mark;
 use crate::page::{Database, Header, Kind, PageEntry, Value, database_name, free_pages};
 
@@ -16,7 +16,7 @@ pub(super) type Sums = [u64; KEY_GROUPS as usize];
 pub(super) const NO_SUMS: Sums = [0; KEY_GROUPS as usize];
 
 /// The keys of diverted changes. They hide the entries of `values` with the same keys.
-pub(super) type Hidden = BTreeSet<Vec<u8>>;
+pub(super) type DivertedKeys = BTreeSet<Vec<u8>>;
 
 /// One commit of the base, as far as it can be read.
 pub(super) struct Version {
@@ -42,7 +42,7 @@ pub(super) struct Meta {
     pub(super) record: Option<Record>,
     /// The diverted puts.
     pub(super) tree: Tree,
-    pub(super) hidden: Hidden,
+    pub(super) hidden: DivertedKeys,
 }
 
 /// The mark and the sums of a commit.
@@ -126,13 +126,13 @@ impl Roots {
 
 impl Meta {
     pub(super) fn read(pages: &Pages, roots: &Roots) -> Self {
-        let mut hidden = Hidden::new();
+        let mut hidden = DivertedKeys::new();
         let mut own = Entries::new();
         let all = Keys { from: Vec::new(), to: vec![u8::MAX] };
         let tree = Tree::read(pages, &roots.meta, all, &mut |page, mut leaf| {
             own.append(&mut leaf.entries.split_off(&Keys::all().to));
             hidden.extend(leaf.entries.keys().cloned());
-            Leaf { is_diverted: true, ..Leaf::new(page, leaf, &Hidden::new()) }
+            Leaf { is_diverted: true, ..Leaf::new(page, leaf, &DivertedKeys::new()) }
         });
         if own.is_empty() && tree.leaves.len() == 1 {
             // A page of `values` may lie in the place of the only leaf.
@@ -158,7 +158,7 @@ impl Record {
 }
 
 impl Tree {
-    pub(super) fn of_values(pages: &Pages, roots: &Roots, hidden: &Hidden) -> Self {
+    pub(super) fn of_values(pages: &Pages, roots: &Roots, hidden: &DivertedKeys) -> Self {
         Self::read(pages, &roots.values, Keys::all(), &mut |page, leaf| Leaf::new(page, leaf, hidden))
     }
 
@@ -166,7 +166,7 @@ impl Tree {
         pages: &Pages,
         database: &Database,
         all: Keys,
-        take: &mut dyn FnMut(usize, Sealed) -> Leaf,
+        take: &mut dyn FnMut(usize, IntactEntries) -> Leaf,
     ) -> Self {
         let mut tree = Self { is_whole: true, ..Self::default() };
         let mut count = 0;
@@ -200,7 +200,7 @@ impl Tree {
 }
 
 impl Leaf {
-    pub(super) fn new(page: usize, mut leaf: Sealed, hidden: &Hidden) -> Self {
+    pub(super) fn new(page: usize, mut leaf: IntactEntries, hidden: &DivertedKeys) -> Self {
         leaf.entries.retain(|key, sealed| is_shown(key, sealed, hidden));
         let mut sums: Vec<(u16, u64)> = Vec::new();
         for (key, sealed) in &leaf.entries {
@@ -220,8 +220,8 @@ impl Leaf {
     }
 
     /// The leaf's entries of one group; `None` if the disk returns others than before.
-    pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &Hidden) -> Option<Entries> {
-        let none = Hidden::new();
+    pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &DivertedKeys) -> Option<Entries> {
+        let none = DivertedKeys::new();
         let read = || {
             let mut entries = pages.sealed(&mut pages.page(self.page)?).entries;
             entries
@@ -235,7 +235,7 @@ impl Leaf {
     }
 }
 
-fn is_shown(key: &[u8], sealed: &[u8], hidden: &Hidden) -> bool {
+fn is_shown(key: &[u8], sealed: &[u8], hidden: &DivertedKeys) -> bool {
     key < &KEY_GROUPS.to_be_bytes()[..] && !hidden.contains(key) && !is_delete(key, sealed)
 }
 

@@ -42,10 +42,10 @@ fn pass_one_on(
     functions: &dyn Functions,
     value: &TypedValue,
     first_mark: &mut Option<u64>,
-) -> Result<(), Undeliverable> {
+) -> Result<(), DeliveryError> {
     let Batch { answer, address: door, now_ms, .. } = batch;
     match &Parcel::decode(value.bytes())? {
-        parcel @ Parcel::Message(message) => match decode_unsent(message).ok_or(Undeliverable::Malformed)? {
+        parcel @ Parcel::Message(message) => match decode_unsent(message).ok_or(DeliveryError::Malformed)? {
             (target, _) if *target.function_type() == REPLY_TYPE => answer.for_node(door.id(), parcel),
             (target, letter) if is_bound(functions, target.function_type()) && !answer.reaches(&target) => {
                 answer.dead_letter(&target, letter, NAMESPACE_NOT_IN_FLINK, 1)
@@ -64,7 +64,7 @@ fn pass_one_on(
             answer.for_node(door.id(), &Parcel::Receipt(receipt));
         }
         Parcel::States(states) => {
-            match address_of(&states.function_type, &states.id).ok_or(Undeliverable::Malformed)? {
+            match address_of(&states.function_type, &states.id).ok_or(DeliveryError::Malformed)? {
                 target if is_bound(functions, target.function_type()) && !answer.reaches(&target) => {
                     answer.for_node(door.id(), &Parcel::Receipt(states.receipt(Some(NAMESPACE_NOT_IN_FLINK))))
                 }
@@ -73,7 +73,7 @@ fn pass_one_on(
             }
         }
         Parcel::Timer(number, due_ms, delayed) => {
-            let (target, message, token) = decode_delayed(delayed).ok_or(Undeliverable::Malformed)?;
+            let (target, message, token) = decode_delayed(delayed).ok_or(DeliveryError::Malformed)?;
             // Flink keeps a token under the id that has set it, which must be the sender's.
             if let Some(sender) = message.caller.as_ref().filter(|sender| sender.id() != door.id()) {
                 answer.response.send(&own_address(DOOR, sender.id()), value);
@@ -85,7 +85,7 @@ fn pass_one_on(
             answer.for_node(door.id(), &Parcel::Receipt(receipt));
         }
         Parcel::Hello(_) => answer.response.send(&own_address(RECEPTION, "hello"), value),
-        Parcel::Welcome(_) | Parcel::Receipt(_) => return Err(Undeliverable::ForNode),
+        Parcel::Welcome(_) | Parcel::Receipt(_) => return Err(DeliveryError::ForNode),
     }
     Ok(())
 }
@@ -130,7 +130,7 @@ const FIRST_MARK: &str = "first_mark";
 
 /// Why a record at the door becomes a dead letter.
 #[derive(Debug, thiserror::Error)]
-enum Undeliverable {
+enum DeliveryError {
     #[error(transparent)]
     NotParcel(#[from] NotParcel),
     #[error("the parcel is malformed")]

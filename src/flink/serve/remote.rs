@@ -52,7 +52,7 @@ pub(super) struct Remote {
     extension: Extension,
     began: Instant,
     state: State,
-    asked: Asked,
+    asked: CallInFlight,
     /// Whether a call has failed, so that each further one has one message.
     is_split: bool,
     /// Whether a call has broken or timed out, so that a program gets the next one without other suspects.
@@ -65,7 +65,7 @@ pub(super) struct Remote {
 }
 
 /// The call in flight.
-enum Asked {
+enum CallInFlight {
     /// This many messages, or none to learn the states; with the version of the specs.
     Messages(usize, u64),
     /// A probe after this many messages have failed for this reason.
@@ -114,7 +114,7 @@ impl Function {
 impl Remote {
     pub(super) fn new(now: Instant, batch: &Batch<'_>, endpoint: EndpointIndex, state: State) -> Self {
         let config = Arc::clone(&batch.deployment.endpoints[endpoint.0]);
-        let asked = Asked::Messages(0, 0);
+        let asked = CallInFlight::Messages(0, 0);
         Self {
             endpoint,
             extension: Recipient::of(&config).extension(batch.deployment.zone.as_ref()),
@@ -143,7 +143,7 @@ impl Remote {
         {
             return next;
         }
-        if let Asked::Pause(count, why) = &self.asked
+        if let CallInFlight::Pause(count, why) = &self.asked
             && let Some(next) = self.probe(batch, remotes, *count, why.clone())
         {
             return next;
@@ -195,7 +195,7 @@ impl Remote {
         let value_of = |name: &str| copy.get(name, &[]).filter(|value| !value.is_expired(copy.now_ms));
         let states = specs.current().map(|spec| (spec.name.as_str(), value_of(&spec.name)));
         let body = encode_request_for(recipient, &self.extension, &batch.address, states, messages.iter());
-        self.asked = Asked::Messages(messages.len(), specs.version());
+        self.asked = CallInFlight::Messages(messages.len(), specs.version());
         let kind = match messages.len() {
             0 => CallKind::Probe,
             _ if self.is_suspect => CallKind::Suspect,
@@ -219,7 +219,7 @@ impl Remote {
             own_address(remotes.witness(batch.address.function_type(), self.endpoint), batch.address.id());
         let body =
             fogfun_core::remote::request::encode_request(&witness, std::iter::empty(), std::iter::empty());
-        self.asked = Asked::Probe(count, why);
+        self.asked = CallInFlight::Probe(count, why);
         let url = self.config.url.url_for(&witness)?;
         Some(Next::Call(Call {
             number: CallNumber(0),
@@ -241,10 +241,10 @@ impl Remote {
         outcome: &CallOutcome,
     ) -> Option<Next> {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
-        let asked = std::mem::replace(&mut self.asked, Asked::Messages(0, 0));
+        let asked = std::mem::replace(&mut self.asked, CallInFlight::Messages(0, 0));
         let may_wait = !batch.is_late && self.restart_until.is_some_and(|until| now < until);
         let (count, why) = match (asked, judge(outcome, &self.config.retry)) {
-            (Asked::Messages(count, version), Ok(reply)) => {
+            (CallInFlight::Messages(count, version), Ok(reply)) => {
                 match self.apply(now, batch, function, functions, (&reply.body, count, version)) {
                     Ok(None) => return None,
                     Ok(Some(stop)) => (1, self.on_stop(batch, stop)?),
@@ -253,7 +253,7 @@ impl Remote {
             }
             // Fewer messages may be quick enough, and a program reveals a hang only to a suspect. That times
             // out only if the program may have hung before the call.
-            (Asked::Messages(count @ 1.., _), Err(Failure { kind: CallFailure::TimedOut, .. }))
+            (CallInFlight::Messages(count @ 1.., _), Err(Failure { kind: CallFailure::TimedOut, .. }))
                 if count > 1 || self.config.is_program() =>
             {
                 self.is_split = true;
@@ -261,30 +261,30 @@ impl Remote {
                 return None;
             }
             // The probe shows whether the endpoint is down, or only this message takes too long.
-            (Asked::Messages(1, _), Err(Failure { kind: CallFailure::TimedOut, text })) => {
+            (CallInFlight::Messages(1, _), Err(Failure { kind: CallFailure::TimedOut, text })) => {
                 self.is_suspect = true;
                 (1, text)
             }
-            (Asked::Messages(..), Err(failure)) if failure.kind.is_down() && may_wait => {
+            (CallInFlight::Messages(..), Err(failure)) if failure.kind.is_down() && may_wait => {
                 return Some(Next::Wait(RESTART_POLL));
             }
-            (Asked::Messages(..), Err(failure)) if failure.kind.is_down() => {
+            (CallInFlight::Messages(..), Err(failure)) if failure.kind.is_down() => {
                 return Some(Next::Unavailable(failure.text));
             }
-            (Asked::Probe(count, why) | Asked::Pause(count, why), result) => {
+            (CallInFlight::Probe(count, why) | CallInFlight::Pause(count, why), result) => {
                 let fault = Caller::Serve.fault(self.cause(), &result);
                 return match (fault, result) {
                     // After a 503 the attempts begin anew, so a message that ends its program would block
                     // forever.
                     (Fault::Endpoint, _) if may_wait => {
-                        self.asked = Asked::Pause(count, why);
+                        self.asked = CallInFlight::Pause(count, why);
                         Some(Next::Wait(RESTART_POLL))
                     }
                     (Fault::Endpoint, Err(failure)) => Some(Next::Unavailable(failure.text)),
                     _ => self.blame(now, batch, function, count, why, fault),
                 };
             }
-            (Asked::Messages(count, _), Err(failure)) => {
+            (CallInFlight::Messages(count, _), Err(failure)) => {
                 if matches!(failure.kind, CallFailure::Broken | CallFailure::Hung) {
                     self.is_suspect = true;
                     self.restart_until = Some(now + RESTART_TIME);

@@ -31,7 +31,7 @@ pub(super) struct State {
 
 /// The value of the state [`NAME`].
 #[derive(Default, Encode, Decode)]
-struct Stored {
+struct StoredValue {
     /// The time of the last write. Functions see no earlier one, whichever machine invokes them.
     #[n(0)]
     written_ms: u64,
@@ -70,7 +70,8 @@ impl State {
     }
 
     fn decode(value: Option<&StateValue>, now_ms: u64) -> Option<Self> {
-        let stored = value.map_or(Some(Stored::default()), |value| minicbor::decode(&value.value).ok())?;
+        let stored =
+            value.map_or(Some(StoredValue::default()), |value| minicbor::decode(&value.value).ok())?;
         let copy = StateCopy::whole(now_ms.max(stored.written_ms));
         let mut address = Self { copy, bytes: 0, sweep_ms: stored.sweep_ms, is_changed: false };
         address.add(&stored.entries)?;
@@ -137,7 +138,7 @@ impl State {
             self.sweep_ms = Some(due_ms);
         }
         let entries = self.copy.live().map(|(name, subkey, value)| Entry::new(name, subkey, value)).collect();
-        let stored = Stored { written_ms: now_ms, sweep_ms: self.sweep_ms, entries };
+        let stored = StoredValue { written_ms: now_ms, sweep_ms: self.sweep_ms, entries };
         let typename = TYPENAME.into();
         let value = to_cbor(&stored).into();
         let value = StateValue { typename, value, expires_at_ms: None, unknown_fields: UnknownFields::NONE };

@@ -41,7 +41,7 @@ use rustls::{ClientConfig, ServerConfig};
 use super::connection::{Connection, link_failure};
 use super::handshake::Handshake;
 use super::key::ClusterKey;
-use super::peers::{Peer, Resolved};
+use super::peers::{Peer, Resolution};
 use crate::sensors;
 
 /// The largest frame, which must hold a whole epoch with the largest effects of each worker. Memory is
@@ -58,19 +58,19 @@ pub const HANDSHAKE_TIME_MAX: Limit<Duration> =
 /// All links of this board. One thread calls [`turn`](Self::turn), drains [`poll_event`](Self::poll_event),
 /// and then calls [`send`](Self::send).
 pub struct Links {
-    own: Own,
+    own: OwnIdentity,
     /// The address at which this board has reached itself.
     own_address: Option<SocketAddr>,
     twins: Twins,
     /// The twins that were last refused, by address.
-    refused: BTreeMap<SocketAddr, clone_check::Refused>,
+    refused: BTreeMap<SocketAddr, clone_check::RefusedTwin>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     listener: TcpListener,
     bell: Arc<Bell>,
     waker: Waker,
     peers: Vec<Peer>,
-    resolved: Arc<Inbox<Resolved>>,
+    resolved: Arc<Inbox<Resolution>>,
     connections: BTreeMap<u64, Contact>,
     connections_made: u64,
     /// The established links, by board id.
@@ -88,7 +88,7 @@ pub struct Links {
 }
 
 /// What this board says about itself in its handshakes.
-struct Own {
+struct OwnIdentity {
     board: u64,
     port: u16,
     host: String,
@@ -180,7 +180,7 @@ impl Links {
         let bell = Bell::new().map_err(|error| format!("links: {error}"))?;
         let now = Instant::now();
         Ok(Self {
-            own: Own { board, port, host: sensors::host_name(), cluster: 0 },
+            own: OwnIdentity { board, port, host: sensors::host_name(), cluster: 0 },
             own_address: None,
             twins: Twins::new(clock::now(), BoardId(board), start),
             refused: BTreeMap::new(),
@@ -439,7 +439,7 @@ impl Links {
         }
         let mut resolved = VecDeque::new();
         self.resolved.take(&mut resolved);
-        for Resolved { peer: index, addresses } in resolved {
+        for Resolution { peer: index, addresses } in resolved {
             let is_new = |address: &SocketAddr| !self.is_reached(now, *address);
             let new: Vec<SocketAddr> = addresses.iter().flatten().copied().filter(is_new).collect();
             // DNS may omit a live board: Docker Swarm's does for half a minute after a network outage.
@@ -560,7 +560,7 @@ impl Links {
     }
 
     fn handshake(&self) -> Bytes {
-        let Own { port, host, cluster, .. } = &self.own;
+        let OwnIdentity { port, host, cluster, .. } = &self.own;
         Handshake::new(self.twins.introduce(clock::now()), *port, host.clone(), *cluster).encode()
     }
 

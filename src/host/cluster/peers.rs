@@ -35,7 +35,7 @@ pub(super) struct Peer {
 
 /// The result of resolving a peer's name.
 #[derive(Debug)]
-pub(super) struct Resolved {
+pub(super) struct Resolution {
     pub(super) peer: usize,
     pub(super) addresses: Result<Vec<SocketAddr>, String>,
 }
@@ -91,10 +91,10 @@ impl Peer {
     }
 
     /// Starts an attempt. The addresses arrive in `resolved`.
-    pub(super) fn resolve(&mut self, peer: usize, resolved: &Arc<Inbox<Resolved>>) {
+    pub(super) fn resolve(&mut self, peer: usize, resolved: &Arc<Inbox<Resolution>>) {
         self.is_resolving = true;
         if let Ok(address) = self.host.parse::<IpAddr>() {
-            resolved.push(Resolved { peer, addresses: Ok(vec![SocketAddr::new(address, self.port)]) });
+            resolved.push(Resolution { peer, addresses: Ok(vec![SocketAddr::new(address, self.port)]) });
             return;
         }
         let host = self.host.clone();
@@ -102,10 +102,10 @@ impl Peer {
         let inbox = Arc::clone(resolved);
         let body = move || {
             let addresses = last_addresses::resolve(&host, port);
-            inbox.push(Resolved { peer, addresses: addresses.map_err(|error| error.to_string()) });
+            inbox.push(Resolution { peer, addresses: addresses.map_err(|error| error.to_string()) });
         };
         if let Err(error) = spawn_thread("resolver", body) {
-            resolved.push(Resolved { peer, addresses: Err(format!("cannot start a thread: {error}")) });
+            resolved.push(Resolution { peer, addresses: Err(format!("cannot start a thread: {error}")) });
         }
     }
 

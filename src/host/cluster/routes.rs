@@ -39,7 +39,7 @@ pub enum HttpRoute {
 
 /// A board that has a link to this one.
 #[derive(Clone, Copy)]
-pub(super) struct Linked<'a> {
+pub(super) struct LinkedBoard<'a> {
     /// This board's end of the link.
     pub(super) from: IpAddr,
     pub(super) host: IpAddr,
@@ -52,8 +52,8 @@ impl HttpRoute {
     pub(super) fn choose(
         name: &str,
         own: SocketAddr,
-        leader: Option<(u64, Linked<'_>)>,
-        linked: &[Linked<'_>],
+        leader: Option<(u64, LinkedBoard<'_>)>,
+        linked: &[LinkedBoard<'_>],
     ) -> Self {
         if linked.iter().any(|board| board.may_need(own)) {
             return Self::Closed("another board on this machine needs the port when it is active");
@@ -71,7 +71,7 @@ impl HttpRoute {
     }
 }
 
-impl Linked<'_> {
+impl LinkedBoard<'_> {
     /// Whether this board's socket at `own` could keep the other board from listening.
     fn may_need(&self, own: SocketAddr) -> bool {
         let overlaps = |(_, other): &(String, SocketAddr)| {
@@ -97,7 +97,7 @@ mod tests {
     fn route(own: &str, host: &str, listen: Option<&str>) -> String {
         let ports = listen.map(|listen| [("a/in".to_owned(), listen.parse().unwrap())]);
         let http_ports = ports.as_ref().map(|ports| &ports[..]);
-        let leader = Linked { from: OWN.parse().unwrap(), host: host.parse().unwrap(), http_ports };
+        let leader = LinkedBoard { from: OWN.parse().unwrap(), host: host.parse().unwrap(), http_ports };
         match HttpRoute::choose("a/in", own.parse().unwrap(), Some((1, leader)), &[leader]) {
             HttpRoute::To(route) => route.to.to_string(),
             HttpRoute::NoLeader => unreachable!("there is a leader"),

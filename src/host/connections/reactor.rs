@@ -33,12 +33,12 @@ const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
 pub struct Reactor {
     sleeper: Arc<Sleeper>,
     /// At most one per connection. A closed socket is removed at the next wait.
-    sockets: RefCell<Vec<Watched>>,
+    sockets: RefCell<Vec<WatchedStream>>,
     timeout: Cell<Option<Duration>>,
     deferral: Cell<Option<Duration>>,
 }
 
-struct Watched {
+struct WatchedStream {
     stream: Weak<dyn AsFd>,
     is_readable: Cell<bool>,
 }
@@ -103,9 +103,8 @@ impl Reactor {
                 return true;
             }
             Some(_) => {}
-            None => {
-                sockets.push(Watched { stream: Rc::downgrade(stream) as _, is_readable: Cell::new(false) })
-            }
+            None => sockets
+                .push(WatchedStream { stream: Rc::downgrade(stream) as _, is_readable: Cell::new(false) }),
         }
         false
     }

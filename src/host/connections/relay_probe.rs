@@ -14,7 +14,7 @@ use crate::cluster::routes::Route;
 
 /// What the relays of a follower do at one moment.
 #[derive(PartialEq)]
-pub(crate) struct Relayed {
+pub(crate) struct RelayActivity {
     /// One route for each port whose clients they pass on.
     pub(crate) routes: Vec<Route>,
     /// The number of clients that they could not pass on.
@@ -23,7 +23,7 @@ pub(crate) struct Relayed {
 
 /// Probes until the future is dropped. After each round, `report` gets the reason why clients cannot be
 /// passed on, or `None`.
-pub(crate) async fn probe(look: impl Fn() -> Relayed, report: impl Fn(Option<String>)) -> Infallible {
+pub(crate) async fn probe(look: impl Fn() -> RelayActivity, report: impl Fn(Option<String>)) -> Infallible {
     let mut outage = Outage::default();
     loop {
         let relayed = look();
@@ -119,7 +119,7 @@ mod tests {
         let to = port.local_addr().unwrap();
         let open = TcpListener::bind((HERE, 0)).unwrap();
         let routes = [open.local_addr().unwrap(), to].map(|to| Route { term: 1, from: HERE, to });
-        let look = || Relayed { routes: routes.to_vec(), not_passed: 0 };
+        let look = || RelayActivity { routes: routes.to_vec(), not_passed: 0 };
         let (sender, reports) = smol::channel::unbounded();
         let probing = async { match probe(look, |report| sender.try_send(report).unwrap()).await {} };
         let checking = async {

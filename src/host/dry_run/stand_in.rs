@@ -13,7 +13,7 @@ use fogfun_core::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, NOT_AN_EGRESS, Opening, Outgoing, SendError,
     WorkerApi,
 };
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypeName;
 use fogfun_module::Declared;
@@ -80,10 +80,10 @@ impl ConnectorConfig for StandInConfig {
         Box::new(StandIn { config: self, connection, intake: Intake::Open, held: VecDeque::new() })
     }
 
-    fn targets(&self) -> Vec<Served> {
+    fn targets(&self) -> Vec<ServedTypes> {
         let Self::Mqtt(session) = self else { return Vec::new() };
         let Role::Ingress { subscriptions } = &session.role else { return Vec::new() };
-        subscriptions.iter().flat_map(|topic| &topic.targets).cloned().map(Served::Function).collect()
+        subscriptions.iter().flat_map(|topic| &topic.targets).cloned().map(ServedTypes::Function).collect()
     }
 }
 

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fogfun_core::admin::status::HttpServerStatus;
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_http::server::body::Partial;
 use fogfun_http::server::request::Refusal;
 use fogfun_http::server::{
@@ -300,7 +300,7 @@ impl HttpServer {
 }
 
 pub enum ResponseBody {
-    Whole(Whole),
+    Whole(FullBody),
     /// The next chunk is requested only after the socket has taken the previous one.
     Chunks(smol::stream::BoxedLocal<Bytes>),
 }

@@ -39,7 +39,7 @@ use smol::LocalExecutor;
 use smol::future::or;
 
 use self::follower::Follower;
-use self::open::{Opened, Standing, seconds};
+use self::open::{BoardResources, Standing, seconds};
 use self::reports::ReportRouter;
 use super::error::RunError;
 use super::shell::{FollowerHandover, open_signals_and_admin};
@@ -53,7 +53,7 @@ use crate::cluster::member::{LastSupport, MemberInbox, MemberThread, Names, Orde
 use crate::cluster::{outside, replace};
 use crate::connections::listener::Ports;
 use crate::connections::listener::relay::Relay;
-use crate::connections::relay_probe::{Relayed, probe};
+use crate::connections::relay_probe::{RelayActivity, probe};
 use crate::http::ingress::relay::HttpRelay;
 use crate::operator::admin;
 use crate::programs::Programs;
@@ -90,7 +90,8 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
     let _progress = StartProgress::new(&supervisor);
     last_addresses::keep_in(&start.data);
     let mut metrics = start.open_metrics();
-    let Opened { ports, store, recovered, reader, standing } = open::open(&start, &others, &supervisor)?;
+    let BoardResources { ports, store, recovered, reader, standing } =
+        open::open(&start, &others, &supervisor)?;
 
     let reload = start.reload.clone();
     // A board on the same machine needs the page's port when it is active.
@@ -328,7 +329,7 @@ impl Board {
         let look = || {
             let to_listener = if self.application.listener.is_some() { self.relay.leader() } else { None };
             let [_, not_passed] = self.relay.counts();
-            Relayed {
+            RelayActivity {
                 routes: to_listener.into_iter().chain(self.http_relay.routes()).collect(),
                 not_passed: not_passed + self.http_relay.not_passed(),
             }

@@ -48,7 +48,7 @@ struct Comparison {
 }
 
 /// The hash of each retained value, by the hash of its topic.
-type Retained = HashMap<u64, u64>;
+type RetainedHashes = HashMap<u64, u64>;
 
 impl Refresh {
     /// Returns `None` if the application has no field to repeat.
@@ -124,7 +124,7 @@ impl Comparison {
         function_type: &str,
         class: &Class,
         fields: &[&Field],
-        retained: &Retained,
+        retained: &RetainedHashes,
     ) -> Result<(), String> {
         let mut outcome = Ok(());
         let mut reader = RowReader::new(function_type, Some(class));
@@ -145,7 +145,7 @@ impl Comparison {
         outcome
     }
 
-    fn ask_of(&self, row: &Row, fields: &[&Field], retained: &Retained) -> Option<ObjectAsk> {
+    fn ask_of(&self, row: &Row, fields: &[&Field], retained: &RetainedHashes) -> Option<ObjectAsk> {
         let is_outdated = |field: &&&Field| {
             let topic = field.topic_of(&row.id).unwrap_or_default();
             let held =
@@ -176,7 +176,7 @@ impl Comparison {
 async fn read_retained(
     session: &Declared<SessionConfig>,
     fields: &[&Field],
-) -> Result<Retained, ClientError> {
+) -> Result<RetainedHashes, ClientError> {
     let client_id = format!("{}-read", session.client_id_of(fastrand::u64(..)));
     let (mut client, _) =
         Dialer::of(session).connect(Connect::of_session(session, client_id).clean()).await?;
@@ -186,7 +186,7 @@ async fn read_retained(
         Filter { filter: levels.join("/"), qos: Qos::AtMostOnce, retain_handling: RetainHandling::Always }
     };
     client.send(&[Packet::Subscribe { id: 1, filters: fields.iter().map(filter).collect() }]).await?;
-    let mut retained = Retained::new();
+    let mut retained = RetainedHashes::new();
     let mut quiet_at = Instant::now() + QUIET;
     while retained.len() < TOPICS_MAX
         && let Some(packet) = client.receive_until(quiet_at).await?

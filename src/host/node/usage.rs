@@ -63,7 +63,7 @@ struct Survey {
 }
 
 /// The number of ids by function type and state name. Without a name it is that of the whole type.
-type Stored = BTreeMap<(String, Option<String>), u64>;
+type StoredIdCounts = BTreeMap<(String, Option<String>), u64>;
 
 impl Usage {
     pub(super) fn start(
@@ -159,8 +159,8 @@ impl Survey {
 
     /// Leaves out what cannot be read, and what the module renames. An application that has moved to Flink
     /// has no states here.
-    async fn list_stored(&self) -> Stored {
-        let mut stored = Stored::new();
+    async fn list_stored(&self) -> StoredIdCounts {
+        let mut stored = StoredIdCounts::new();
         let mut after = None;
         let renames = self.application.renames();
         while let Some(AdminReply::StoredStates { states, next }) =
@@ -184,7 +184,7 @@ impl Survey {
         stored
     }
 
-    async fn find_unused(&self, stored: &Stored) -> Vec<UnusedStates> {
+    async fn find_unused(&self, stored: &StoredIdCounts) -> Vec<UnusedStates> {
         self.findings.depend_on_program.set(false);
         let mut unused = Vec::new();
         for ((function_type, _), &ids) in stored.iter().filter(|((_, name), _)| name.is_none()) {
@@ -240,7 +240,7 @@ impl Survey {
 }
 
 /// The stored states of the function type of `whole` that are not among the declared ones.
-fn undeclared(stored: &Stored, whole: &UnusedStates, declared: &[String]) -> Vec<UnusedStates> {
+fn undeclared(stored: &StoredIdCounts, whole: &UnusedStates, declared: &[String]) -> Vec<UnusedStates> {
     let mut unused = Vec::new();
     for ((function_type, name), &ids) in stored {
         if *function_type == whole.function_type && name.as_ref().is_some_and(|name| !declared.contains(name))

@@ -94,7 +94,7 @@ impl Watchdog {
     ) {
         let mut since: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let bound = u64::try_from(invocation_max.as_micros()).unwrap_or(u64::MAX);
-        let mut watched = Watched { passed: 0, checked_at: monotonic_micros(), gap_max: bound / 2 };
+        let mut watched = WatchedTime { passed: 0, checked_at: monotonic_micros(), gap_max: bound / 2 };
         while !self.is_ending.load(Ordering::SeqCst) {
             let now = watched.check(monotonic_micros());
             for worker in 0..self.turns.len() {
@@ -140,14 +140,14 @@ impl Watchdog {
 }
 
 /// The time during which the watchdog was able to run, in microseconds.
-struct Watched {
+struct WatchedTime {
     passed: u64,
     checked_at: u64,
     /// The most time that counts between two checks: twice their normal interval.
     gap_max: u64,
 }
 
-impl Watched {
+impl WatchedTime {
     /// Records a check at `now`, and returns the total watched time.
     fn check(&mut self, now: u64) -> u64 {
         self.passed += now.saturating_sub(self.checked_at).min(self.gap_max);
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_process_that_was_stopped_has_not_worked_meanwhile() {
-        let mut watched = Watched { passed: 0, checked_at: 1_000_000, gap_max: 500 };
+        let mut watched = WatchedTime { passed: 0, checked_at: 1_000_000, gap_max: 500 };
         assert_eq!(watched.check(1_000_250), 250);
         assert_eq!(watched.check(9_000_000), 750, "stopped");
         assert_eq!(watched.check(9_000_250), 1_000, "an endless loop is found all the same");

@@ -12,14 +12,14 @@ use fogfun_core::admin::{AlarmKind, EventText, Fingerprint};
 #[derive(Debug, Default)]
 pub struct Alarms {
     counts: BTreeMap<AlarmKind, u64>,
-    logged: Vec<Logged>,
+    logged: Vec<LoggedAlarm>,
     /// Set from a takeover until a broker fails. The last leader's unfinished releases are then expected, and
     /// a broker that stayed up has their records.
     expects_releases: bool,
 }
 
 #[derive(Debug)]
-struct Logged {
+struct LoggedAlarm {
     kind: AlarmKind,
     fingerprint: Fingerprint,
     text: String,
@@ -74,7 +74,7 @@ impl Alarms {
             nearest.repeats += 1;
             return false;
         }
-        self.logged.push(Logged {
+        self.logged.push(LoggedAlarm {
             kind,
             fingerprint,
             text: text.to_string(),
@@ -91,7 +91,7 @@ impl Alarms {
     }
 
     fn forget_repeats(&mut self, kinds: &[AlarmKind]) {
-        let of_outage = |logged: &&mut Logged| kinds.contains(&logged.kind);
+        let of_outage = |logged: &&mut LoggedAlarm| kinds.contains(&logged.kind);
         self.logged.iter_mut().filter(of_outage).for_each(|logged| logged.repeats = 0);
     }
 
@@ -113,7 +113,7 @@ impl Alarms {
         self.logged.retain(|logged| now < logged.due || logged.repeats > 0);
         let due = self.logged.iter_mut().filter(|logged| logged.due <= now);
         due.map(|logged| {
-            let Logged { kind, text, .. } = logged;
+            let LoggedAlarm { kind, text, .. } = logged;
             logged.due = now + INTERVAL;
             let repeats = std::mem::take(&mut logged.repeats);
             format!("{repeats} more in the last {} s: {kind}: {text}", INTERVAL.as_secs())

@@ -27,12 +27,12 @@ pub(super) struct Link {
     buffer: Vec<u8>,
     reader: ReplyReader,
     /// In the order of their numbers, so those that are in no frame yet come last.
-    calls: VecDeque<Unanswered>,
+    calls: VecDeque<UnansweredCall>,
     /// The calls that were sent and then given up, until the next frame.
     abandoned: Vec<u64>,
 }
 
-struct Unanswered {
+struct UnansweredCall {
     number: u64,
     request: Bytes,
     reply_bytes_max: usize,
@@ -58,7 +58,7 @@ impl Link {
         request: Bytes,
         reply_bytes_max: usize,
     ) {
-        self.calls.push_back(Unanswered { number, request, reply_bytes_max, unix_us: None });
+        self.calls.push_back(UnansweredCall { number, request, reply_bytes_max, unix_us: None });
     }
 
     pub(super) fn abandon(&mut self, AttemptNumber(number): AttemptNumber) {
@@ -139,14 +139,14 @@ impl Link {
         Some(frame.finish(&std::mem::take(&mut self.abandoned)).into())
     }
 
-    fn take(&mut self, number: u64) -> Option<Unanswered> {
+    fn take(&mut self, number: u64) -> Option<UnansweredCall> {
         let at = self.calls.binary_search_by_key(&number, |call| call.number).ok()?;
         self.calls.remove(at)
     }
 }
 
 /// Returns `None` unless the program owes this call a reply.
-fn position(calls: &VecDeque<Unanswered>, number: u64) -> Option<usize> {
+fn position(calls: &VecDeque<UnansweredCall>, number: u64) -> Option<usize> {
     let at = calls.binary_search_by_key(&number, |call| call.number).ok()?;
     calls[at].unix_us.is_some().then_some(at)
 }

@@ -11,7 +11,7 @@ use fogfun_core::limits::Limit;
 use fogfun_core::remote::url::{Url, UrlError};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::percent::percent_encoded;
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_process::clock::{utc, wall_ms};
 use hyper::header::{ETAG, RANGE};
 use hyper::{Method, Request, Response, StatusCode};
@@ -165,7 +165,7 @@ impl Bucket {
         range: Option<&str>,
         body: Bytes,
         now: &str,
-    ) -> Result<Request<Whole>, String> {
+    ) -> Result<Request<FullBody>, String> {
         let key = if name.is_empty() { String::new() } else { format!("/{}{name}", self.prefix) };
         let levels: Vec<String> = key.split('/').map(percent_encoded).collect();
         let Site { endpoint, region } = &*self.site.borrow();
@@ -199,7 +199,7 @@ impl Bucket {
         let uri = if query.is_empty() { path } else { format!("{path}?{query}") };
         let request = Request::builder().method(method).uri(uri);
         let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
-        request.body(Whole(Some(body))).map_err(|error| error.to_string())
+        request.body(FullBody(Some(body))).map_err(|error| error.to_string())
     }
 }
 

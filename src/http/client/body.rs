@@ -74,8 +74,8 @@ fn malformed(text: String) -> Failure {
 }
 
 enum Sink {
-    Identity(Bounded),
-    Gzip(Box<MultiGzDecoder<Bounded>>),
+    Identity(BoundedBuffer),
+    Gzip(Box<MultiGzDecoder<BoundedBuffer>>),
     Deflate(Box<Inflate>),
 }
 
@@ -85,7 +85,7 @@ impl Sink {
         let first = values.next();
         let second = values.next();
         let name = first.map_or("", |value| value.to_str().unwrap_or("?")).trim();
-        let mut into = Bounded { bytes: Vec::new(), bytes_max };
+        let mut into = BoundedBuffer { bytes: Vec::new(), bytes_max };
         match name.to_ascii_lowercase().as_str() {
             "" | "identity" if second.is_none() => {
                 into.bytes.reserve(room);
@@ -123,7 +123,7 @@ impl Sink {
 struct Inflate {
     state: Option<Decompress>,
     is_ended: bool,
-    into: Bounded,
+    into: BoundedBuffer,
 }
 
 impl Inflate {
@@ -156,12 +156,12 @@ impl Inflate {
 
 /// A buffer that refuses writes beyond its bound.
 #[derive(Debug)]
-struct Bounded {
+struct BoundedBuffer {
     bytes: Vec<u8>,
     bytes_max: usize,
 }
 
-impl Write for Bounded {
+impl Write for BoundedBuffer {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         if data.len() > self.bytes_max - self.bytes.len() {
             return Err(ErrorKind::FileTooLarge.into());

@@ -7,7 +7,7 @@ use fogfun_core::remote::url::Url;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Uri};
 
-use crate::Whole;
+use crate::FullBody;
 
 /// The headers of all requests to an endpoint, except `host` and `content-length`.
 pub struct Headers {
@@ -41,14 +41,14 @@ impl Headers {
     }
 
     /// Builds the request for `call`. `url` is the call's own or the target of a redirect.
-    pub fn request(&self, call: &Call, url: &Url) -> Result<Request<Whole>, Failure> {
+    pub fn request(&self, call: &Call, url: &Url) -> Result<Request<FullBody>, Failure> {
         let unfit = |what: &str| {
             let text = format!("`{what}` cannot be asked for over HTTP");
             Failure::new(CallFailure::Unreachable, text)
         };
         let host = url.host_header();
         let is_own = url.tls == call.url.tls && url.server == call.url.server;
-        let mut request = Request::new(Whole(Some(Bytes::clone(&call.body))));
+        let mut request = Request::new(FullBody(Some(Bytes::clone(&call.body))));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = Uri::try_from(url.path.as_str()).map_err(|_| unfit(&url.path))?;
         *request.headers_mut() = if is_own { self.own.clone() } else { self.redirected.clone() };

@@ -1,6 +1,6 @@
 //! The size of the next batch of a lane of points. A failure may halve it, and a success doubles it.
 
-use super::lanes::{Disposition, Numbered};
+use super::lanes::{Disposition, NumberedRecord};
 use super::outcome::{Cause, Outcome};
 
 pub(super) struct Batches {
@@ -13,7 +13,7 @@ impl Batches {
     pub(super) const NEW: Self = Self { points_max: POINTS_MAX, sent: 0 };
 
     /// Returns the body of the next request, which has the first of these points.
-    pub(super) fn form(&mut self, points: &mut dyn Iterator<Item = &Numbered>) -> Vec<u8> {
+    pub(super) fn form(&mut self, points: &mut dyn Iterator<Item = &NumberedRecord>) -> Vec<u8> {
         self.sent = 0;
         let mut body = Vec::new();
         for (_, point) in points.take(self.points_max) {

@@ -27,7 +27,7 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use super::batches::Batches;
 use super::config::{BodyFormat, EgressConfig};
 use super::expiry::Expiry;
-use super::lanes::{Circumstances, Deadline, Disposition, Lanes, Numbered, Removed, Turn};
+use super::lanes::{Circumstances, Deadline, Disposition, Lanes, NumberedRecord, RemovedRecords, Turn};
 use super::outcome::{Answered, Cause, Failure, Outcome};
 use super::pace::Pace;
 use super::point_times::PointTimes;
@@ -181,7 +181,7 @@ impl Egress {
     }
 
     /// Deletes records that have left their lanes, and answers the questions among them.
-    fn delete(&mut self, records: &[Numbered], end: End<'_>) {
+    fn delete(&mut self, records: &[NumberedRecord], end: End<'_>) {
         for (number, record) in records {
             self.questions.finish(*number, record, end);
             self.outbox.delete([(HTTP_OUTBOX, *number)]);
@@ -194,7 +194,7 @@ impl Egress {
     /// Makes dead letters of deleted records, unless they are questions.
     fn dead_letter(
         &mut self,
-        records: Vec<Numbered>,
+        records: Vec<NumberedRecord>,
         kind: DeadLetterKind,
         text: &str,
         worker: &mut dyn WorkerApi,
@@ -210,12 +210,12 @@ impl Egress {
     /// Ends records that no answer of the server has finished. `what` says what has happened to one.
     fn give_up(
         &mut self,
-        removed: Vec<Removed>,
+        removed: Vec<RemovedRecords>,
         kind: DeadLetterKind,
         what: fn(&Record) -> &'static str,
         worker: &mut dyn WorkerApi,
     ) {
-        for Removed { sender, records, failure } in removed {
+        for RemovedRecords { sender, records, failure } in removed {
             for record in records {
                 let text = with_failure(what(&record.1), failure.as_ref());
                 self.delete(std::slice::from_ref(&record), End::GivenUp(&text));
@@ -499,7 +499,7 @@ impl Connector for Egress {
 
     fn drop_unsent(&mut self, _: Instant) -> u64 {
         let mut count = 0;
-        for Removed { records, .. } in self.lanes.remove(self.now, &mut |_, _| true) {
+        for RemovedRecords { records, .. } in self.lanes.remove(self.now, &mut |_, _| true) {
             self.delete(&records, End::GivenUp("the operator has dropped it"));
             count += records.len() as u64;
         }

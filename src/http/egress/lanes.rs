@@ -60,11 +60,11 @@ pub(super) struct Lanes {
 }
 
 /// A committed record, with the number in its key.
-pub(super) type Numbered = (u64, Box<Record>);
+pub(super) type NumberedRecord = (u64, Box<Record>);
 
 #[derive(Debug, Default)]
 struct Lane {
-    records: VecDeque<Numbered>,
+    records: VecDeque<NumberedRecord>,
     streak: Option<Box<FailureStreak>>,
     has_succeeded: bool,
     /// Set by a 403 or 404: the egress's settings are right if the server takes more requests than this.
@@ -76,7 +76,7 @@ impl Lane {
         self.streak.as_ref().map(|streak| &streak.last.text)
     }
 
-    fn extract(&mut self, chosen: &mut dyn FnMut(&Numbered) -> bool) -> Vec<Numbered> {
+    fn extract(&mut self, chosen: &mut dyn FnMut(&NumberedRecord) -> bool) -> Vec<NumberedRecord> {
         let mut records = Vec::from(std::mem::take(&mut self.records));
         let extracted = records.extract_if(.., |record| chosen(record)).collect();
         self.records = records.into();
@@ -85,9 +85,9 @@ impl Lane {
 }
 
 /// Records that have left their lane without an answer.
-pub(super) struct Removed {
+pub(super) struct RemovedRecords {
     pub(super) sender: Sender,
-    pub(super) records: Vec<Numbered>,
+    pub(super) records: Vec<NumberedRecord>,
     /// What has last kept them from leaving.
     pub(super) failure: Option<String>,
 }
@@ -241,7 +241,7 @@ impl Lanes {
     }
 
     /// Removes the first record of a lane without a request.
-    pub(super) fn skip(&mut self, Turn { sender, .. }: Turn) -> Removed {
+    pub(super) fn skip(&mut self, Turn { sender, .. }: Turn) -> RemovedRecords {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("a turn has a lane") };
         let failure = self.unreachable.as_ref().or(lane.last_failure()).cloned();
         let records: Vec<_> = lane.records.drain(..1).collect();
@@ -249,7 +249,7 @@ impl Lanes {
         if self.lanes.is_empty() {
             self.unreachable = None;
         }
-        Removed { sender, records, failure }
+        RemovedRecords { sender, records, failure }
     }
 
     pub(super) fn park(&mut self, turn: Turn) {
@@ -318,7 +318,12 @@ impl Lanes {
     }
 
     /// Ends a request. Returns the records that it has finished.
-    pub(super) fn end(&mut self, now: Instant, request: u64, disposition: &Disposition) -> Vec<Numbered> {
+    pub(super) fn end(
+        &mut self,
+        now: Instant,
+        request: u64,
+        disposition: &Disposition,
+    ) -> Vec<NumberedRecord> {
         let Some(attempt) = self.in_flight.remove(&request) else {
             unreachable!("the caller has its sender")
         };
@@ -380,8 +385,8 @@ impl Lanes {
     pub(super) fn remove(
         &mut self,
         now: Instant,
-        chosen: &mut dyn FnMut(&Sender, &Numbered) -> bool,
-    ) -> Vec<Removed> {
+        chosen: &mut dyn FnMut(&Sender, &NumberedRecord) -> bool,
+    ) -> Vec<RemovedRecords> {
         let mut all = Vec::new();
         let mut restarted = BTreeSet::new();
         for (sender, lane) in &mut self.lanes {
@@ -392,7 +397,7 @@ impl Lanes {
                 restarted.insert(sender.clone());
             }
             let failure = self.pace.asked_pause(now).or(self.unreachable.as_ref()).or(lane.last_failure());
-            all.push(Removed { sender: sender.clone(), records, failure: failure.cloned() });
+            all.push(RemovedRecords { sender: sender.clone(), records, failure: failure.cloned() });
         }
         self.ready.retain(|sender| !restarted.contains(sender));
         self.ready_again.retain(|sender| !restarted.contains(sender));
@@ -411,7 +416,7 @@ impl Lanes {
     }
 
     /// Continues a lane that has lost these records, and is in none of the three places.
-    fn go_on(&mut self, sender: Sender, removed: &[Numbered]) {
+    fn go_on(&mut self, sender: Sender, removed: &[NumberedRecord]) {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("the sender has a lane") };
         self.failing -= usize::from(lane.streak.take().is_some());
         for (_, record) in removed {
@@ -482,11 +487,11 @@ impl Lanes {
         self.pace.next_start()
     }
 
-    pub(super) fn records_of(&self, sender: &Sender) -> &VecDeque<Numbered> {
+    pub(super) fn records_of(&self, sender: &Sender) -> &VecDeque<NumberedRecord> {
         &self.lanes[sender].records
     }
 
-    pub(super) fn all_records(&self) -> impl Iterator<Item = &VecDeque<Numbered>> {
+    pub(super) fn all_records(&self) -> impl Iterator<Item = &VecDeque<NumberedRecord>> {
         self.lanes.values().map(|lane| &lane.records)
     }
 

@@ -23,8 +23,8 @@ use hyper::{Method, Response, Uri};
 
 use super::config::{BodyFormat, EgressConfig};
 use super::outcome::is_login;
-use super::template::{FillError, Filling, Template};
-use crate::Whole;
+use super::template::{FillError, PlaceholderValues, Template};
+use crate::FullBody;
 use crate::client::location;
 
 /// The parcel with one attempt. Unless it is abandoned, the shell answers it with one `Answered`.
@@ -87,7 +87,7 @@ impl Request {
     pub fn fill(&self, config: &EgressConfig, files: &[Secret]) -> Result<Filled, UnfitRecord> {
         let is_used = |name: &str| config.templates().flat_map(Template::names).any(|used| used == name);
         let key = self.key.as_deref();
-        let filling = Filling {
+        let filling = PlaceholderValues {
             caller: self.caller.as_ref(),
             value: &self.body,
             key: key.unwrap_or_default(),
@@ -128,8 +128,8 @@ impl Request {
 }
 
 impl Filled {
-    pub fn request(&self) -> Result<hyper::Request<Whole>, InvalidUri> {
-        let mut request = hyper::Request::new(Whole(self.body.clone()));
+    pub fn request(&self) -> Result<hyper::Request<FullBody>, InvalidUri> {
+        let mut request = hyper::Request::new(FullBody(self.body.clone()));
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = Uri::try_from(self.url.path.as_str())?;
         *request.headers_mut() = self.headers.clone();

@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::batches::Batches;
-use super::lanes::{Disposition, Numbered, REFUSALS_MAX};
+use super::lanes::{Disposition, NumberedRecord, REFUSALS_MAX};
 use super::outcome::{Cause, Failure, Outcome};
 
 pub(super) struct Search {
@@ -57,7 +57,7 @@ impl Search {
     }
 
     /// Returns the body of the next request.
-    pub(super) fn form(&mut self, suspects: &VecDeque<Numbered>) -> Vec<u8> {
+    pub(super) fn form(&mut self, suspects: &VecDeque<NumberedRecord>) -> Vec<u8> {
         if self.refusal.is_some() {
             let newest = if self.refuses_all() { suspects.back() } else { None };
             return self.batches.form(&mut newest.into_iter());

@@ -41,7 +41,7 @@ enum Part {
 }
 
 /// What the placeholders stand for in one request.
-pub(super) struct Filling<'a> {
+pub(super) struct PlaceholderValues<'a> {
     pub(super) caller: Option<&'a Address>,
     pub(super) value: &'a [u8],
     pub(super) key: &'a str,
@@ -49,7 +49,7 @@ pub(super) struct Filling<'a> {
     pub(super) parameters: &'a [Parameter],
 }
 
-impl<'a> Filling<'a> {
+impl<'a> PlaceholderValues<'a> {
     fn parameter(&self, name: &str) -> Result<&'a Parameter, FillError> {
         let found = self.parameters.iter().find(|parameter| parameter.name == name);
         found.ok_or_else(|| FillError::NoParameter(name.to_owned()))
@@ -97,7 +97,7 @@ impl UrlTemplate {
         &self.path
     }
 
-    pub(super) fn fill(&self, filling: &Filling<'_>) -> Result<Url, FillError> {
+    pub(super) fn fill(&self, filling: &PlaceholderValues<'_>) -> Result<Url, FillError> {
         let mut path = String::new();
         for part in &self.path.0 {
             let is_in_query = path.contains('?');
@@ -190,7 +190,10 @@ impl Template {
     }
 
     /// Returns the value of a header, unless it is left out. The error is a sentence without its subject.
-    pub(super) fn fill_header(&self, filling: &Filling<'_>) -> Result<Option<HeaderValue>, FillError> {
+    pub(super) fn fill_header(
+        &self,
+        filling: &PlaceholderValues<'_>,
+    ) -> Result<Option<HeaderValue>, FillError> {
         for name in self.names() {
             if !filling.parameter(name)?.is_secret {
                 return Err(FillError::NoSecret(name.to_owned()));
@@ -233,7 +236,7 @@ impl Part {
     }
 
     /// Returns `None` for a parameter without a value.
-    fn fill<'a>(&'a self, filling: &Filling<'a>) -> Result<Option<&'a [u8]>, FillError> {
+    fn fill<'a>(&'a self, filling: &PlaceholderValues<'a>) -> Result<Option<&'a [u8]>, FillError> {
         let caller = filling.caller.ok_or(FillError::NoCaller);
         Ok(Some(match self {
             Self::Text(text) => text.as_bytes(),
@@ -344,12 +347,12 @@ mod tests {
 
     use super::*;
 
-    fn with_filling<T>(id: &str, value: &str, fill: impl FnOnce(&Filling<'_>) -> T) -> T {
+    fn with_filling<T>(id: &str, value: &str, fill: impl FnOnce(&PlaceholderValues<'_>) -> T) -> T {
         let caller = Address::new(TypeName::from_static("home/door"), id).unwrap();
         let files = [Secret("1:a/b&c".to_owned())];
         let request = HttpRequest::default().with("own", value).with("none", ()).with_secret("token", value);
         let parameters = &request.parameters();
-        fill(&Filling {
+        fill(&PlaceholderValues {
             caller: Some(&caller),
             value: value.as_bytes(),
             key: "k-1",
@@ -386,7 +389,7 @@ mod tests {
         assert_eq!(url("http://h/all?after={none}", "a", "").unwrap(), "http://h/all");
         assert_eq!(header("W/{none}", "a").unwrap_err(), "`none` fills a header, so pass it as a secret");
         let parameters = &HttpRequest::default().with_secret("tag", ()).parameters();
-        let filling = Filling { caller: None, value: b"", key: "", files: &[], parameters };
+        let filling = PlaceholderValues { caller: None, value: b"", key: "", files: &[], parameters };
         assert_eq!(Template::parse("W/{tag}", &mut |_| 0).unwrap().fill_header(&filling).unwrap(), None);
     }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, SizeLimits};
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 use fogfun_document::declared::Declared;
 use fogfun_document::error::Report;
@@ -99,7 +99,7 @@ fn path(node: &Yaml, report: &mut Report) -> Option<String> {
     Some(text.trim_end_matches('/').to_owned())
 }
 
-fn targets(node: &Yaml, report: &mut Report) -> Vec<Served> {
+fn targets(node: &Yaml, report: &mut Report) -> Vec<ServedTypes> {
     let nodes = fields::items(node, report).unwrap_or_default();
     if nodes.is_empty() {
         let help = "without `targets` every function can be addressed".to_owned();

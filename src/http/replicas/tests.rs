@@ -8,8 +8,8 @@ use fogfun_core::value::credentials::Secret;
 use hyper::{Response, StatusCode};
 
 use super::Credentials;
-use super::wire::{self, Asked, CALL_KINDS, FAILURES};
-use crate::Whole;
+use super::wire::{self, CALL_KINDS, FAILURES, ReplicaRequest};
+use crate::FullBody;
 use crate::server::answer;
 
 fn reply(body: &'static [u8]) -> CallOutcome {
@@ -30,7 +30,7 @@ fn url() -> Url {
     Url::parse("http://replica:8000/").unwrap()
 }
 
-fn received(response: Response<Whole>) -> CallOutcome {
+fn received(response: Response<FullBody>) -> CallOutcome {
     wire::read_response(&response.map(|body| body.0.unwrap_or_default()))
 }
 
@@ -45,7 +45,7 @@ fn a_call_and_each_outcome_cross_the_wire_unchanged() {
         let request = wire::request(&own, &call.url, Some(&call)).unwrap();
         assert_eq!(
             wire::read_request(&own, &request).unwrap(),
-            Asked::Call { endpoint, kind, reply_bytes_max }
+            ReplicaRequest::Call { endpoint, kind, reply_bytes_max }
         );
     }
     let failures = FAILURES.iter().map(|&(_, failure)| CallOutcome::Failed { failure, text: "why".into() });
@@ -59,7 +59,7 @@ fn a_replica_refuses_another_secret_another_version_and_a_web_page() {
     let own = credentials(1, Some("open"));
     let probe = |of: &Credentials| wire::request(of, &url(), None).unwrap();
     let status = |request| wire::read_request(&own, &request).map_err(|refusal| refusal.status.as_u16());
-    assert_eq!(status(probe(&own)), Ok(Asked::Probe));
+    assert_eq!(status(probe(&own)), Ok(ReplicaRequest::Probe));
     assert_eq!(status(probe(&credentials(1, None))), Err(401));
     assert_eq!(status(probe(&credentials(2, Some("shut")))), Err(401));
     assert_eq!(status(probe(&credentials(2, Some("open")))), Err(503));

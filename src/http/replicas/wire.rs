@@ -22,12 +22,16 @@ use hyper::header::{HOST, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 
 use super::Credentials;
-use crate::Whole;
+use crate::FullBody;
 use crate::server::answer;
 use crate::server::request::Refusal;
 
 /// Builds the request for a call, or without one a probe. `url` is the one that the user has named.
-pub fn request(credentials: &Credentials, url: &Url, call: Option<&Call>) -> Result<Request<Whole>, Failure> {
+pub fn request(
+    credentials: &Credentials,
+    url: &Url,
+    call: Option<&Call>,
+) -> Result<Request<FullBody>, Failure> {
     let mut request =
         Request::get(&url.path).header(HOST, url.host_header()).header(VERSION, credentials.version);
     if let Some(secret) = &credentials.secret {
@@ -42,19 +46,19 @@ pub fn request(credentials: &Credentials, url: &Url, call: Option<&Call>) -> Res
             request = request.header(REPLY_BYTES, bytes);
         }
     }
-    let body = Whole(call.map(|call| call.body.clone()));
+    let body = FullBody(call.map(|call| call.body.clone()));
     request.body(body).map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))
 }
 
 /// What a node asks of a replica.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ReplicaRequest {
     Probe,
     Call { endpoint: EndpointIndex, kind: CallKind, reply_bytes_max: Option<usize> },
 }
 
 /// Reads the head of a request. Only a node with the replica's own credentials gets through.
-pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Result<Asked, Refusal> {
+pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Result<ReplicaRequest, Refusal> {
     let headers = request.headers();
     // A page can send the header `fogfun-version` after DNS rebinding, but not without one of these.
     if headers.contains_key("origin") || headers.contains_key("sec-fetch-site") {
@@ -71,27 +75,27 @@ pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Resul
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, OTHER_VERSION));
     }
     if request.method() == Method::GET {
-        return Ok(Asked::Probe);
+        return Ok(ReplicaRequest::Probe);
     }
     let endpoint = number(headers, ENDPOINT).map(EndpointIndex);
     let kind = text(headers, CALL_KIND).and_then(|name| named(&CALL_KINDS, name));
     let (Some(endpoint), Some(kind)) = (endpoint, kind) else {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, NOT_A_NODE));
     };
-    Ok(Asked::Call { endpoint, kind, reply_bytes_max: number(headers, REPLY_BYTES) })
+    Ok(ReplicaRequest::Call { endpoint, kind, reply_bytes_max: number(headers, REPLY_BYTES) })
 }
 
 /// The response of a replica whose programs serve.
-pub fn probe_response() -> Response<Whole> {
+pub fn probe_response() -> Response<FullBody> {
     let mut response = answer::text(StatusCode::OK, "the replica serves");
     response.headers_mut().insert(OUTCOME, StatusCode::OK.as_u16().into());
     response
 }
 
-pub fn response(outcome: CallOutcome) -> Response<Whole> {
+pub fn response(outcome: CallOutcome) -> Response<FullBody> {
     match outcome {
         CallOutcome::Answered { status, content_type, body, unix_us } => {
-            let mut response = Response::new(Whole(Some(body)));
+            let mut response = Response::new(FullBody(Some(body)));
             let headers = response.headers_mut();
             headers.insert(OUTCOME, status.into());
             if let Some(content_type) = content_type.and_then(|text| text.try_into().ok()) {
@@ -103,7 +107,7 @@ pub fn response(outcome: CallOutcome) -> Response<Whole> {
             response
         }
         CallOutcome::Failed { failure, text } => {
-            let mut response = Response::new(Whole(Some(text.into())));
+            let mut response = Response::new(FullBody(Some(text.into())));
             response.headers_mut().insert(OUTCOME, HeaderValue::from_static(name_of(&FAILURES, failure)));
             response
         }

@@ -8,11 +8,11 @@ use hyper::header::{ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Response, StatusCode};
 
 use super::request::{JSON, Refusal, TYPE_HEADER};
-use crate::Whole;
+use crate::FullBody;
 use crate::config::Dialect;
 
 /// The response for a committed record without a reply. `wait` is the time granted for a reply.
-pub fn accepted(dialect: Dialect, wait: Option<Duration>) -> Response<Whole> {
+pub fn accepted(dialect: Dialect, wait: Option<Duration>) -> Response<FullBody> {
     match dialect {
         Dialect::Fogfun => applied(json(StatusCode::ACCEPTED, "accepted"), wait),
         Dialect::Playground => whole(StatusCode::OK, None, Bytes::new()),
@@ -20,12 +20,12 @@ pub fn accepted(dialect: Dialect, wait: Option<Duration>) -> Response<Whole> {
 }
 
 /// The response for a record whose idempotency key was seen before.
-pub fn repeated() -> Response<Whole> {
+pub fn repeated() -> Response<FullBody> {
     json(StatusCode::ACCEPTED, "repeated")
 }
 
 /// The response with a function's committed reply.
-pub fn replied(value: &TypedValue, wait: Option<Duration>) -> Response<Whole> {
+pub fn replied(value: &TypedValue, wait: Option<Duration>) -> Response<FullBody> {
     let (content_type, body) = body_of(value);
     let status = if value.value.is_none() { StatusCode::NO_CONTENT } else { StatusCode::OK };
     let mut response = whole(status, content_type, body);
@@ -37,7 +37,7 @@ pub fn replied(value: &TypedValue, wait: Option<Duration>) -> Response<Whole> {
 }
 
 /// The response to a refused request. `methods` are those that the port allows.
-pub fn refused(refusal: &Refusal, methods: &'static str) -> Response<Whole> {
+pub fn refused(refusal: &Refusal, methods: &'static str) -> Response<FullBody> {
     let mut response = text(refusal.status, &refusal.text);
     let extra = match refusal.status {
         StatusCode::METHOD_NOT_ALLOWED => Some((ALLOW, HeaderValue::from_static(methods))),
@@ -57,12 +57,12 @@ pub fn unavailable(text: &str) -> String {
     )
 }
 
-pub fn fetched(payload: String) -> Response<Whole> {
+pub fn fetched(payload: String) -> Response<FullBody> {
     whole(StatusCode::OK, Some(PLAIN_TEXT), payload.into())
 }
 
 /// A response with one line of plain text.
-pub fn text(status: StatusCode, text: &str) -> Response<Whole> {
+pub fn text(status: StatusCode, text: &str) -> Response<FullBody> {
     whole(status, Some(PLAIN_TEXT), format!("{text}\n").into())
 }
 
@@ -84,19 +84,19 @@ fn is_json(bytes: &[u8]) -> bool {
         && serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_ok()
 }
 
-fn json(status: StatusCode, word: &str) -> Response<Whole> {
+fn json(status: StatusCode, word: &str) -> Response<FullBody> {
     whole(status, Some(JSON), format!("{{\"status\":\"{word}\"}}\n").into())
 }
 
-fn applied(mut response: Response<Whole>, wait: Option<Duration>) -> Response<Whole> {
+fn applied(mut response: Response<FullBody>, wait: Option<Duration>) -> Response<FullBody> {
     let applied = wait.and_then(|wait| HeaderValue::try_from(format!("wait={}", wait.as_secs())).ok());
     let name = HeaderName::from_static("preference-applied");
     response.headers_mut().extend(applied.map(|applied| (name, applied)));
     response
 }
 
-pub fn whole(status: StatusCode, content_type: Option<&'static str>, body: Bytes) -> Response<Whole> {
-    let mut response = Response::new(Whole((!body.is_empty()).then_some(body)));
+pub fn whole(status: StatusCode, content_type: Option<&'static str>, body: Bytes) -> Response<FullBody> {
+    let mut response = Response::new(FullBody((!body.is_empty()).then_some(body)));
     *response.status_mut() = status;
     let content_type = content_type.map(|name| (CONTENT_TYPE, HeaderValue::from_static(name)));
     response.headers_mut().extend(content_type);

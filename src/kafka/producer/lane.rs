@@ -43,7 +43,7 @@ pub(super) struct Lane {
     /// Replaces the egress's bound on the size of a batch, after the broker has refused one.
     bytes_max: Option<usize>,
     /// What must be read before anything else is sent.
-    between: Option<Between>,
+    between: Option<OffsetGap>,
     doubt: Option<Doubt>,
     /// Since when a quota refuses each attempt to read back.
     refused_since: Option<Instant>,
@@ -53,7 +53,7 @@ pub(super) struct Lane {
 type Doubt = usize;
 
 /// The offsets between the end of a read back and the delivered repeat of a batch.
-struct Between {
+struct OffsetGap {
     offsets: Range<i64>,
     stamp: Stamp,
     count: usize,
@@ -227,7 +227,7 @@ impl Lane {
     /// Looks for the batch in fetched ones. `end` is the partition's end. Returns the delivered records.
     pub(super) fn read_back(&mut self, now: Instant, mut fetched: Bytes, end: i64) -> Vec<Record> {
         self.refused_since = None;
-        if let Some(Between { mut offsets, stamp, count }) = self.between.take() {
+        if let Some(OffsetGap { mut offsets, stamp, count }) = self.between.take() {
             while let Ok(Some(found)) = batch::Batch::take(&mut fetched)
                 && found.stamp != stamp
             {
@@ -293,7 +293,7 @@ impl Lane {
             return Vec::new();
         };
         let from = read_to.filter(|from| attempts > 1 && offset > *from && !is_doubted);
-        self.between = from.map(|from| Between { offsets: from..offset, stamp, count: records.len() });
+        self.between = from.map(|from| OffsetGap { offsets: from..offset, stamp, count: records.len() });
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         // Kafka's sequence numbers continue at 0 after the largest.
         self.following = Some(Stamp { sequence: stamp.sequence.wrapping_add(count) & i32::MAX, ..stamp });

@@ -1,6 +1,6 @@
 //! What keeps the documents of a module from running on Flink.
 
-use fogfun_core::remote::config::{OnFailure, Served};
+use fogfun_core::remote::config::{OnFailure, ServedTypes};
 use fogfun_schedule::SchedulesConfig;
 
 use crate::Specification;
@@ -20,8 +20,8 @@ impl Specification {
         }
         for endpoint in self.endpoints.iter().filter(|endpoint| endpoint.on_failure == OnFailure::Block) {
             let name = match &endpoint.functions {
-                Served::Function(name) => name.to_string(),
-                Served::Namespace(name) => format!("{name}/*"),
+                ServedTypes::Function(name) => name.to_string(),
+                ServedTypes::Namespace(name) => format!("{name}/*"),
             };
             incompatibilities.push(format!(
                 "the endpoint of {name} has `onFailure: block`, which would stop the whole job"

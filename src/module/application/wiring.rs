@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::Rename;
 use fogfun_core::compute::helper::Provider;
-use fogfun_core::connector::{ConnectorConfig, Leftover, MessageId, Retired, Stored};
+use fogfun_core::connector::{ConnectorConfig, Leftover, MessageId, Retired, StoredEntries};
 use fogfun_core::function::StatefulFunction;
 use fogfun_core::function::router::Router;
 use fogfun_core::remote::call::EndpointIndex;
@@ -75,7 +75,7 @@ impl Wiring for Application {
         Some((record.topic.into(), record.payload.to_vec()))
     }
 
-    fn retire(&self, name: &str, stored: Stored, identity: u64) -> Retired {
+    fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> Retired {
         protocols::retire(Leftover { name, stored, identity, module: &self.connectors() })
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fogfun_core::limits::{BATCH_INVOCATIONS_MAX, ENDPOINT_HEADERS_MAX};
 use fogfun_core::remote::config::{
-    BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, Served, UrlTemplate,
+    BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, UrlTemplate,
 };
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::Secret;
@@ -114,7 +114,7 @@ fn without_ignored(spec: &Yaml, version: Version) -> Yaml {
     spec
 }
 
-fn url(node: &Yaml, functions: Option<&Served>, report: &mut Report) -> Option<UrlTemplate> {
+fn url(node: &Yaml, functions: Option<&ServedTypes>, report: &mut Report) -> Option<UrlTemplate> {
     let text = fields::text(node, report)?;
     let help =
         "for example `http://functions:8000/statefun`; `{function.name}` stands for the function's name";
@@ -122,7 +122,7 @@ fn url(node: &Yaml, functions: Option<&Served>, report: &mut Report) -> Option<U
         report.add(node.place, format!("`{text}` is not a valid endpoint URL: {message}"), help.to_owned())
     };
     let template = UrlTemplate::parse(text).map_err(add_error).ok()?;
-    if let Some(Served::Function(function_type)) = functions
+    if let Some(ServedTypes::Function(function_type)) = functions
         && template.url(function_type).is_none()
     {
         let message = format!("the name of `{function_type}` is not valid in the URL `{text}`");

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use fogfun_core::admin::Rename;
 use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::connector::{BrokerAddress, ConnectorConfig, ConnectorRole};
-use fogfun_core::remote::config::{EndpointConfig, Served};
+use fogfun_core::remote::config::{EndpointConfig, ServedTypes};
 use fogfun_core::state::key::Direction;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::CertificateUse;
@@ -278,7 +278,7 @@ impl Specification {
     pub fn target_functions(&self) -> Vec<TypeName> {
         let mut functions = Vec::new();
         for (target, _) in self.targets() {
-            if let Served::Function(function) = target
+            if let ServedTypes::Function(function) = target
                 && !functions.contains(&function)
             {
                 functions.push(function);
@@ -288,12 +288,12 @@ impl Specification {
     }
 
     /// Returns the `targets` of all ingresses.
-    pub(super) fn targets(&self) -> Vec<(Served, Span)> {
+    pub(super) fn targets(&self) -> Vec<(ServedTypes, Span)> {
         let mut targets = Vec::new();
         for session in self.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             for (subscription, topic) in subscriptions.iter().zip(session.spec.items_of("topics")) {
-                let named = subscription.targets.iter().cloned().map(Served::Function);
+                let named = subscription.targets.iter().cloned().map(ServedTypes::Function);
                 targets.extend(named.zip(topic.items_of("targets").iter().map(|node| node.place)));
             }
         }

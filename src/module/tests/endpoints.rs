@@ -1,7 +1,7 @@
 //! Tests the settings of endpoints and HTTP ports, and the translation of Stateful Functions modules.
 
 use fogfun_core::remote::config::{
-    BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, Served, Transport, UrlTemplate,
+    BatchLimits, DOWN_STATUSES, EndpointConfig, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate,
 };
 use fogfun_core::wiring::Wiring;
 use fogfun_http::config::{Dialect, HttpConfig, HttpIngress, HttpRole, PLAYGROUND_EGRESS, Targets};
@@ -57,7 +57,7 @@ fn every_field_of_an_endpoint_means_what_it_says() {
         .unwrap_or_else(|errors| panic!("{errors}"));
     let expected = EndpointConfig {
         sets_payload: true,
-        functions: Served::Namespace("example".into()),
+        functions: ServedTypes::Namespace("example".into()),
         url: UrlTemplate::parse("https://functions:8000/{function.name}").unwrap(),
         batch: BatchLimits { invocations_max: 7, bytes_max: 8000 },
         transport: Transport {
@@ -116,7 +116,7 @@ const LEAST: &str =
 fn what_an_endpoint_does_not_say_has_statefuns_default() {
     let seconds = Duration::from_secs;
     let least = endpoint(LEAST);
-    assert_eq!(least.functions, Served::Function(TypeName::from_static("a/b")));
+    assert_eq!(least.functions, ServedTypes::Function(TypeName::from_static("a/b")));
     assert_eq!(least.batch.invocations_max, 1000);
     assert_eq!((least.transport.call, least.transport.connect), (seconds(120), seconds(20)));
     assert_eq!((least.transport.read, least.transport.write), (None, None));
@@ -305,8 +305,8 @@ spec: {id: example/all, port: 8091}
             dialect: Dialect::Fogfun,
             path: "/records".into(),
             targets: Targets::Listed(vec![
-                Served::Function(TypeName::from_static("example/order")),
-                Served::Namespace("other".into()),
+                ServedTypes::Function(TypeName::from_static("example/order")),
+                ServedTypes::Namespace("other".into()),
             ]),
             function_methods: Vec::new(),
             origins: vec!["https://panel.example".into(), "http://panel.local:3000".into()],

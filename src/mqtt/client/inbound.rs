@@ -37,7 +37,7 @@ use crate::config::Qos;
 /// The handshakes of the records that the broker sends to the session.
 #[derive(Debug)]
 pub(super) struct Inbound {
-    pub(super) window: Window<Accepted>,
+    pub(super) window: Window<AcceptedPublish>,
     by_packet: BTreeMap<u16, u64>,
     /// QoS 1: accepted and not yet acknowledged.
     once: BTreeMap<u16, Once>,
@@ -61,7 +61,7 @@ pub(super) struct Inbound {
 
 /// A PUBLISH with QoS 2, accepted and not yet finished.
 #[derive(Debug, Default)]
-pub(super) struct Accepted {
+pub(super) struct AcceptedPublish {
     packet_id: u16,
     content: Content,
     /// The last connection on which the PUBLISH arrived.
@@ -88,7 +88,7 @@ pub(super) enum DuplicateCheck {
 
 /// How a QoS 2 PUBLISH relates to earlier records with its packet id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Known {
+enum PacketIdMatch {
     /// The packet id is not in use.
     Nothing,
     /// A repeat of this accepted entry.
@@ -130,7 +130,7 @@ impl Inbound {
                 let packet_id = value.packet_id;
                 let content = Content { hash: value.hash, message_id: value.message_id(0) };
                 by_packet.insert(packet_id, number);
-                stored.insert(number, Accepted { packet_id, content, ..Accepted::default() });
+                stored.insert(number, AcceptedPublish { packet_id, content, ..AcceptedPublish::default() });
             }
         }
         if recovered.session.reuses_ids {
@@ -184,8 +184,8 @@ impl Inbound {
             return self.judge_once(publish, content, wire);
         }
         match self.known(publish, content, wire.connection) {
-            Known::Nothing => return DuplicateCheck::New,
-            Known::Other(number) => {
+            PacketIdMatch::Nothing => return DuplicateCheck::New,
+            PacketIdMatch::Other(number) => {
                 if self.window.entry(number).is_some_and(|entry| entry.state == State::Open) {
                     wire.event(
                         AlarmKind::PacketIdReused,
@@ -198,12 +198,12 @@ impl Inbound {
                 self.finish(now, number);
                 return DuplicateCheck::New;
             }
-            Known::FinishedRecords => {
+            PacketIdMatch::FinishedRecords => {
                 log_redelivery(publish, wire);
                 wire.send(&Packet::PubRec { id: publish.id, reason: 0 });
             }
-            Known::Accepted(number) => self.on_duplicate(number, publish, wire),
-            Known::Released(number) => {
+            PacketIdMatch::Accepted(number) => self.on_duplicate(number, publish, wire),
+            PacketIdMatch::Released(number) => {
                 self.on_duplicate(number, publish, wire);
                 self.duplicates_filtered += 1;
                 self.unproven.retain(|(unproven, _)| *unproven != number);
@@ -237,22 +237,27 @@ impl Inbound {
     /// A broker normally marks a resend with DUP. After restoring a save, however, it resends the queued
     /// records without DUP, and soon reuses their ids for new records. So while the broker is catching up, a
     /// record with the same id and content counts as a repeat.
-    fn known(&self, publish: &Publish, content: Content, connection: Option<ConnectionNumber>) -> Known {
+    fn known(
+        &self,
+        publish: &Publish,
+        content: Content,
+        connection: Option<ConnectionNumber>,
+    ) -> PacketIdMatch {
         let is_again = publish.dup || self.catching_up.is_some();
         let found =
             self.by_packet.get(&publish.id).and_then(|number| Some((*number, self.window.entry(*number)?)));
         match found {
             None if self.catching_up.is_some() && self.finished.holds(publish.id, content) => {
-                Known::FinishedRecords
+                PacketIdMatch::FinishedRecords
             }
-            None => Known::Nothing,
-            Some((number, entry)) if !content.may_repeat(entry.of.content) => Known::Other(number),
+            None => PacketIdMatch::Nothing,
+            Some((number, entry)) if !content.may_repeat(entry.of.content) => PacketIdMatch::Other(number),
             Some((number, entry)) => match entry.state {
-                State::Open if is_again || entry.of.came_on == connection => Known::Accepted(number),
+                State::Open if is_again || entry.of.came_on == connection => PacketIdMatch::Accepted(number),
                 State::Released { .. } if publish.dup || is_again && entry.of.came_on != connection => {
-                    Known::Released(number)
+                    PacketIdMatch::Released(number)
                 }
-                _ => Known::Other(number),
+                _ => PacketIdMatch::Other(number),
             },
         }
     }
@@ -293,9 +298,10 @@ impl Inbound {
         match publish.qos {
             Qos::AtMostOnce => false,
             Qos::AtLeastOnce => self.is_known_once(publish, content, wire.connection),
-            Qos::ExactlyOnce => {
-                !matches!(self.known(publish, content, wire.connection), Known::Nothing | Known::Other(_))
-            }
+            Qos::ExactlyOnce => !matches!(
+                self.known(publish, content, wire.connection),
+                PacketIdMatch::Nothing | PacketIdMatch::Other(_)
+            ),
         }
     }
 
@@ -316,7 +322,7 @@ impl Inbound {
                 if !publish.dup {
                     self.catching_up = None;
                 }
-                let number = self.window.push(Accepted {
+                let number = self.window.push(AcceptedPublish {
                     packet_id: publish.id,
                     content,
                     came_on: wire.connection,
@@ -458,7 +464,9 @@ impl Inbound {
 
     fn finish(&mut self, now: Instant, number: u64) {
         let is_stored = self.window.is_cut(number);
-        let Some(Accepted { packet_id, content, .. }) = self.window.finish(now, number) else { return };
+        let Some(AcceptedPublish { packet_id, content, .. }) = self.window.finish(now, number) else {
+            return;
+        };
         if is_stored {
             self.finished.push(packet_id, content);
         }
@@ -478,7 +486,7 @@ impl Inbound {
             frame.put(&Key::Accepted { id, incarnation, number }, |out| encode(&page, out));
         }
         self.window.cut(epoch, (id, incarnation), frame, |entry| {
-            let Accepted { packet_id, content, .. } = entry.of;
+            let AcceptedPublish { packet_id, content, .. } = entry.of;
             let value = AcceptedValue::new(packet_id, content.hash, Vec::new(), &[content.message_id]);
             (entry.state != State::Done).then_some(move |out: &mut Vec<u8>| encode(&value, out))
         });

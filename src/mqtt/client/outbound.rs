@@ -48,7 +48,7 @@ use suspects::{Finding, STRIKES_MAX, Suspects};
 /// The outbox: the records that the session sends to the broker, and their handshakes.
 #[derive(Debug)]
 pub(super) struct Outbound {
-    pub(super) window: Window<Sent>,
+    pub(super) window: Window<SentRecord>,
     /// QoS 0 records, which are never stored.
     instant: VecDeque<OutboxRecord>,
     instant_committed: u64,
@@ -58,7 +58,7 @@ pub(super) struct Outbound {
     doubted: Vec<u64>,
     /// How the broker answers a PUBREL with an unknown id. Tested once per connection if a release is in
     /// doubt.
-    unknown: Unknown,
+    unknown: UnknownIdAnswer,
     /// Entries that the broker refused, each with the epoch whose frame deletes it.
     refused: Vec<(u64, Option<Epoch>)>,
     suspects: Suspects,
@@ -70,7 +70,7 @@ pub(super) struct Outbound {
 
 /// A record with QoS 1 or 2 that is not finished.
 #[derive(Debug, Default)]
-pub(super) struct Sent {
+pub(super) struct SentRecord {
     /// `None` once the broker has refused the record.
     record: Option<OutboxRecord>,
     /// Whether the record may have been sent on an earlier connection. Always true for a recovered entry.
@@ -81,7 +81,7 @@ pub(super) struct Sent {
 
 /// Whether the broker reports a PUBREL for an unknown packet id. Mosquitto does not, and MQTT 3.1.1 cannot.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Unknown {
+enum UnknownIdAnswer {
     NotAsked,
     /// The broker has answered with success, or has not answered yet.
     IsSuccess,
@@ -90,7 +90,7 @@ enum Unknown {
 
 /// A packet to which the broker owes an answer, with the number of its entry.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Unanswered {
+pub(super) enum UnansweredPacket {
     Publish(u64),
     PubRel(u64),
 }
@@ -123,7 +123,7 @@ impl Outbound {
                 deletable.push(number);
             } else {
                 bytes += record_bytes(&record);
-                stored.insert(number, Sent { record: Some(record), was_sent: true, qos: None });
+                stored.insert(number, SentRecord { record: Some(record), was_sent: true, qos: None });
             }
         }
         let mut window = Window::recover(Direction::Out, progress, stored);
@@ -135,7 +135,7 @@ impl Outbound {
             instant: VecDeque::new(),
             instant_committed: 0,
             doubted: Vec::new(),
-            unknown: Unknown::NotAsked,
+            unknown: UnknownIdAnswer::NotAsked,
             refused: Vec::new(),
             suspects: Suspects::default(),
             learned: LearnedLimits::default(),
@@ -156,14 +156,14 @@ impl Outbound {
             self.instant.push_back(record);
             self.window.pass();
         } else {
-            self.window.push(Sent { record: Some(record), was_sent: false, qos: None });
+            self.window.push(SentRecord { record: Some(record), was_sent: false, qos: None });
         }
     }
 
     /// Rewinds to the first unfinished entry for a new connection.
     pub(super) fn connected(&mut self) {
         self.cursor = self.window.first();
-        self.unknown = Unknown::NotAsked;
+        self.unknown = UnknownIdAnswer::NotAsked;
         self.window.disconnected();
         self.suspects.connected();
         self.pace.connected();
@@ -287,8 +287,8 @@ impl Outbound {
         match entry.state {
             State::Done | State::Refused => {}
             State::Released { record } => {
-                if self.unknown == Unknown::NotAsked && self.is_doubted(number, record) {
-                    self.unknown = Unknown::IsSuccess;
+                if self.unknown == UnknownIdAnswer::NotAsked && self.is_doubted(number, record) {
+                    self.unknown = UnknownIdAnswer::IsSuccess;
                     wire.send(&Packet::PubRel { id: REQUEST_PACKET_ID, reason: 0 });
                 }
                 self.send_pubrel(number, record, wire);
@@ -362,15 +362,15 @@ impl Outbound {
     pub(super) fn on_pubcomp(&mut self, now: Instant, id: u16, reason: u8, wire: &mut Wire) {
         match self.outstanding(id) {
             Some((number, State::Released { record }, _)) => {
-                let is_proof = reason != PACKET_ID_NOT_FOUND && self.unknown == Unknown::IsNotFound;
+                let is_proof = reason != PACKET_ID_NOT_FOUND && self.unknown == UnknownIdAnswer::IsNotFound;
                 if !is_proof && self.is_doubted(number, record) {
                     self.log_unproven(number, wire);
                 }
                 self.finish(now, number);
             }
-            _ if id == REQUEST_PACKET_ID && self.unknown == Unknown::IsSuccess => {
+            _ if id == REQUEST_PACKET_ID && self.unknown == UnknownIdAnswer::IsSuccess => {
                 if reason == PACKET_ID_NOT_FOUND {
-                    self.unknown = Unknown::IsNotFound;
+                    self.unknown = UnknownIdAnswer::IsNotFound;
                 }
             }
             _ => wire.event(AlarmKind::UnknownPubcomp, unexpected(id)),
@@ -535,7 +535,7 @@ impl Outbound {
         self.doubted.clear();
         self.suspects = Suspects::default();
         let mut count = 0;
-        for Sent { record, was_sent, qos } in again.into_iter().map(|entry| entry.of) {
+        for SentRecord { record, was_sent, qos } in again.into_iter().map(|entry| entry.of) {
             let Some(record) = record else { continue };
             self.bytes -= record_bytes(&record);
             self.push(record);
@@ -558,12 +558,12 @@ impl Outbound {
 
     /// Returns what the oldest record in flight has sent, if it waits for the broker, and not for the disk or
     /// the end of a pause.
-    pub(super) fn unanswered(&self, wire: &Wire) -> Option<Unanswered> {
+    pub(super) fn unanswered(&self, wire: &Wire) -> Option<UnansweredPacket> {
         let number = self.window.first();
         let oldest = if self.in_flight() > 0 { self.window.entry(number)? } else { return None };
         match oldest.state {
-            State::Open if oldest.of.qos.is_some() => Some(Unanswered::Publish(number)),
-            State::Released { record } if record <= wire.synced => Some(Unanswered::PubRel(number)),
+            State::Open if oldest.of.qos.is_some() => Some(UnansweredPacket::Publish(number)),
+            State::Released { record } if record <= wire.synced => Some(UnansweredPacket::PubRel(number)),
             _ => None,
         }
     }

@@ -63,9 +63,9 @@ mod stale_ids;
 
 use catch_up::CatchUp;
 use connection::{peer_of, run_id_of};
-use held_publishes::{HeldPublishes, Incoming};
+use held_publishes::{HeldPublishes, IncomingPublish};
 use identity::Identity;
-use liveness::{Liveness, Missing, Socket};
+use liveness::{Liveness, MissingAnswer, Socket};
 use overflow::Overflow;
 use reader::Reader;
 use stale_ids::StaleIds;
@@ -336,11 +336,11 @@ impl Session {
             }
         }
         match self.liveness.handle_timeout(now, self.socket()) {
-            Some(Missing::PingResponse) => {
+            Some(MissingAnswer::PingResponse) => {
                 self.wire.error(AlarmKind::PingLost, "the broker stopped answering keep-alive pings");
                 self.close(now);
             }
-            Some(Missing::Acknowledgement) => {
+            Some(MissingAnswer::Acknowledgement) => {
                 // `messages drop` cannot remove a record from a shared outbox.
                 let may_lower_qos = self.config.shared.as_ref().is_some_and(|shared| !shared.has_qos_2);
                 self.outbound.on_overdue(may_lower_qos, &mut self.wire);
@@ -539,7 +539,7 @@ impl Session {
             return;
         }
         match packet {
-            Packet::Publish(publish) => self.on_publish(now, Incoming { publish, oversize: None }),
+            Packet::Publish(publish) => self.on_publish(now, IncomingPublish { publish, oversize: None }),
             Packet::PubAck { id, reason } => self.outbound.on_puback(now, id, reason, &mut self.wire),
             Packet::PubRec { id, reason } => self.outbound.on_pubrec(now, id, reason, &mut self.wire),
             Packet::PubRel { id, .. } => self.inbound.on_pubrel(now, id, &mut self.wire),

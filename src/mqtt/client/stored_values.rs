@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::connector::Stored;
+use fogfun_core::connector::StoredEntries;
 use fogfun_core::state::key::{Direction, Key, Writer};
 use fogfun_core::state::value::encode;
 use minicbor::{Decode, Encode};
@@ -192,7 +192,7 @@ pub struct RecoveredSession {
 
 impl RecoveredSession {
     /// Decodes stored entries. Each is freed as it is decoded, which avoids a second copy of all of them.
-    pub fn of(stored: Stored) -> Self {
+    pub fn of(stored: StoredEntries) -> Self {
         let mut recovered = Self::default();
         for (key, value) in stored {
             if let Some(key) = Key::decode(&key) {

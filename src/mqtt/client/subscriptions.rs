@@ -39,7 +39,7 @@ use crate::routes::{self, WidestFilter};
 
 #[derive(Debug)]
 pub(super) struct Subscriptions {
-    wanted: Vec<Wanted>,
+    wanted: Vec<WantedSubscription>,
     pub(super) held: Vec<ConfirmedSubscription>,
     protocol: Protocol,
     /// Whether the session is an egress, which works without its subscriptions.
@@ -54,7 +54,7 @@ pub(super) struct Subscriptions {
     /// Filters that the broker refused, each with the time of its retry.
     refused: Vec<(String, Instant)>,
     /// Set while a 3.1.1 broker may still be sending retained records for a SUBSCRIBE.
-    answering: Option<Answering>,
+    answering: Option<RetainedWait>,
 }
 
 /// How the broker answers a SUBSCRIBE with QoS 2. Learned again after each start.
@@ -68,7 +68,7 @@ enum Qos2Answer {
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct WantedSubscription {
     filter: Filter,
     pattern: TopicPattern,
     identifier: Option<u32>,
@@ -82,20 +82,20 @@ struct Wanted {
 
 #[derive(Debug)]
 struct Request {
-    of: Asked,
+    of: SubscriptionRequest,
     since: Instant,
     /// Whether a PINGREQ was sent after the request timed out.
     is_probed: bool,
 }
 
 #[derive(Debug)]
-enum Asked {
+enum SubscriptionRequest {
     Subscribe(Vec<Filter>),
     Unsubscribe(Vec<String>),
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Answering {
+struct RetainedWait {
     /// The time of the last SUBSCRIBE, or of CONNACK.
     since: Instant,
     /// The time of the next PINGREQ that checks whether all retained records have arrived.
@@ -107,12 +107,14 @@ impl Subscriptions {
         let wanted = match &config.role {
             Role::Egress(egress) => {
                 let patterns = birth_topics(egress).into_iter().flat_map(|topic| TopicPattern::parse(&topic));
-                patterns.map(|pattern| Wanted::new(pattern, Qos::AtLeastOnce, Retained::Ignored)).collect()
+                patterns
+                    .map(|pattern| WantedSubscription::new(pattern, Qos::AtLeastOnce, Retained::Ignored))
+                    .collect()
             }
             Role::Ingress { subscriptions } => {
-                let wanted = |it: WidestFilter<'_>| Wanted {
+                let wanted = |it: WidestFilter<'_>| WantedSubscription {
                     identifier: it.identifier,
-                    ..Wanted::new(it.pattern.clone(), it.qos, it.retained)
+                    ..WantedSubscription::new(it.pattern.clone(), it.qos, it.retained)
                 };
                 routes::filters(subscriptions).into_iter().map(wanted).collect()
             }
@@ -133,7 +135,7 @@ impl Subscriptions {
 
     /// Marks all subscriptions as unconfirmed for a new connection, and notes what its broker supports.
     pub(super) fn connected(&mut self, now: Instant, ack: &ConnAck, wire: &mut Wire) {
-        if let Some(Request { of: Asked::Subscribe(filters), .. }) = self.request.take()
+        if let Some(Request { of: SubscriptionRequest::Subscribe(filters), .. }) = self.request.take()
             && self.are_optional
         {
             let filters = filters.into_iter().map(|filter| filter.filter);
@@ -165,8 +167,8 @@ impl Subscriptions {
     }
 
     fn expect_retained(&mut self, now: Instant) {
-        let is_expected = self.filters_retained() && self.wanted.iter().any(Wanted::is_plain);
-        self.answering = is_expected.then_some(Answering { since: now, probe_at: now + RETAINED_PROBE });
+        let is_expected = self.filters_retained() && self.wanted.iter().any(WantedSubscription::is_plain);
+        self.answering = is_expected.then_some(RetainedWait { since: now, probe_at: now + RETAINED_PROBE });
     }
 
     /// Returns whether the session must tell repeated retained records from new ones. An egress ignores both.
@@ -207,10 +209,10 @@ impl Subscriptions {
             let missing = missing.filter(|wanted| !is_refused(&wanted.filter.filter));
             let Some(filters) = self.subscribe(missing, wire) else { return };
             self.expect_retained(now);
-            Asked::Subscribe(filters)
+            SubscriptionRequest::Subscribe(filters)
         } else {
             wire.send(&Packet::Unsubscribe { id: REQUEST_PACKET_ID, filters: unwanted.clone() });
-            Asked::Unsubscribe(unwanted)
+            SubscriptionRequest::Unsubscribe(unwanted)
         };
         self.request = Some(Request { of, since: now, is_probed: false });
     }
@@ -218,7 +220,7 @@ impl Subscriptions {
     /// Sends a SUBSCRIBE for the next of the `missing` filters, and returns those.
     fn subscribe<'a>(
         &self,
-        missing: impl Iterator<Item = &'a Wanted>,
+        missing: impl Iterator<Item = &'a WantedSubscription>,
         wire: &mut Wire,
     ) -> Option<Vec<Filter>> {
         let id = REQUEST_PACKET_ID;
@@ -230,7 +232,8 @@ impl Subscriptions {
             wire.send(&Packet::Subscribe { id, filters: filters.clone() });
             return Some(filters);
         }
-        let is_held = |wanted: &&&Wanted| self.held.iter().any(|held| held.filter == wanted.filter.filter);
+        let is_held =
+            |wanted: &&&WantedSubscription| self.held.iter().any(|held| held.filter == wanted.filter.filter);
         let next = identified.iter().find(is_held).or(identified.first())?;
         let filters = vec![self.filter_of(next)];
         wire.send(&Packet::SubscribeIdentified {
@@ -242,7 +245,7 @@ impl Subscriptions {
     }
 
     /// Returns the filter with the QoS and retain handling to request on this connection.
-    fn filter_of(&self, wanted: &Wanted) -> Filter {
+    fn filter_of(&self, wanted: &WantedSubscription) -> Filter {
         let Filter { filter, qos, retain_handling } = wanted.filter.clone();
         Filter {
             filter,
@@ -270,7 +273,8 @@ impl Subscriptions {
             self.wanted.iter_mut().for_each(|wanted| wanted.is_confirmed = false);
             return false;
         }
-        let Some(Asked::Subscribe(filters)) = self.take_request(|of| matches!(of, Asked::Subscribe(_)))
+        let Some(SubscriptionRequest::Subscribe(filters)) =
+            self.take_request(|of| matches!(of, SubscriptionRequest::Subscribe(_)))
         else {
             wire.event(AlarmKind::UnknownSuback, "ignored an answer to a request that the node did not send");
             return false;
@@ -337,7 +341,8 @@ impl Subscriptions {
 
     /// Handles UNSUBACK. Returns whether `held` has changed.
     pub(super) fn on_unsuback(&mut self, wire: &mut Wire) -> bool {
-        let Some(Asked::Unsubscribe(gone)) = self.take_request(|of| matches!(of, Asked::Unsubscribe(_)))
+        let Some(SubscriptionRequest::Unsubscribe(gone)) =
+            self.take_request(|of| matches!(of, SubscriptionRequest::Unsubscribe(_)))
         else {
             wire.event(
                 AlarmKind::UnknownUnsuback,
@@ -349,14 +354,17 @@ impl Subscriptions {
         true
     }
 
-    fn take_request(&mut self, is_answered: impl Fn(&Asked) -> bool) -> Option<Asked> {
+    fn take_request(
+        &mut self,
+        is_answered: impl Fn(&SubscriptionRequest) -> bool,
+    ) -> Option<SubscriptionRequest> {
         self.request.take_if(|request| is_answered(&request.of)).map(|request| request.of)
     }
 
     /// Returns whether a record with RETAIN is a repeat caused by a repeated SUBSCRIBE. `remembers` returns
     /// whether the session has accepted the record before, or `None` if that is unknown.
     pub(super) fn is_given_again(&self, topic: &str, remembers: impl FnOnce() -> Option<bool>) -> bool {
-        let takes = |wanted: &&Wanted| wanted.is_plain() && wanted.pattern.filter_matches(topic);
+        let takes = |wanted: &&WantedSubscription| wanted.is_plain() && wanted.pattern.filter_matches(topic);
         match self.wanted.iter().find(takes) {
             Some(wanted) if self.answering.is_some() => {
                 let is_known = remembers().filter(|is_known| *is_known || wanted.is_followed);
@@ -403,13 +411,13 @@ impl Subscriptions {
     }
 
     /// Handles a request that the broker has read but not answered.
-    fn on_unanswered(&mut self, now: Instant, asked: Asked, wire: &mut Wire) {
+    fn on_unanswered(&mut self, now: Instant, asked: SubscriptionRequest, wire: &mut Wire) {
         let filters = match asked {
-            Asked::Subscribe(filters) if self.are_optional => {
+            SubscriptionRequest::Subscribe(filters) if self.are_optional => {
                 let filters = filters.into_iter().map(|filter| filter.filter);
                 return filters.for_each(|filter| self.do_without(now, filter, "no answer", wire));
             }
-            Asked::Subscribe(filters)
+            SubscriptionRequest::Subscribe(filters)
                 if self.may_lack_qos_2() && filters.iter().any(|filter| filter.qos == Qos::ExactlyOnce) =>
             {
                 self.qos_2 = Qos2Answer::Missing;
@@ -417,8 +425,10 @@ impl Subscriptions {
                 wire.error(AlarmKind::SubscribeUnanswered, text);
                 return;
             }
-            Asked::Subscribe(filters) => filters.into_iter().map(|filter| filter.filter).collect(),
-            Asked::Unsubscribe(filters) => filters,
+            SubscriptionRequest::Subscribe(filters) => {
+                filters.into_iter().map(|filter| filter.filter).collect()
+            }
+            SubscriptionRequest::Unsubscribe(filters) => filters,
         };
         let text = format!("the broker does not answer SUBSCRIBE or UNSUBSCRIBE for {}", filters.join(", "));
         wire.error(AlarmKind::SubscribeUnanswered, text);
@@ -427,7 +437,8 @@ impl Subscriptions {
 
     /// Returns whether the broker has neither confirmed nor refused a filter that the session needs.
     pub(super) fn are_pending(&self) -> bool {
-        let is_refused = |wanted: &Wanted| self.refused().any(|filter| filter == wanted.filter.filter);
+        let is_refused =
+            |wanted: &WantedSubscription| self.refused().any(|filter| filter == wanted.filter.filter);
         !self.are_optional && self.wanted.iter().any(|wanted| !wanted.is_confirmed && !is_refused(wanted))
     }
 
@@ -443,7 +454,7 @@ impl Subscriptions {
     }
 }
 
-impl Wanted {
+impl WantedSubscription {
     fn new(pattern: TopicPattern, qos: Qos, retained: Retained) -> Self {
         let retain_handling = match retained {
             Retained::Taken => RetainHandling::WhenNew,

@@ -176,7 +176,7 @@ impl<T> DerefMut for Window<T> {
 pub(super) struct ProgressRecorder {
     direction: Direction,
     pub(super) progress: Progress,
-    due: Option<Due>,
+    due: Option<Deadlines>,
     /// The last emitted session entry and its sync deadline. An entry that replaces an unsynced one inherits
     /// that deadline if it is earlier.
     last: Option<(u64, Instant)>,
@@ -188,7 +188,7 @@ pub(super) struct ProgressRecorder {
 
 /// When changed progress must be emitted, and when it must be durable.
 #[derive(Debug, Clone, Copy)]
-struct Due {
+struct Deadlines {
     emit_at: Instant,
     sync_by: Instant,
 }
@@ -260,7 +260,7 @@ impl ProgressRecorder {
     }
 
     fn want(&mut self, emit_at: Instant, sync_by: Instant) {
-        let due = self.due.get_or_insert(Due { emit_at, sync_by });
+        let due = self.due.get_or_insert(Deadlines { emit_at, sync_by });
         due.emit_at = due.emit_at.min(emit_at);
         due.sync_by = due.sync_by.min(sync_by);
     }

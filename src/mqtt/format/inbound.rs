@@ -25,7 +25,7 @@ pub fn record_of<'a>(
         check_size("the corrected JSON", corrected)?;
     }
     let corrected = corrected.map(|payload| ReceivedPublish { payload, ..publish.clone() });
-    let matched = Matched { subscription, publish: corrected.as_ref().unwrap_or(publish) };
+    let matched = MatchedPublish { subscription, publish: corrected.as_ref().unwrap_or(publish) };
     let mut ids = IdReader::new(&matched);
     let id = ids.id(&subscription.id)?;
     let repeat_key = match &subscription.message_id {
@@ -40,7 +40,7 @@ pub fn record_of<'a>(
 
 /// Reads only the id, which a PUBLISH may have although its payload does not fit.
 pub(crate) fn id_of(subscription: &Subscription, publish: &ReceivedPublish) -> Option<SmolStr> {
-    IdReader::new(&Matched { subscription, publish }).id(&subscription.id).ok()?
+    IdReader::new(&MatchedPublish { subscription, publish }).id(&subscription.id).ok()?
 }
 
 fn check_size(what: &'static str, payload: &[u8]) -> Result<(), DecodeError> {
@@ -51,12 +51,12 @@ fn check_size(what: &'static str, payload: &[u8]) -> Result<(), DecodeError> {
 }
 
 /// A PUBLISH and the subscription that it matched.
-struct Matched<'a> {
+struct MatchedPublish<'a> {
     subscription: &'a Subscription,
     publish: &'a ReceivedPublish,
 }
 
-impl<'a> Matched<'a> {
+impl<'a> MatchedPublish<'a> {
     fn value(&self) -> Result<TypedValue, DecodeError> {
         let Subscription { format, value_type, .. } = self.subscription;
         if value_type.as_deref() != Some(RECORD_TYPENAME) {
@@ -104,7 +104,7 @@ impl<'a> Matched<'a> {
     }
 }
 
-impl Fields for Matched<'_> {
+impl Fields for MatchedPublish<'_> {
     fn topic(&self) -> &str {
         &self.publish.topic
     }

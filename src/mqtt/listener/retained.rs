@@ -36,7 +36,7 @@ pub(super) struct Page {
 
 /// The value that a topic has had until now.
 #[derive(Clone, Copy)]
-struct Before {
+struct PreviousValue {
     /// The bytes of its key and its value. They are 0 if only its delete waits to be written.
     bytes: u64,
     /// Whether storage has just the value that is to replace it.
@@ -224,16 +224,16 @@ fn visit_memory<'a>(
     ControlFlow::Continue(())
 }
 
-fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) -> Option<Before> {
+fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) -> Option<PreviousValue> {
     let bytes_with = |value: &[u8]| (key.len() + value.len()) as u64;
     if let Some(unwritten) = context.common.retained.unwritten.get(key) {
         let bytes = unwritten.as_ref().map_or(0, |value| bytes_with(value.bytes()));
-        return Some(Before { bytes, is_same: false });
+        return Some(PreviousValue { bytes, is_same: false });
     }
     let mut before = None;
     context.scan(key, &[], &mut |found, value| {
         let is_same = value == record.bytes();
-        before = (found == key).then(|| Before { bytes: bytes_with(value), is_same });
+        before = (found == key).then(|| PreviousValue { bytes: bytes_with(value), is_same });
         ControlFlow::Break(())
     });
     before

@@ -10,14 +10,14 @@ use fogfun_core::{Context, FunctionError};
 use serde::Serialize;
 use serde_json::json;
 
-use super::open::{Open, OpenQuestions, ReplyTo};
+use super::open::{OpenQuestions, ReplyTo, StoredQuestion};
 use super::tasks::{self, TaskCall};
 use super::types::{Part, PartKind};
 use crate::Result;
 use crate::call::StoredCall;
 use crate::egress::Egresses;
 use crate::encoding::json_value;
-use crate::outputs::Asked;
+use crate::outputs::QuestionTarget;
 
 /// The answers that one id may wait for. Chosen: that many open questions with small arguments fit a state.
 const AWAITED_MAX: usize = 1000;
@@ -46,13 +46,14 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
         return Err(FunctionError::terminal("the timeout of a question must be above zero"));
     }
     let answers = parts.iter().map(|_| None).collect();
-    let open = Open { then, answers, is_list, reply };
+    let open = StoredQuestion { then, answers, is_list, reply };
     if parts.is_empty() {
         return open.send_continuation(context);
     }
     let mut questions = OpenQuestions::load(context)?;
     let ticket = new_ticket(context, &questions, &open)?;
-    let is_of_service = |part: &Part| matches!(part.0, PartKind::Outside { asked: Asked::Service(_), .. });
+    let is_of_service =
+        |part: &Part| matches!(part.0, PartKind::Outside { asked: QuestionTarget::Service(_), .. });
     let delay = if parts.iter().any(is_of_service) { timeout.saturating_add(EGRESS_GRACE) } else { timeout };
     let mut texts = Vec::new();
     for (number, part) in parts.into_iter().enumerate() {
@@ -73,7 +74,7 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
 
 /// A ticket needs no stored counter, and a replay gives the same one. The function types of an id share
 /// their tokens, so the type has a part in it.
-fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &Open) -> Result<String> {
+fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &StoredQuestion) -> Result<String> {
     let time_us = context.now().timestamp().as_microsecond();
     let of_type = crc32c::crc32c(context.self_address().function_type().as_str().as_bytes());
     let mut checksum = u64::from(crc32c::crc32c_append(of_type, &serde_json::to_vec(open)?));
@@ -102,14 +103,14 @@ fn send(
             context.send(message.to, json_value(QUESTION_TYPENAME, &question))?;
             Ok(text)
         }
-        PartKind::Outside { asked: Asked::Service(destination), body, placeholders } => {
+        PartKind::Outside { asked: QuestionTarget::Service(destination), body, placeholders } => {
             let egress = egresses.find(&destination)?;
             let value = egress.value(context.self_address().id(), body.get().as_bytes(), &placeholders)?;
             let text = format!("{} {}", egress.id, HttpRequest::new(value.clone())?.text());
             context.ask(&egress.id, value, ticket, timeout)?;
             Ok(text)
         }
-        PartKind::Outside { asked: Asked::Task(task), body, .. } => {
+        PartKind::Outside { asked: QuestionTarget::Task(task), body, .. } => {
             let text = format!("{task} {body}");
             tasks::add(context, TaskCall { ticket: ticket.to_owned(), task: task.to_owned(), value: body })?;
             Ok(text)

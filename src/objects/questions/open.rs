@@ -23,10 +23,10 @@ const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
 /// What the longest failure that the asker itself writes needs beyond `null`.
 const FAILURE_BYTES: usize = 100;
 
-pub(super) struct OpenQuestions(pub(super) BTreeMap<String, Open>);
+pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Open {
+pub(crate) struct StoredQuestion {
     /// The continuation, without its first argument.
     pub(crate) then: StoredCall,
     /// One entry for each that was asked, which is `None` until that has answered.
@@ -71,7 +71,7 @@ impl OpenQuestions {
     }
 }
 
-impl Open {
+impl StoredQuestion {
     /// Sends the question, which has all its answers, to its own object.
     pub(crate) fn send_continuation(&self, context: &mut Context<'_>) -> Result {
         let continuation = json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(self)?);

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::Result;
 use crate::call::{Call, Message};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text};
-use crate::outputs::{Asked, Placeholders, Request, Service, Task};
+use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::Tracer;
 
 /// What a `#[then]` method gets: the result of a question, or why it has none.
@@ -37,7 +37,7 @@ pub struct Part(pub(super) PartKind);
 
 pub(super) enum PartKind {
     Object(Message),
-    Outside { asked: Asked, body: Box<RawValue>, placeholders: Placeholders },
+    Outside { asked: QuestionTarget, body: Box<RawValue>, placeholders: Placeholders },
 }
 
 pub trait Single {

@@ -34,12 +34,12 @@ pub(super) enum Form {
     Set,
     Map,
     Tuple(usize),
-    Struct(Named),
-    Enum(Named),
+    Struct(NamedType),
+    Enum(NamedType),
 }
 
 #[derive(Clone)]
-pub(super) struct Named {
+pub(super) struct NamedType {
     pub(super) name: &'static str,
     /// The fields or variants, with their aliases.
     pub(super) members: &'static [&'static str],
@@ -48,7 +48,7 @@ pub(super) struct Named {
 }
 
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct ProbeResult {
     pub(super) form: Form,
     pub(super) is_optional: bool,
     /// Whether the part has accepted the sample, or why not.
@@ -61,7 +61,7 @@ pub(super) struct Found {
 const WRAPPERS_MAX: usize = 64;
 
 /// Finds the form of the part at `path`. With a `sample` of JSON, finds whether the part accepts that.
-pub(super) fn probe<T: DeserializeOwned>(path: &[Step], sample: Option<&str>) -> Found {
+pub(super) fn probe<T: DeserializeOwned>(path: &[Step], sample: Option<&str>) -> ProbeResult {
     let found = RefCell::default();
     let _always_fails = Probe { path, sample, found: &found }.enter(PhantomData::<T>);
     found.into_inner()
@@ -71,7 +71,7 @@ pub(super) fn probe<T: DeserializeOwned>(path: &[Step], sample: Option<&str>) ->
 struct Probe<'a> {
     path: &'a [Step],
     sample: Option<&'a str>,
-    found: &'a RefCell<Found>,
+    found: &'a RefCell<ProbeResult>,
 }
 
 impl<'a> Probe<'a> {
@@ -110,8 +110,8 @@ fn ended() -> Error {
     Error::custom("the probe has ended")
 }
 
-fn named<V>(name: &'static str, members: &'static [&'static str]) -> Named {
-    Named { name, members, identity: type_name::<V>() }
+fn named<V>(name: &'static str, members: &'static [&'static str]) -> NamedType {
+    NamedType { name, members, identity: type_name::<V>() }
 }
 
 macro_rules! plain_forms {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::probe::{Form, Found, Named, Step, probe};
+use super::probe::{Form, NamedType, ProbeResult, Step, probe};
 use super::{Attribute, Shape, Structs};
 
 /// Collects the structs of all types that it traces.
@@ -17,12 +17,12 @@ use super::{Attribute, Shape, Structs};
 pub struct Tracer {
     pub(crate) structs: Structs,
     /// The shape of each struct and enum by its identity. It has no sample yet while its parts are traced.
-    known: BTreeMap<&'static str, Traced>,
+    known: BTreeMap<&'static str, TracedType>,
     has_found_zone: bool,
 }
 
 #[derive(Clone)]
-struct Traced {
+struct TracedType {
     shape: Shape,
     sample: Option<String>,
 }
@@ -30,7 +30,7 @@ struct Traced {
 /// One type, and the path to the part that is being traced.
 struct Walk<'a> {
     tracer: &'a mut Tracer,
-    probe: fn(&[Step], Option<&str>) -> Found,
+    probe: fn(&[Step], Option<&str>) -> ProbeResult,
     path: Vec<Step>,
 }
 
@@ -72,7 +72,7 @@ impl Tracer {
 }
 
 impl Walk<'_> {
-    fn trace(&mut self) -> Traced {
+    fn trace(&mut self) -> TracedType {
         let found = (self.probe)(&self.path, None);
         let traced = match found.form {
             _ if self.path.len() > DEPTH_MAX => self.any(),
@@ -97,7 +97,7 @@ impl Walk<'_> {
         if found.is_optional { sampled(Shape::Optional(traced.shape.into()), "null") } else { traced }
     }
 
-    fn part(&mut self, step: Step) -> Traced {
+    fn part(&mut self, step: Step) -> TracedType {
         self.path.push(step);
         let traced = self.trace();
         self.path.pop();
@@ -109,44 +109,45 @@ impl Walk<'_> {
         (self.probe)(&self.path, Some(json)).verdict.unwrap_or(Err(String::new())).err()
     }
 
-    fn any(&self) -> Traced {
+    fn any(&self) -> TracedType {
         let sample = ["null", "1", "\"1\"", "{}", "[]"].into_iter().find(|it| self.refusal(it).is_none());
-        Traced { shape: Shape::Any, sample: sample.map(str::to_owned) }
+        TracedType { shape: Shape::Any, sample: sample.map(str::to_owned) }
     }
 
-    fn text(&self) -> Traced {
+    fn text(&self) -> TracedType {
         let mut samples = TEXTS.iter().map(|(kind, text)| (kind, json!(text).to_string()));
         match samples.find(|(_, sample)| self.refusal(sample).is_none()) {
             Some((kind, sample)) => sampled(Shape::scalar(kind), &sample),
-            None => Traced { shape: Shape::scalar("parsed text"), sample: None },
+            None => TracedType { shape: Shape::scalar("parsed text"), sample: None },
         }
     }
 
     /// A struct with a flattened field also asks for a map, but does not tell its keys.
-    fn map(&mut self) -> Traced {
+    fn map(&mut self) -> TracedType {
         match self.part(Step::Key) {
-            Traced { shape: key, sample: Some(sample) } if key != Shape::Any => {
+            TracedType { shape: key, sample: Some(sample) } if key != Shape::Any => {
                 sampled(Shape::Map(key.into(), self.part(Step::Entry(sample)).shape.into()), "{}")
             }
             _ => self.any(),
         }
     }
 
-    fn tuple(&mut self, length: usize) -> Traced {
-        let mut items: Vec<Traced> = Vec::new();
-        let samples = |items: &[Traced]| items.iter().map(|it| it.sample.clone()).collect::<Option<Vec<_>>>();
+    fn tuple(&mut self, length: usize) -> TracedType {
+        let mut items: Vec<TracedType> = Vec::new();
+        let samples =
+            |items: &[TracedType]| items.iter().map(|it| it.sample.clone()).collect::<Option<Vec<_>>>();
         while items.len() < length {
             items.push(match (items.first(), samples(&items)) {
                 (Some(first), _) if length > TUPLE_LENGTH_MAX => first.clone(),
                 (_, Some(earlier)) => self.part(Step::Item(earlier)),
-                (_, None) => Traced { shape: Shape::Any, sample: None },
+                (_, None) => TracedType { shape: Shape::Any, sample: None },
             });
         }
         let sample = samples(&items).map(|samples| format!("[{}]", samples.join(",")));
-        Traced { shape: Shape::Tuple(items.into_iter().map(|item| item.shape).collect()), sample }
+        TracedType { shape: Shape::Tuple(items.into_iter().map(|item| item.shape).collect()), sample }
     }
 
-    fn once(&mut self, named: &Named, trace: fn(&mut Self, &Named) -> Traced) -> Traced {
+    fn once(&mut self, named: &NamedType, trace: fn(&mut Self, &NamedType) -> TracedType) -> TracedType {
         if let Some(known) = self.tracer.known.get(named.identity) {
             return known.clone();
         }
@@ -155,11 +156,11 @@ impl Walk<'_> {
         traced
     }
 
-    fn structure(&mut self, named: &Named) -> Traced {
+    fn structure(&mut self, named: &NamedType) -> TracedType {
         let name = self.tracer.add_struct(named.name);
         let shape = Shape::Struct(name.clone());
-        self.tracer.known.insert(named.identity, Traced { shape: shape.clone(), sample: None });
-        let fields: BTreeMap<&str, Traced> =
+        self.tracer.known.insert(named.identity, TracedType { shape: shape.clone(), sample: None });
+        let fields: BTreeMap<&str, TracedType> =
             named.members.iter().map(|key| (*key, self.part(Step::Field(key)))).collect();
         let (required, sample) = self.required_fields(&fields);
         let attributes = fields.into_iter().map(|(key, field)| {
@@ -168,11 +169,11 @@ impl Walk<'_> {
         });
         let attributes = attributes.collect();
         self.tracer.structs.insert(name, attributes);
-        Traced { shape, sample }
+        TracedType { shape, sample }
     }
 
     /// Adds to an empty object each field that the struct misses. Also returns the sample that results.
-    fn required_fields(&self, fields: &BTreeMap<&str, Traced>) -> (Vec<String>, Option<String>) {
+    fn required_fields(&self, fields: &BTreeMap<&str, TracedType>) -> (Vec<String>, Option<String>) {
         let mut required = Vec::new();
         let mut pairs = Vec::new();
         loop {
@@ -188,14 +189,14 @@ impl Walk<'_> {
     }
 
     /// serde refuses a key that comes twice, and then names the field that the key fills.
-    fn field_of_alias(&self, key: &str, field: &Traced) -> Option<String> {
+    fn field_of_alias(&self, key: &str, field: &TracedType) -> Option<String> {
         let pair = format!("{}:{}", json!(key), field.sample.as_ref()?);
         quoted_after("duplicate field `", &self.refusal(&format!("{{{pair},{pair}}}"))?)
     }
 
     /// A variant with content is stored as an object with one key, so it counts as such a struct.
-    fn enumeration(&mut self, named: &Named) -> Traced {
-        self.tracer.known.insert(named.identity, Traced { shape: Shape::Any, sample: None });
+    fn enumeration(&mut self, named: &NamedType) -> TracedType {
+        self.tracer.known.insert(named.identity, TracedType { shape: Shape::Any, sample: None });
         let mut names: Vec<Value> = Vec::new();
         let mut options = Vec::new();
         let mut sample = None;
@@ -213,17 +214,17 @@ impl Walk<'_> {
             options.push(Shape::Struct(name));
         }
         if options.is_empty() {
-            return Traced { shape: Shape::Choice(names), sample };
+            return TracedType { shape: Shape::Choice(names), sample };
         }
         if !names.is_empty() {
             options.push(Shape::Choice(names));
         }
-        Traced { shape: Shape::Union(options), sample }
+        TracedType { shape: Shape::Union(options), sample }
     }
 }
 
-fn sampled(shape: Shape, sample: &str) -> Traced {
-    Traced { shape, sample: Some(sample.to_owned()) }
+fn sampled(shape: Shape, sample: &str) -> TracedType {
+    TracedType { shape, sample: Some(sample.to_owned()) }
 }
 
 fn quoted_after(prefix: &str, error: &str) -> Option<String> {

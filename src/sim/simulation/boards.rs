@@ -29,7 +29,7 @@ use super::helpers::Helpers;
 use super::invocations::{Invocations, SimNotes};
 use super::members::{ClusterMachines, LeaderAction};
 use super::programs::Programs;
-use super::sabotage::{Sabotage, Sabotaged};
+use super::sabotage::{Sabotage, SabotageState};
 use super::{Event, Pipe, Simulation, WALL_MS, below};
 use crate::watch::Watch;
 
@@ -49,7 +49,7 @@ pub(super) struct SimBoard {
     /// The scheduler and its helpers; `None` with `--compute leader`.
     pub(super) helpers: Option<Helpers>,
     /// Node and workers; `None` on a standby.
-    pub(super) running: Option<Running>,
+    pub(super) running: Option<ActiveNode>,
     /// The part of the replicated log that is on this board's disk.
     pub(super) copy: Copy,
     /// The identity of the data directory, as of the last start.
@@ -78,11 +78,11 @@ pub(super) struct SimBoard {
     pub(super) sessions_lost: u64,
     /// The largest backlog for brokers that a failed fold has met since the last complete fold.
     pub(super) backlog_bytes: u64,
-    pub(super) sabotaged: Sabotaged,
+    pub(super) sabotaged: SabotageState,
 }
 
 /// The state machines of an active board.
-pub(super) struct Running {
+pub(super) struct ActiveNode {
     pub(super) machines: Engine<SimBase, SimNotes>,
     /// Bytes that each worker recovered at its start and still holds. After a start with more workers this
     /// may exceed the worker's share; it may then grow only by what waits in its channels.
@@ -138,7 +138,7 @@ impl SimBoard {
             watch: Watch::default(),
             sessions_lost: 0,
             backlog_bytes: 0,
-            sabotaged: Sabotaged::default(),
+            sabotaged: SabotageState::default(),
         }
     }
 
@@ -181,7 +181,7 @@ impl SimBoard {
     }
 
     fn has_stopped(&self) -> bool {
-        let is_stopped = |running: &Running| running.machines.coordinator.is_stopped();
+        let is_stopped = |running: &ActiveNode| running.machines.coordinator.is_stopped();
         // A board that has just been elected may build its node after it has begun to exit.
         let is_ending = self.member.as_ref().is_some_and(|member| member.is_ending);
         self.is_stopping && (is_ending || self.running.as_ref().is_none_or(is_stopped))
@@ -424,7 +424,7 @@ impl Simulation {
         }
         let recovered_bytes = board_workers.iter().map(Worker::memory_bytes).collect();
         let machines = Engine { coordinator, workers: board_workers };
-        board.running = Some(Running { machines, recovered_bytes });
+        board.running = Some(ActiveNode { machines, recovered_bytes });
         self.post_all_again();
         self.start_listener(index);
         self.tell_gateway(index, Vec::new());

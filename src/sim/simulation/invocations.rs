@@ -16,10 +16,10 @@ use super::WALL_MS;
 
 /// Tracks all invocations since the last start. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Invocations(Rc<RefCell<Known>>);
+pub(super) struct Invocations(Rc<RefCell<Observations>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct Observations {
     owners: BTreeMap<u64, WorkerIndex>,
     running: BTreeSet<u64>,
     count: u64,
@@ -30,7 +30,7 @@ struct Known {
     violation: Option<String>,
 }
 
-impl Known {
+impl Observations {
     /// Counts an invocation. Phases of cheap and costly ones alternate, so that `auto` switches both ways.
     fn tick(&mut self) -> u64 {
         self.count += 1;

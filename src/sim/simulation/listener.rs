@@ -35,10 +35,10 @@ pub(super) struct ListenerRoutes {
     sockets: BTreeMap<u64, Socket>,
     delays_connections: bool,
     /// The delayed connections that have not arrived yet, by link.
-    delayed: BTreeMap<u64, Delayed>,
+    delayed: BTreeMap<u64, DelayedBytes>,
 }
 
-struct Delayed {
+struct DelayedBytes {
     since: Instant,
     bytes: Bytes,
 }
@@ -259,7 +259,7 @@ impl Simulation {
 
     fn dial_in_vain(&mut self, device: usize, link: u64) {
         let bytes = self.device(device).connect_in_vain();
-        self.listener.delayed.insert(link, Delayed { since: self.now, bytes });
+        self.listener.delayed.insert(link, DelayedBytes { since: self.now, bytes });
         let patience = Duration::from_millis(self.random.u64(PATIENCE_MS));
         self.schedule_at(self.now + patience, Event::DeviceDials(device));
         self.accept_later(link);
@@ -287,7 +287,13 @@ impl Simulation {
     }
 
     /// The standby tells the connection's age, or is too old for that. If it does, the close may be lost.
-    fn pass_delayed(&mut self, board: BoardIndex, link: u64, connection: ConnectionNumber, delayed: Delayed) {
+    fn pass_delayed(
+        &mut self,
+        board: BoardIndex,
+        link: u64,
+        connection: ConnectionNumber,
+        delayed: DelayedBytes,
+    ) {
         let runtime = self.boards[board.0].runtime(self.now);
         let is_standby_older = self.random.u8(0..4) == 0;
         let reached = if self.plan.sabotage == Sabotage::Listener(ListenerMistake::AdmitsOutdated) {

@@ -11,7 +11,7 @@ use fogfun_store::{Entry, Store};
 use super::boards::Read;
 use super::event::BoardIndex;
 use super::members::ClusterMachines;
-use super::mistaken::Mistaken;
+use super::mistaken::MistakenRecovery;
 use super::{Event, Simulation, below};
 
 /// Tracks recoveries from the loss of a majority.
@@ -24,7 +24,7 @@ pub(super) struct Recoveries {
     /// Boards that have returned with their old data and have not yet learned of the recovery. Faults are
     /// suspended meanwhile, because only the recovered boards can inform them.
     pub(super) returning: BTreeSet<BoardIndex>,
-    pub(super) mistaken: Option<Mistaken>,
+    pub(super) mistaken: Option<MistakenRecovery>,
 }
 
 impl Simulation {
@@ -87,7 +87,7 @@ impl Simulation {
 
     /// Handles a board without which the others have recovered: the operator gives it an empty disk.
     pub(super) fn leave_behind(&mut self, index: BoardIndex) {
-        if let Some(Mistaken { board, .. }) =
+        if let Some(MistakenRecovery { board, .. }) =
             self.recovery.mistaken.take_if(|mistaken| mistaken.board == index)
         {
             self.trace.remark(self.now, &format!("board {} gives way", board.0));

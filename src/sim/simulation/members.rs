@@ -38,7 +38,7 @@ pub(super) struct ClusterMachines {
     pub(super) machine: Member,
     pub(super) twins: Twins,
     pub(super) download: Option<Download>,
-    leadership_check: LeadershipCheck<Waiting>,
+    leadership_check: LeadershipCheck<HeldAction>,
     /// Whether the board is stopping and has told its member so.
     pub(super) is_ending: bool,
     /// While the board leads: its term, and the last entry that is on the disks of a majority.
@@ -48,7 +48,7 @@ pub(super) struct ClusterMachines {
 }
 
 /// An action that waits for a leadership check.
-struct Waiting {
+struct HeldAction {
     /// The runtime time at which the check began.
     asked_ms: u64,
     /// The latest runtime time of any answer before the check. This answer must not go back behind it.
@@ -408,13 +408,13 @@ impl Simulation {
         let connector = if let LeaderAction::Event(event) = &held { event.connector() } else { None };
         let question = cluster_machines
             .leadership_check
-            .hold(connector, Waiting { asked_ms, shown_ms: self.shown_ms, held });
+            .hold(connector, HeldAction { asked_ms, shown_ms: self.shown_ms, held });
         self.send_to_member(board, RaftInput::Confirm { question });
     }
 
     pub(super) fn release_confirmed(&mut self, board: BoardIndex, question: u64) {
         while let Some(cluster_machines) = &mut self.boards[board.0].member
-            && let Some(Waiting { asked_ms, shown_ms, held }) =
+            && let Some(HeldAction { asked_ms, shown_ms, held }) =
                 cluster_machines.leadership_check.pop_confirmed(question)
         {
             if self.is_mistaken(board) {

@@ -11,7 +11,7 @@ use super::{Simulation, below};
 
 /// The board that was recovered by mistake, until it reaches the others again.
 #[derive(Clone, Copy)]
-pub(super) struct Mistaken {
+pub(super) struct MistakenRecovery {
     pub(super) board: BoardIndex,
     branch: u64,
     began: Instant,
@@ -30,7 +30,7 @@ impl Simulation {
     }
 
     fn let_majority_serve(&mut self) {
-        let Some(Mistaken { board, began, .. }) = self.recovery.mistaken else { return };
+        let Some(MistakenRecovery { board, began, .. }) = self.recovery.mistaken else { return };
         let step = Duration::from_millis(250);
         let mut served = Duration::MIN;
         while served < Duration::from_secs(6) && self.now < began + Duration::from_secs(60) {
@@ -70,7 +70,7 @@ impl Simulation {
             {
                 let branch = member.members().branch();
                 self.trace.remark(now, &format!("board {} goes on alone, and others serve", board.0));
-                self.recovery.mistaken = Some(Mistaken { board, branch, began: now });
+                self.recovery.mistaken = Some(MistakenRecovery { board, branch, began: now });
                 let time = Duration::from_millis(self.random.u64(10_000..CUT_OFF_MS_MAX));
                 self.keep_isolated(board, now + time);
                 self.drain_board(board);
@@ -82,7 +82,7 @@ impl Simulation {
 
     /// Whether this board is on the branch of a mistaken recovery.
     pub(super) fn is_mistaken(&self, board: BoardIndex) -> bool {
-        let branch = |mistaken: &Mistaken| {
+        let branch = |mistaken: &MistakenRecovery| {
             let member = self.boards[board.0].member.as_ref()?.membership().member()?;
             Some(member.members().branch() == mistaken.branch)
         };
@@ -92,7 +92,9 @@ impl Simulation {
     /// Whether no other board remembers that the cluster had a leader during the mistaken recovery. If this
     /// board forgot it too, the mistaken branch would win, which the guarantee does not rule out.
     pub(super) fn is_last_witness(&self, board: BoardIndex) -> bool {
-        let Some(Mistaken { board: mistaken, began, .. }) = self.recovery.mistaken else { return false };
+        let Some(MistakenRecovery { board: mistaken, began, .. }) = self.recovery.mistaken else {
+            return false;
+        };
         let ago_ms = (self.now - began).as_millis();
         let remembers = |other: BoardIndex| {
             let member = &self.boards[other.0].member;

@@ -406,7 +406,7 @@ impl Sabotage {
 
 /// The state of a planted mistake on one board. A crash resets what the process would lose.
 #[derive(Default)]
-pub(super) struct Sabotaged {
+pub(super) struct SabotageState {
     /// The last frame's proven pair, while the downtime is unknown.
     pub(super) awaited_proof: Option<(u64, u64)>,
     deferred: BTreeMap<WorkerIndex, BTreeMap<Vec<u8>, Option<Vec<u8>>>>,
@@ -418,7 +418,7 @@ pub(super) struct Sabotaged {
     pub(super) records: Vec<(WorkerIndex, ConnectorIndex, u64)>,
 }
 
-impl Sabotaged {
+impl SabotageState {
     /// Alters a worker's sections on their way to the node.
     pub(super) fn sections(&mut self, sabotage: Sabotage, worker: WorkerIndex, sections: Vec<u8>) -> Vec<u8> {
         let (sabotage, only) = match sabotage {

@@ -338,7 +338,7 @@ impl Scenario {
                 status(&mut simulation);
             }
         }
-        let mut published = Published::default();
+        let mut published = PublishedCounts::default();
         let mut meddler = Meddler::new(seed);
         let mut recovery = None;
         let mut lagging = None;
@@ -406,7 +406,7 @@ impl Scenario {
     fn disturb_boards(
         &self,
         simulation: &mut Simulation,
-        published: &Published,
+        published: &PublishedCounts,
     ) -> Result<Option<Recovery>, String> {
         let mut recovery = None;
         if self.begins_anew {
@@ -429,7 +429,7 @@ impl Scenario {
         &self,
         number: u64,
         simulation: &mut Simulation,
-        published: &mut Published,
+        published: &mut PublishedCounts,
         random: &mut fastrand::Rng,
     ) -> Result<(), String> {
         // These records require that neither the broker nor the bound on dead letters drops any.
@@ -524,7 +524,7 @@ impl Scenario {
 
 /// Counts of published records, or of the dead letters that they became.
 #[derive(Default)]
-struct Published {
+struct PublishedCounts {
     /// Records by id.
     counts: BTreeMap<String, i64>,
     /// Unreadable records.

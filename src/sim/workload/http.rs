@@ -39,7 +39,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     if !simulation.run_until_subscribed() {
         return Err("the ingress never subscribes".to_owned());
     }
-    let mut published = Published::new();
+    let mut published = PayloadsById::new();
     for step in 0..case.records {
         let is_flood = step == case.records / 2 && !case.leaves_out(Trouble::Flood);
         for _ in 0..if is_flood { FLOOD_RECORDS } else { random.u32(1..4) } {
@@ -68,9 +68,9 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 }
 
 /// The payloads for each id, in order.
-type Published = BTreeMap<u8, Vec<&'static str>>;
+type PayloadsById = BTreeMap<u8, Vec<&'static str>>;
 
-fn check(simulation: &mut Simulation, published: &Published) -> Result<(), String> {
+fn check(simulation: &mut Simulation, published: &PayloadsById) -> Result<(), String> {
     let lines = taken(simulation, "http://web/write");
     for (id, payloads) in published {
         check_requests(simulation, *id, payloads)?;

@@ -37,7 +37,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
     if !simulation.run_until_subscribed() {
         return Err("the ingress never subscribes".to_owned());
     }
-    let mut asked = Asked::new();
+    let mut asked = QuestionsById::new();
     for _ in 0..case.records {
         for _ in 0..random.u32(1..4) {
             let id = random.u8(0..IDS);
@@ -58,9 +58,9 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 }
 
 /// The texts of each id's questions, in the order of their tickets.
-type Asked = BTreeMap<u8, Vec<&'static str>>;
+type QuestionsById = BTreeMap<u8, Vec<&'static str>>;
 
-fn check(simulation: &mut Simulation, asked: &Asked) -> Result<(), String> {
+fn check(simulation: &mut Simulation, asked: &QuestionsById) -> Result<(), String> {
     for (id, texts) in asked {
         let topic = format!("out/{id}");
         let published =

@@ -45,7 +45,7 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
         return Err("the ingress never subscribes".to_owned());
     }
     let mut random = fastrand::Rng::with_seed(case.seed ^ 0xa1a);
-    let mut pending = Pending::default();
+    let mut pending = PendingTimers::default();
     for number in 0..case.records {
         let seconds = random.u64(1..LIFE_SECONDS);
         pending.0.insert(format!("out/{number}"), (simulation.now(), seconds));
@@ -72,9 +72,9 @@ pub(super) fn run(case: &Case, recorder: Option<Recorder>) -> Result<Simulation,
 
 /// The timers that have not fired, by topic: when the record was published, and the delay in seconds.
 #[derive(Default)]
-struct Pending(BTreeMap<String, (Instant, u64)>);
+struct PendingTimers(BTreeMap<String, (Instant, u64)>);
 
-impl Pending {
+impl PendingTimers {
     fn watch(&mut self, simulation: &mut Simulation, time_ms: u64) -> Result<(), String> {
         (0..=time_ms / POLL_INTERVAL.as_millis()).try_for_each(|_| {
             simulation.run_until(simulation.now() + POLL_INTERVAL);

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use fogfun_core::state::base::BaseError;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
 
-use super::{Kept, Store, TERM_ALONE, Unfolded};
+use super::{PendingWrite, Store, TERM_ALONE, UnfoldedChanges};
 use crate::commit_note::CommitNote;
 use crate::fold::Changes;
 use crate::log::Log;
@@ -71,7 +71,13 @@ impl<D: Disk, B: Base> Store<D, B> {
         entropy: u64,
         replay: &mut Replay<'_>,
     ) -> Result<(Self, Recovered), OpenError> {
-        let found = Found::read(&mut disk, &base, entropy, Unfolded::Alone(Changes::default()), replay)?;
+        let found = DirectoryContents::read(
+            &mut disk,
+            &base,
+            entropy,
+            UnfoldedChanges::Alone(Changes::default()),
+            replay,
+        )?;
         if !found.scan.last.members.is_empty() {
             return Err(OpenError::Shared);
         }
@@ -91,8 +97,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         limits: StoreLimits,
         entropy: u64,
     ) -> Result<(Self, Recovered), OpenError> {
-        let unfolded = Unfolded::Shared(VecDeque::new());
-        let found = Found::read(&mut disk, &base, entropy, unfolded, &mut |_, _| ())?;
+        let unfolded = UnfoldedChanges::Shared(VecDeque::new());
+        let found = DirectoryContents::read(&mut disk, &base, entropy, unfolded, &mut |_, _| ())?;
         let last = &found.scan.last;
         if last.entry > 0 && last.term == TERM_ALONE && last.members.is_empty() {
             return Self::open(disk, base, limits, entropy, &mut |_, _| ());
@@ -106,7 +112,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.fold_all()?;
         self.mark.members = members;
         self.synced = self.mark.clone();
-        self.unfolded = Unfolded::Shared(VecDeque::new());
+        self.unfolded = UnfoldedChanges::Shared(VecDeque::new());
         self.base.apply(&mut std::iter::empty(), Some(&self.mark))
     }
 
@@ -122,7 +128,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     fn open_found(
-        found: Found,
+        found: DirectoryContents,
         disk: D,
         base: B,
         limits: StoreLimits,
@@ -171,12 +177,12 @@ impl<D: Disk, B: Base> Store<D, B> {
         // A segment that has failed only at its last step may supersede the tail.
         let is_log_unchanged = self.log.segment_count() == scan.segments.len();
         self.kept = match self.unfolded {
-            Unfolded::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
+            UnfoldedChanges::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
                 self.log.rewrite_in_place(&scan.tail_bytes)?;
-                Kept { follows: scan.last.entry, entries: Vec::new(), ballot: scan.ballot }
+                PendingWrite { follows: scan.last.entry, entries: Vec::new(), ballot: scan.ballot }
             }
-            Unfolded::Shared(_) if !self.synced.members.is_empty() => {
-                Kept { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot }
+            UnfoldedChanges::Shared(_) if !self.synced.members.is_empty() => {
+                PendingWrite { follows: scan.proven, entries: scan.tail.into(), ballot: scan.ballot }
             }
             _ => return Err(error),
         };
@@ -191,8 +197,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         limits: StoreLimits,
         replay: &mut Replay<'_>,
     ) -> Result<(Self, Recovered), OpenError> {
-        let unfolded = Unfolded::Alone(Changes::default());
-        let found = Found::read(&mut disk, &base, 0, unfolded, replay)?;
+        let unfolded = UnfoldedChanges::Alone(Changes::default());
+        let found = DirectoryContents::read(&mut disk, &base, 0, unfolded, replay)?;
         let (mut store, scan) = Self::new(disk, base, limits, 0, found);
         store.is_read_only = true;
         // An earlier start's record may outlast the repair until the next term, so only new damage counts.
@@ -201,12 +207,12 @@ impl<D: Disk, B: Base> Store<D, B> {
         Ok((store, recovered))
     }
 
-    fn new(disk: D, base: B, limits: StoreLimits, entropy: u64, found: Found) -> (Self, Scan) {
-        let Found { listing, mark, manifest, unfolded, scan, .. } = found;
+    fn new(disk: D, base: B, limits: StoreLimits, entropy: u64, found: DirectoryContents) -> (Self, Scan) {
+        let DirectoryContents { listing, mark, manifest, unfolded, scan, .. } = found;
         let mut log = Log::new(disk, limits, entropy);
         let commit_note = match unfolded {
-            Unfolded::Alone(_) => None,
-            Unfolded::Shared(_) => CommitNote::read(&mut log.disk),
+            UnfoldedChanges::Alone(_) => None,
+            UnfoldedChanges::Shared(_) => CommitNote::read(&mut log.disk),
         };
         // The new segment must be later than the last stop's, even if storage has lost that one.
         let after_stop = manifest.shared_end.map_or(0, |end| end.segment + 1);
@@ -227,7 +233,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             is_verified: false,
             last_frame: (scan.last.view, scan.last.epoch),
             commit_note,
-            kept: Kept { follows: 0, entries: Vec::new(), ballot: scan.ballot },
+            kept: PendingWrite { follows: 0, entries: Vec::new(), ballot: scan.ballot },
             write_blocked: None,
         };
         (store, scan)
@@ -247,29 +253,29 @@ impl<D: Disk, B: Base> Store<D, B> {
             log: self.limits.fill(self.unfolded_bytes),
             is_read_only: self.is_read_only,
             disk_full: None,
-            is_shared: matches!(self.unfolded, Unfolded::Shared(_)),
+            is_shared: matches!(self.unfolded, UnfoldedChanges::Shared(_)),
             is_alone: false,
         }
     }
 }
 
 /// What a start finds, before it writes anything.
-struct Found {
+struct DirectoryContents {
     listing: Listing,
     mark: Option<Mark>,
     /// Includes the loss that this start found.
     manifest: Manifest,
     is_manifest_whole: bool,
-    unfolded: Unfolded,
+    unfolded: UnfoldedChanges,
     scan: Scan,
 }
 
-impl Found {
+impl DirectoryContents {
     fn read<D: Disk, B: Base>(
         disk: &mut D,
         base: &B,
         entropy: u64,
-        mut unfolded: Unfolded,
+        mut unfolded: UnfoldedChanges,
         replay: &mut Replay<'_>,
     ) -> Result<Self, OpenError> {
         let listing = Listing::read(disk)?;
@@ -280,16 +286,16 @@ impl Found {
         // A base without a log is one that was restored.
         let is_log_lost = listing.logs.is_empty() && manifest.ready;
         let has_members = mark.as_ref().is_some_and(|mark| !mark.members.is_empty());
-        if is_log_lost && !(has_members && matches!(unfolded, Unfolded::Shared(_))) {
+        if is_log_lost && !(has_members && matches!(unfolded, UnfoldedChanges::Shared(_))) {
             return Err(OpenError::LogLost);
         }
         let mut scan =
             scan(disk, &listing.logs, mark.clone(), &mut |entry, content, mark| match &mut unfolded {
-                Unfolded::Alone(changes) => content.visit(|key, value| {
+                UnfoldedChanges::Alone(changes) => content.visit(|key, value| {
                     changes.note(key, value, Some(base));
                     replay(key, value);
                 }),
-                Unfolded::Shared(entries) => {
+                UnfoldedChanges::Shared(entries) => {
                     entries.push_back((mark.clone(), entry.to_entry()));
                     content.visit(|_, _| ())
                 }
@@ -312,7 +318,7 @@ impl Found {
             scan.lost_end = scan.lost_end.max(Some((scan.last.term, u64::MAX)));
         }
         match &mut unfolded {
-            Unfolded::Alone(changes) => {
+            UnfoldedChanges::Alone(changes) => {
                 for (key, value) in &scan.salvage {
                     let value = (!value.is_empty()).then_some(&value[..]);
                     changes.note(key, value, Some(base));
@@ -320,7 +326,7 @@ impl Found {
                 }
             }
             // The other boards have the lost entries, and only the leader may choose the next entry.
-            Unfolded::Shared(_) => {
+            UnfoldedChanges::Shared(_) => {
                 scan.damaged += u64::from(scan.lost.take().is_some());
                 scan.salvage.clear();
                 manifest.lost_end = manifest.lost_end.max(scan.lost_end);

@@ -45,7 +45,7 @@ const COUNTED_MAX: Limit<u64> = Limit { real: 1_000, tiny: 10 };
 
 /// A filter for states. `None` matches everything.
 #[derive(Default)]
-pub(super) struct Wanted {
+pub(super) struct SearchFilter {
     function_type: Option<String>,
     id: Option<String>,
     name: Option<String>,
@@ -54,7 +54,7 @@ pub(super) struct Wanted {
     text: Option<String>,
 }
 
-impl Wanted {
+impl SearchFilter {
     pub(super) fn of(states: StateFilter) -> Self {
         let StateFilter { function_type, id, id_prefix, text } = states;
         let text = text.filter(|text| !text.is_empty()).map(|text| text.to_lowercase());
@@ -160,13 +160,13 @@ impl<'s, B: BaseRead> Search<'s, B> {
 
     /// The first entries of one state.
     pub(super) fn entries(&self, state: [&str; 3], entries_max: usize) -> Result<Vec<StateEntry>, String> {
-        Ok(self.list_state(&Wanted::of_state(state), &[], entries_max)?.0)
+        Ok(self.list_state(&SearchFilter::of_state(state), &[], entries_max)?.0)
     }
 
     /// Returns a page of entries, and the cursor of the next.
     pub(super) fn list_state(
         &self,
-        wanted: &Wanted,
+        wanted: &SearchFilter,
         after: &[u8],
         entries_max: usize,
     ) -> Result<(Vec<StateEntry>, Option<String>), String> {
@@ -190,13 +190,13 @@ impl<'s, B: BaseRead> Search<'s, B> {
     /// Lists the ids that have state or are in memory.
     pub(super) fn list_ids(
         &self,
-        wanted: &Wanted,
+        wanted: &SearchFilter,
         after: &[u8],
         ids_max: usize,
         dead_letters: &DeadLetters,
         journal: &JournalBuffer,
     ) -> Result<AdminReply, String> {
-        let mut found = BTreeMap::<Vec<u8>, Found>::new();
+        let mut found = BTreeMap::<Vec<u8>, VisitedId>::new();
         let mut until = self.visit_states(wanted, after, EndsAfter::Address, &mut |key, value| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return Go::On;
@@ -240,7 +240,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             }
         }
         let letters = dead_letters.by_address();
-        let entry = |(cursor, found): (Vec<u8>, Found)| {
+        let entry = |(cursor, found): (Vec<u8>, VisitedId)| {
             let (function_type, id) = address_before(&cursor)?;
             let address = address_of(function_type, id)?;
             let instance = self.instances.get(&address);
@@ -265,7 +265,8 @@ impl<'s, B: BaseRead> Search<'s, B> {
         after: &[u8],
         count_max: usize,
     ) -> Result<(Vec<Address>, Option<Vec<u8>>), String> {
-        let wanted = Wanted { function_type: Some(function_type.to_string()), ..Wanted::default() };
+        let wanted =
+            SearchFilter { function_type: Some(function_type.to_string()), ..SearchFilter::default() };
         let mut found = Vec::<Address>::new();
         let until = self.visit_states(&wanted, after, EndsAfter::Entry, &mut |key, _| {
             let Some(Key::State { id, subkey, .. }) = Key::decode(key) else { return Go::On };
@@ -291,7 +292,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
     ) -> Result<Option<Vec<u8>>, String> {
-        self.visit_page(&Wanted::default(), after, visit)
+        self.visit_page(&SearchFilter::default(), after, visit)
     }
 
     /// Like [`visit_some`](Self::visit_some), for the states of one function type, or one state of it.
@@ -303,7 +304,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
     ) -> Result<Option<Vec<u8>>, String> {
         let function_type = Some(function_type.to_string());
-        let wanted = Wanted { function_type, name: name.map(str::to_owned), ..Wanted::default() };
+        let wanted = SearchFilter { function_type, name: name.map(str::to_owned), ..SearchFilter::default() };
         self.visit_page(&wanted, after, visit)
     }
 
@@ -314,7 +315,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             return None;
         }
         let wanted =
-            Wanted::of(StateFilter::of(address.function_type().to_string(), address.id().to_owned()));
+            SearchFilter::of(StateFilter::of(address.function_type().to_string(), address.id().to_owned()));
         let mut states = Vec::new();
         let mut bytes = 0;
         let visited = self.visit_states(&wanted, &[], EndsAfter::Entry, &mut |key, value| {
@@ -332,7 +333,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     pub(crate) fn state_names(&self, address: &Address) -> Result<Vec<String>, String> {
         let filter = StateFilter::of(address.function_type().to_string(), address.id().to_owned());
         let mut names = Vec::new();
-        self.visit_states(&Wanted::of(filter), &[], EndsAfter::Entry, &mut |key, _| {
+        self.visit_states(&SearchFilter::of(filter), &[], EndsAfter::Entry, &mut |key, _| {
             let Some(Key::State { name, subkey, .. }) = Key::decode(key) else { return Go::On };
             names.push(name.to_owned());
             if subkey.is_empty() { Go::On } else { Go::ToNextState }
@@ -343,7 +344,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     /// Whether a state has an unexpired entry.
     pub(crate) fn has_entries(&self, state: [&str; 3]) -> Result<bool, String> {
         let mut has_entries = false;
-        self.visit_states(&Wanted::of_state(state), &[], EndsAfter::Entry, &mut |_, _| {
+        self.visit_states(&SearchFilter::of_state(state), &[], EndsAfter::Entry, &mut |_, _| {
             has_entries = true;
             Go::Stop
         })?;
@@ -356,7 +357,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
         let mut is_in_program = false;
-        let end = self.visit_states(&Wanted::default(), after, EndsAfter::Address, &mut |key, _| {
+        let end = self.visit_states(&SearchFilter::default(), after, EndsAfter::Address, &mut |key, _| {
             let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
                 return Go::On;
             };
@@ -387,7 +388,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
 
     fn visit_page(
         &self,
-        wanted: &Wanted,
+        wanted: &SearchFilter,
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], StateValue) -> ControlFlow<()>,
     ) -> Result<Option<Vec<u8>>, String> {
@@ -403,7 +404,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     /// out.
     fn visit_states(
         &self,
-        wanted: &Wanted,
+        wanted: &SearchFilter,
         after: &[u8],
         ends_after: EndsAfter,
         visit: &mut dyn FnMut(&[u8], StateValue) -> Go,
@@ -486,7 +487,11 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// A key group's instances in memory that may match.
-    fn in_memory<'a>(&'a self, group: KeyGroup, wanted: &'a Wanted) -> impl Iterator<Item = &'a Instance> {
+    fn in_memory<'a>(
+        &'a self,
+        group: KeyGroup,
+        wanted: &'a SearchFilter,
+    ) -> impl Iterator<Item = &'a Instance> {
         let is_wanted = |Instance { address, .. }: &&Instance| {
             wanted.matches_address(address.function_type().as_str(), address.id())
         };
@@ -497,7 +502,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
     }
 
     /// A key group's states in memory, which are never older than those in the log and the base.
-    fn states_in_memory(&self, group: KeyGroup, wanted: &Wanted, after: &[u8]) -> InMemory {
+    fn states_in_memory(&self, group: KeyGroup, wanted: &SearchFilter, after: &[u8]) -> InMemory {
         let mut found = InMemory::default();
         for instance in self.in_memory(group, wanted) {
             let function_type = instance.address.function_type().as_str();
@@ -525,12 +530,12 @@ impl<'s, B: BaseRead> Search<'s, B> {
 
 /// An id that a search has visited.
 #[derive(Default)]
-struct Found {
+struct VisitedId {
     states: Vec<IdState>,
     is_wanted: bool,
 }
 
-impl Found {
+impl VisitedId {
     fn take(&mut self, name: &str, subkey: &[u8], value: &StateValue) -> Go {
         match self.states.last_mut().filter(|last| last.name == name) {
             Some(last) => {
@@ -580,7 +585,7 @@ fn after_state(function_type: &str, id: &str, name: &str) -> Vec<u8> {
 }
 
 /// Returns `None` if the entry does not match the search text.
-fn state_entry(key: &[u8], value: StateValue, wanted: &Wanted, now_ms: u64) -> Option<StateEntry> {
+fn state_entry(key: &[u8], value: StateValue, wanted: &SearchFilter, now_ms: u64) -> Option<StateEntry> {
     let Some(Key::State { id, function_type, name, subkey }) = Key::decode(key) else {
         return None;
     };

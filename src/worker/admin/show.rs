@@ -11,7 +11,7 @@ use fogfun_core::value::{Address, TypedValue};
 
 use crate::REPLAYED;
 use crate::dead_letters::DeadLetters;
-use crate::delayed::{Delayed, TimerKey, Timers};
+use crate::delayed::{DelayedMessage, TimerKey, Timers};
 use crate::instances::{Instance, Instances, Status};
 use crate::journal_buffer::JournalBuffer;
 
@@ -117,7 +117,7 @@ pub(super) fn trouble(instance: Option<&Instance>, letters: Option<u64>) -> Opti
     }
 }
 
-fn timer(key: &TimerKey, delayed: &Delayed) -> TimerEntry {
+fn timer(key: &TimerKey, delayed: &DelayedMessage) -> TimerEntry {
     TimerEntry {
         // Sorts in firing order, also across workers.
         key: hex::encode(key.bytes()),

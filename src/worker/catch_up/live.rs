@@ -18,9 +18,9 @@ use fogfun_core::value::Address;
 use fogfun_core::value::message::Headers;
 use foldhash::quality::FixedState;
 
-use crate::delayed::{Delayed, TimerKey, Timers};
+use crate::delayed::{DelayedMessage, TimerKey, Timers};
 use crate::io::CatchUpItem;
-use crate::mailbox::Waiting;
+use crate::mailbox::WaitingMessage;
 
 #[derive(Debug)]
 pub(crate) struct LiveTimers {
@@ -52,7 +52,7 @@ impl LiveTimers {
     }
 
     /// Judges a call by its last message. Returns the news for the other workers.
-    pub(super) fn on_call(&mut self, address: &Address, last: &Waiting) -> Option<CatchUpItem> {
+    pub(super) fn on_call(&mut self, address: &Address, last: &WaitingMessage) -> Option<CatchUpItem> {
         let is_new = last.arrival > self.old_arrivals[address.key_group().index()];
         let is_of_downtime = |headers: &Headers| headers.is_queued() || headers.bytes("schedule").is_some();
         let has_live_source = match &last.envelope.caller {
@@ -104,7 +104,7 @@ impl LiveTimers {
         all: &Timers,
         base: &impl BaseRead,
         page_bytes: usize,
-    ) -> Vec<(TimerKey, Delayed)> {
+    ) -> Vec<(TimerKey, DelayedMessage)> {
         let mut due = Vec::new();
         if self.poll_timeout().is_none_or(|at| at > now) {
             return due;
@@ -125,7 +125,7 @@ impl LiveTimers {
             if self.timers.get(&slot).is_some_and(|live| live.number == timer.number()) {
                 pending.insert(slot);
                 if !with_overdue.contains(&hash_of(&sender)) {
-                    bytes += size_of::<Delayed>() + delayed.envelope.heap_bytes();
+                    bytes += size_of::<DelayedMessage>() + delayed.envelope.heap_bytes();
                     due.push((timer.clone(), delayed.clone()));
                 }
             } else {

@@ -54,7 +54,7 @@ pub(super) struct Backlog {
 }
 
 /// A record that was read from a backlog.
-pub(super) struct Waiting {
+pub(super) struct BacklogRecord {
     pub(super) arrival: u64,
     /// Bytes of its key and value.
     pub(super) bytes: usize,
@@ -64,12 +64,12 @@ pub(super) struct Waiting {
 
 /// The refused results that one read has found, each with its topic.
 pub(super) struct RefusedPage {
-    pub(super) records: Vec<(TopicHash, Waiting)>,
+    pub(super) records: Vec<(TopicHash, BacklogRecord)>,
     /// The arrival number at which the read has stopped; `None` at the end of the backlog.
     pub(super) end: Option<u64>,
 }
 
-impl Waiting {
+impl BacklogRecord {
     /// Returns `None` unless the record is a refused result.
     pub(super) fn topic(&self) -> Option<TopicHash> {
         TopicHash::read(self.envelope.as_ref()?)
@@ -143,7 +143,7 @@ impl Backlog {
                 return ControlFlow::Break(());
             }
             room = room.saturating_sub(bytes + MOVED_BYTES);
-            let record = Waiting { arrival, bytes, envelope: decode_envelope(value) };
+            let record = BacklogRecord { arrival, bytes, envelope: decode_envelope(value) };
             page.records.extend(record.topic().map(|topic| (topic, record)));
             ControlFlow::Continue(())
         })?;
@@ -156,7 +156,7 @@ impl Backlog {
         storage: &Storage<impl BaseRead>,
         of: &Address,
         room: usize,
-    ) -> Result<Vec<Waiting>, BaseError> {
+    ) -> Result<Vec<BacklogRecord>, BaseError> {
         if !self.has_line() {
             return Ok(Vec::new());
         }
@@ -174,7 +174,7 @@ impl Backlog {
         of: &Address,
         from: u64,
         room: usize,
-    ) -> Result<Vec<Waiting>, BaseError> {
+    ) -> Result<Vec<BacklogRecord>, BaseError> {
         self.held.begin_read(from);
         read_page(storage, of, from..self.first, room)
     }
@@ -201,7 +201,7 @@ impl Backlog {
     }
 
     /// Notes that a record has left. The caller deletes its key.
-    pub(super) fn remove(&mut self, record: &Waiting) {
+    pub(super) fn remove(&mut self, record: &BacklogRecord) {
         if let Some(topic) = record.topic() {
             return self.refused.remove(topic, record.bytes);
         }
@@ -283,13 +283,13 @@ fn read_page(
     of: &Address,
     arrivals: Range<u64>,
     mut room: usize,
-) -> Result<Vec<Waiting>, BaseError> {
+) -> Result<Vec<BacklogRecord>, BaseError> {
     let mut page = Vec::new();
     scan(storage, of, arrivals.start, &mut |arrival, bytes, value| {
         if arrival >= arrivals.end {
             return ControlFlow::Break(());
         }
-        let record = Waiting { arrival, bytes, envelope: decode_envelope(value) };
+        let record = BacklogRecord { arrival, bytes, envelope: decode_envelope(value) };
         if record.topic().is_some() {
             return ControlFlow::Continue(());
         }

@@ -4,7 +4,7 @@ use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
 use fogfun_core::connector::{
-    Connector, MessageId, Opening, Outgoing, Reason, SendError, Stored, UNDECODED_TYPENAME, WorkerApi,
+    Connector, MessageId, Opening, Outgoing, Reason, SendError, StoredEntries, UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::group_of;
@@ -15,7 +15,7 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::request::REQUEST_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::backlog::{Backlog, MOVED_BYTES, Waiting};
+use super::backlog::{Backlog, BacklogRecord, MOVED_BYTES};
 use super::held_senders::Room;
 use super::listings::Parts;
 use super::records::{LentWorker, Via};
@@ -39,7 +39,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.check_phase()?;
         let module = &self.config.application.connectors();
         // What is stored under each home id, less what its connectors have taken.
-        let mut homes = Vec::<(&str, Stored)>::new();
+        let mut homes = Vec::<(&str, StoredEntries)>::new();
         for (index, config) in module.iter().enumerate() {
             let name = config.home_id();
             let mut stored = Vec::new();
@@ -616,7 +616,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Deletes the key of a record that has left its backlog.
-    pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &Waiting) {
+    pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &BacklogRecord) {
         self.epochs.mark_dirty(now);
         self.epochs.add_dirty(record.bytes + MOVED_BYTES);
         // No later read takes a record of the line, so its delete needs no memory until the next fold.
@@ -635,7 +635,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         index: usize,
         address: &Address,
-        mut record: Waiting,
+        mut record: BacklogRecord,
     ) {
         let slot = &mut self.connectors.slots[index];
         slot.backlog.remove(&record);

@@ -25,10 +25,10 @@ use fogfun_core::value::Address;
 
 /// The key `None` stands for the routers.
 #[derive(Default, Debug)]
-pub(super) struct HeldSenders(BTreeMap<Option<Address>, Held>);
+pub(super) struct HeldSenders(BTreeMap<Option<Address>, HeldSender>);
 
 #[derive(Debug)]
-struct Held {
+struct HeldSender {
     /// A lower bound of the arrival numbers of the sender's records.
     first: u64,
     /// Whether the current read has left out none of the sender's records.
@@ -45,7 +45,7 @@ impl HeldSenders {
     }
 
     pub(super) fn hold(&mut self, sender: Option<&Address>, arrival: u64) {
-        self.0.entry(sender.cloned()).or_insert(Held { first: arrival, is_served: false });
+        self.0.entry(sender.cloned()).or_insert(HeldSender { first: arrival, is_served: false });
     }
 
     /// The lowest arrival number that the senders which `are_due` may have.

@@ -30,13 +30,13 @@ use crate::storage::Storage;
 #[derive(Default)]
 pub(crate) struct Listings {
     /// At most one for each [`IdQuery::number`] of a connector.
-    pending: Vec<Pending>,
+    pending: Vec<PendingListing>,
     /// For each list, the addresses that may still have its message, with an arrival number that is not
     /// before that message's. Fewer than two pages.
     listed: BTreeMap<(ConnectorIndex, usize), BTreeMap<Address, Option<u64>>>,
 }
 
-struct Pending {
+struct PendingListing {
     connector: ConnectorIndex,
     query: IdQuery,
     stage: Stage,
@@ -81,7 +81,7 @@ impl Listings {
             return self.receive(now, own, connector, query);
         }
         let stage = Stage::Leaving { to, behind: channels.queued(to) };
-        self.pending.push(Pending { connector, query, stage, since: now, due: now });
+        self.pending.push(PendingListing { connector, query, stage, since: now, due: now });
     }
 
     pub(crate) fn receive(
@@ -91,7 +91,13 @@ impl Listings {
         connector: ConnectorIndex,
         query: IdQuery,
     ) {
-        self.pending.push(Pending { connector, query, stage: Stage::Arrived { from }, since: now, due: now });
+        self.pending.push(PendingListing {
+            connector,
+            query,
+            stage: Stage::Arrived { from },
+            since: now,
+            due: now,
+        });
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -100,7 +106,7 @@ impl Listings {
 
     /// Whether a query for a page has arrived, and is not answered yet.
     pub(crate) fn owes_page(&self) -> bool {
-        self.pending.iter().any(Pending::is_for_page)
+        self.pending.iter().any(PendingListing::is_for_page)
     }
 
     /// Advances the query that has been due longest. Returns a page for a connector of this worker.
@@ -183,7 +189,7 @@ impl Listings {
     }
 }
 
-impl Pending {
+impl PendingListing {
     fn is_for_page(&self) -> bool {
         matches!((self.stage, &self.query.ids), (Stage::Arrived { .. }, Ids::After(_)))
     }

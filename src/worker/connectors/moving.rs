@@ -30,7 +30,7 @@ use fogfun_core::value::{Address, TypedValue};
 use crate::admin::Search;
 use crate::channels::{Channels, split};
 use crate::damage::Peek;
-use crate::delayed::{Delayed, TimerKey};
+use crate::delayed::{DelayedMessage, TimerKey};
 use crate::instances::{Instances, Status};
 use crate::invocation_outcome::InvocationOutcome;
 use crate::io::{ChannelItem, MoveItem};
@@ -39,7 +39,7 @@ use crate::storage::Storage;
 mod drive;
 
 #[derive(Default)]
-pub(crate) struct Moving {
+pub(crate) struct MoveState {
     gateway: Option<ConnectorIndex>,
     phase: Phase,
     /// Whether the log has the phase, so that the base's is outdated.
@@ -53,7 +53,7 @@ pub(crate) struct Moving {
     gathering: Option<(usize, Report)>,
 }
 
-impl Moving {
+impl MoveState {
     pub(super) fn new(gateway: Option<ConnectorIndex>) -> Self {
         Self { gateway, ..Self::default() }
     }
@@ -218,7 +218,7 @@ pub(super) fn relayed(message: Message) -> Message {
     for_gateway(Some(target), TypedValue::new(RELAYED, bytes))
 }
 
-pub(crate) fn relayed_timer(timer: &TimerKey, delayed: &Delayed) -> Message {
+pub(crate) fn relayed_timer(timer: &TimerKey, delayed: &DelayedMessage) -> Message {
     let mut bytes = timer.due_ms().to_be_bytes().to_vec();
     encode_delayed(&delayed.target, &delayed.envelope, delayed.token.as_deref(), &mut bytes);
     for_gateway(timer.sender(), TypedValue::new(TIMER, bytes))

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use fogfun_core::connector::Stored;
+use fogfun_core::connector::StoredEntries;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, Kind, SESSION_TYPE, id_prefix, kind_prefix, lasting_prefix};
 use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 
-use crate::damage::{Surviving, scan, unless_damaged};
+use crate::damage::{SurvivingEntries, scan, unless_damaged};
 
 #[derive(Default, Debug)]
 pub(crate) struct StoredConnectors {
@@ -39,7 +39,7 @@ impl StoredConnectors {
     }
 
     /// Removes and returns all that the connector with this name has stored.
-    pub(super) fn take(&mut self, base: &impl BaseRead, name: &str) -> Result<Stored, BaseError> {
+    pub(super) fn take(&mut self, base: &impl BaseRead, name: &str) -> Result<StoredEntries, BaseError> {
         for kind in [Kind::Session, Kind::Progress, Kind::Outbox, Kind::Accepted] {
             self.read(base, &id_prefix(kind, name, None), |_| true)?;
         }
@@ -53,7 +53,7 @@ impl StoredConnectors {
         base: &impl BaseRead,
         groups: impl Iterator<Item = KeyGroup>,
         is_named: impl Fn(&str) -> bool,
-    ) -> Result<BTreeMap<String, Stored>, BaseError> {
+    ) -> Result<BTreeMap<String, StoredEntries>, BaseError> {
         let unnamed_of = |key: &[u8]| name_of(key).filter(|name| !is_named(name)).map(str::to_owned);
         for group in groups {
             for kind in [Kind::Session, Kind::Progress, Kind::Outbox] {
@@ -61,11 +61,12 @@ impl StoredConnectors {
             }
             unless_damaged(self.read_lasting(base, group, &is_named))?;
             if base.is_damaged(group) {
-                self.read_surviving(&Surviving(base), group)?;
+                self.read_surviving(&SurvivingEntries(base), group)?;
             }
         }
         let with_backlog = self.backlogs.iter().map(Address::id).filter(|name| !is_named(name));
-        let mut unnamed: BTreeMap<_, _> = with_backlog.map(|name| (name.to_owned(), Stored::new())).collect();
+        let mut unnamed: BTreeMap<_, _> =
+            with_backlog.map(|name| (name.to_owned(), StoredEntries::new())).collect();
         for entry in std::mem::take(&mut self.entries) {
             if let Some(name) = unnamed_of(&entry.0) {
                 unnamed.entry(name).or_default().extend(live(entry));

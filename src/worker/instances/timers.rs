@@ -15,7 +15,7 @@ use fogfun_core::value::message::Message;
 use super::pause::with_type;
 use super::{Instance, InstanceIndex, Instances, Status};
 use crate::channels::split;
-use crate::mailbox::Waiting;
+use crate::mailbox::WaitingMessage;
 
 /// Whether an effect removes its sender, with all its own timers.
 pub(crate) fn is_forget(effect: &DelayedEffect) -> bool {
@@ -24,7 +24,7 @@ pub(crate) fn is_forget(effect: &DelayedEffect) -> bool {
 
 /// The timers in mailboxes that one invocation cancels.
 #[derive(Default)]
-pub(crate) struct Cancellations(Vec<(InstanceIndex, Waiting)>);
+pub(crate) struct Cancellations(Vec<(InstanceIndex, WaitingMessage)>);
 
 impl Cancellations {
     pub(crate) fn is_empty(&self) -> bool {

@@ -20,10 +20,10 @@ use fogfun_core::state::value::{Envelope, TimerMark};
 
 /// Most mailboxes have no such timer, and pay only for a pointer.
 #[derive(Default, Debug)]
-pub(super) struct OwnTimers(Option<Box<Marked>>);
+pub(super) struct OwnTimers(Option<Box<MarkedTimers>>);
 
 #[derive(Default, Debug)]
-struct Marked {
+struct MarkedTimers {
     /// Arrival numbers in ascending order, each with its mark.
     marks: VecDeque<(u64, TimerMark)>,
     /// The stored timers that the working epoch has cancelled. They count towards the epoch's bound.
@@ -84,11 +84,11 @@ impl OwnTimers {
     #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         let Some(marked) = &self.0 else { return 0 };
-        size_of::<Marked>() + marked.marks.capacity() * size_of::<(u64, TimerMark)>()
+        size_of::<MarkedTimers>() + marked.marks.capacity() * size_of::<(u64, TimerMark)>()
     }
 }
 
-impl Marked {
+impl MarkedTimers {
     fn search(&self, arrival: u64) -> Result<usize, usize> {
         self.marks.binary_search_by_key(&arrival, |(arrival, _)| *arrival)
     }

@@ -33,13 +33,13 @@ use crate::WorkerConfig;
 use crate::admin::Search;
 use crate::channels::Channels;
 use crate::dead_letters::DeadLetters;
-use crate::delayed::{Delayed, TimerKey, Timers, entry_bytes};
+use crate::delayed::{DelayedMessage, TimerKey, Timers, entry_bytes};
 use crate::downtime::Downtime;
 use crate::epochs::Epochs;
 use crate::instances::pause::{Renaming, with_type};
 use crate::instances::{Instance, InstanceIndex, Instances, Status};
 use crate::io::MigrationReport;
-use crate::mailbox::{Waiting, key_of};
+use crate::mailbox::{WaitingMessage, key_of};
 use crate::memory::Account;
 use crate::offload::Offload;
 use crate::outputs::Outputs;
@@ -276,7 +276,7 @@ impl Sweep {
         visited.map_err(|error| error.to_string())?;
         for (timer, delayed) in page {
             let Some(mut sender) = timer.sender() else { continue };
-            let mut renamed = Delayed { persisted: Epoch(0), ..delayed.clone() };
+            let mut renamed = DelayedMessage { persisted: Epoch(0), ..delayed.clone() };
             if !self.readdress(&mut sender, &mut renamed) {
                 continue;
             }
@@ -296,7 +296,7 @@ impl Sweep {
     }
 
     /// Renames the sender, the target or the windows of a timer. Returns whether the timer has changed.
-    fn readdress(&self, sender: &mut Address, timer: &mut Delayed) -> bool {
+    fn readdress(&self, sender: &mut Address, timer: &mut DelayedMessage) -> bool {
         if let Some(message) = self.plan.rename_windows(timer.target.function_type(), &timer.envelope.value) {
             timer.envelope.value = message;
             // The token has the old name. Windows ignore an outdated timer, so they need not replace it.
@@ -335,7 +335,7 @@ impl Sweep {
     /// Whether an address has a message of the windows that are renamed, or any that only the base holds.
     fn may_name_windows(&self, instances: &Instances, address: &Address) -> bool {
         let Some(Instance { mailbox, .. }) = instances.get(address) else { return false };
-        let names_them = |waiting: &Waiting| {
+        let names_them = |waiting: &WaitingMessage| {
             self.plan.rename_windows(address.function_type(), &waiting.envelope.value).is_some()
         };
         self.plan.source.name.is_some()
@@ -448,7 +448,7 @@ impl<B: BaseRead> Parts<'_, B> {
     }
 
     /// Whether the sender's id has a timer with the token of `timer`.
-    fn has_timer(&mut self, sender: &Address, timer: &Delayed) -> Result<bool, String> {
+    fn has_timer(&mut self, sender: &Address, timer: &DelayedMessage) -> Result<bool, String> {
         let Some(token) = &timer.token else { return Ok(false) };
         let found = self.timers.recall(self.storage.base(), sender.id(), token);
         Ok(found.map_err(|error| error.to_string())?.is_some())
@@ -474,7 +474,7 @@ impl<B: BaseRead> Parts<'_, B> {
     fn take_first_message(
         &mut self,
         index: InstanceIndex,
-    ) -> Result<Option<(Waiting, Option<TimerMark>)>, String> {
+    ) -> Result<Option<(WaitingMessage, Option<TimerMark>)>, String> {
         let group = self.instances.at(index).group;
         if !self.storage.is_sound(group) {
             return Ok(None);

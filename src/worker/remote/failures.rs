@@ -17,7 +17,7 @@ use fogfun_core::state::base::BaseRead;
 use super::Remote;
 use super::batch::Probe;
 use super::history::Suspicion;
-use crate::call_context::{CallContext, Next};
+use crate::call_context::{CallContext, NextAction};
 use crate::permits::Pace;
 use crate::quarantine::Hang;
 
@@ -27,7 +27,7 @@ impl Remote {
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
         failure: Failure,
-    ) -> Next {
+    ) -> NextAction {
         let batch = self.calls.batch(context.index);
         match failure.kind {
             CallFailure::Unreachable => self.retry_while_down(context, &failure.text),
@@ -49,7 +49,7 @@ impl Remote {
     }
 
     /// The endpoint is down: schedules a retry of the same request.
-    fn retry_while_down(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
+    fn retry_while_down(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         self.hand_on_learning(context);
         let (policy, failed) = self.record_failure(context, text);
         let text = event_text(context, &failed, "");
@@ -58,7 +58,7 @@ impl Remote {
     }
 
     /// A proxy has refused the request, perhaps for the size of its batch. No message is at fault.
-    fn wait_for_proxy(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
+    fn wait_for_proxy(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         let next = self.halve(context, text);
         let batch = self.calls.batch(context.index);
         batch.history.refused.clone_from(&self.breakers[self.types[batch.function.0].breaker].last_error);
@@ -67,7 +67,7 @@ impl Remote {
 
     /// Schedules a retry with half of the request's messages. If a part meets the same fate, a program
     /// gets them one by one, because local calls are cheap and each timeout may stop all its functions.
-    fn halve(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> Next {
+    fn halve(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
         if batch.envelopes == 1 {
             return self.retry_while_down(context, text);
@@ -114,7 +114,11 @@ impl Remote {
     }
 
     /// Blames the messages if the function has answered other addresses meanwhile. Otherwise sends a probe.
-    pub(super) fn fail(&mut self, context: &mut CallContext<'_, impl BaseRead>, failure: Failure) -> Next {
+    pub(super) fn fail(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        failure: Failure,
+    ) -> NextAction {
         self.hand_on_learning(context);
         let batch = self.calls.batch(context.index);
         if self.types[batch.function.0].health.has_answered_since(batch.began) {
@@ -131,7 +135,7 @@ impl Remote {
         context: &mut CallContext<'_, impl BaseRead>,
         probe: Probe,
         result: &AttemptResult,
-    ) -> Next {
+    ) -> NextAction {
         let Probe::CauseOf(failure) = probe else {
             return match result {
                 Err(lost) if lost.kind.is_down() || lost.kind == CallFailure::Broken => {
@@ -151,14 +155,18 @@ impl Remote {
     }
 
     /// Blames the messages for a size, without a probe, because the function has answered.
-    pub(super) fn refuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: String) -> Next {
+    pub(super) fn refuse(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        reason: String,
+    ) -> NextAction {
         self.hand_on_learning(context);
         self.blame(context, &Failure::new(CallFailure::TooLarge, reason))
     }
 
     /// The reply was too long. Repeats the call with more room, or else reduces the batch size for all
     /// addresses of the function.
-    fn ask_for_less(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> Next {
+    fn ask_for_less(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
         let config = &self.types[batch.function.0].config;
         let sizes = &context.config.limits.sizes;
@@ -181,9 +189,13 @@ impl Remote {
 
     /// The messages caused the failure. A batch is split into single messages; a single message is retried,
     /// and finally becomes a dead letter.
-    pub(super) fn blame(&mut self, context: &mut CallContext<'_, impl BaseRead>, failure: &Failure) -> Next {
+    pub(super) fn blame(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        failure: &Failure,
+    ) -> NextAction {
         if !context.storage.is_sound(context.instances.at(context.index).group) {
-            return Next::WaitForRepair;
+            return NextAction::WaitForRepair;
         }
         if let Some(function) = context.instance().function {
             context.functions.counts(function).invocation_failures += 1;
@@ -212,7 +224,9 @@ impl Remote {
             let text = event_text(context, &failed, "");
             context.outputs.event(AlarmKind::InvocationFailed, text);
             match self.try_again(context, &policy) {
-                Next::Retry(wait) if is_too_large => Next::RetryTooLarge(wait, failure.text.clone()),
+                NextAction::Retry(wait) if is_too_large => {
+                    NextAction::RetryTooLarge(wait, failure.text.clone())
+                }
                 next => next,
             }
         } else if !is_too_large && self.fails_for_all(context) {
@@ -225,15 +239,19 @@ impl Remote {
                 instance.pace = Pace::Offender;
             }
             self.finish_batch(context, 1);
-            Next::GiveUp(String::from(failed))
+            NextAction::GiveUp(String::from(failed))
         }
     }
 
     /// The function has rejected the first message, which becomes a dead letter whatever `retry` and
     /// `onFailure` say.
-    pub(super) fn reject(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> Next {
+    pub(super) fn reject(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        reason: &str,
+    ) -> NextAction {
         if !context.storage.is_sound(context.instances.at(context.index).group) {
-            return Next::WaitForRepair;
+            return NextAction::WaitForRepair;
         }
         if let Some(function) = context.instance().function {
             context.functions.counts(function).invocation_failures += 1;
@@ -242,12 +260,12 @@ impl Remote {
         let instance = context.instance();
         instance.failures = instance.failures.saturating_add(1).min(FAILURES_COUNTED_MAX);
         self.finish_batch(context, 1);
-        Next::GiveUp(String::from(failed))
+        NextAction::GiveUp(String::from(failed))
     }
 
     /// The probe failed too, so the batch is retried unchanged. After `ALONE * attempts_max` failures it is
     /// blamed instead, unless another address of the function fails too.
-    fn excuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> Next {
+    fn excuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
         let failed_attempts = batch.history.failed_attempts;
@@ -281,7 +299,7 @@ impl Remote {
         context: &mut CallContext<'_, impl BaseRead>,
         policy: &EndpointConfig,
         failed: &FailedCall,
-    ) -> Next {
+    ) -> NextAction {
         let function = self.calls.batch(context.index).function;
         self.types[function.0].health.fails_for_all(context.now);
         let text = event_text(context, failed, "; the function fails for every id, so its messages wait");
@@ -289,12 +307,16 @@ impl Remote {
         self.try_again(context, policy)
     }
 
-    fn try_again(&mut self, context: &mut CallContext<'_, impl BaseRead>, policy: &EndpointConfig) -> Next {
+    fn try_again(
+        &mut self,
+        context: &mut CallContext<'_, impl BaseRead>,
+        policy: &EndpointConfig,
+    ) -> NextAction {
         let instance = context.instances.at(context.index);
         instance.failures = instance.failures.saturating_add(1).min(FAILURES_COUNTED_MAX);
         let failures = instance.failures;
         let backoff = Backoff::configured(policy.retry.backoff_first, policy.retry.backoff_max);
-        Next::Retry(context.instances.backoff(failures, backoff))
+        NextAction::Retry(context.instances.backoff(failures, backoff))
     }
 
     /// Records a failure. Returns the endpoint's configuration and the call that has failed.

@@ -6,9 +6,9 @@ use fogfun_core::remote::outcome::{AttemptResult, EncodedReply, judge};
 use fogfun_core::state::base::BaseRead;
 
 use super::batch::{Batch, Phase, Probe, ReceivedReply, Validity};
-use super::breaker::Ended;
+use super::breaker::CallEnd;
 use super::{Remote, SLOW};
-use crate::call_context::{CallContext, Next};
+use crate::call_context::{CallContext, NextAction};
 use crate::instances::InstanceIndex;
 use crate::permits::Pace;
 
@@ -22,7 +22,7 @@ impl Remote {
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
         outcome: &CallOutcome,
-    ) -> Next {
+    ) -> NextAction {
         let batch = self.calls.batch(context.index);
         let function = &self.types[batch.function.0];
         let result = judge(outcome, &function.config.retry);
@@ -52,14 +52,16 @@ impl Remote {
         let is_down = self.breakers[breaker].breaker.is_down().is_some();
         let ended = match call.failure {
             None | Some(CallFailure::Refused | CallFailure::TooLarge | CallFailure::BadResponse) => {
-                Ended::Answered
+                CallEnd::Answered
             }
             // The messages may have caused it. A probe will show.
-            Some(CallFailure::Broken | CallFailure::Hung) if call.has_messages() && !is_down => Ended::Unused,
-            Some(_) => Ended::Down,
+            Some(CallFailure::Broken | CallFailure::Hung) if call.has_messages() && !is_down => {
+                CallEnd::Unused
+            }
+            Some(_) => CallEnd::Down,
         };
         self.leave_breaker(context, ended);
-        if ended == Ended::Answered && call.has_messages() {
+        if ended == CallEnd::Answered && call.has_messages() {
             self.breakers[breaker].answered = Some(context.now);
             self.calls.batch(context.index).waits_since = None;
         }
@@ -91,7 +93,7 @@ impl Remote {
         context: &mut CallContext<'_, impl BaseRead>,
         call: &EndedCall,
         reply: EncodedReply,
-    ) -> Next {
+    ) -> NextAction {
         let EncodedReply { body, unix_us } = reply;
         self.calls.hold(context.index, body.len());
         let batch = self.calls.batch(context.index);

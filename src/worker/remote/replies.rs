@@ -17,12 +17,12 @@ use smol_str::SmolStr;
 use super::batch::{Batch, Phase, ReceivedReply};
 use super::methods::SkippedRecord;
 use super::{Remote, RemoteType, SLOW};
-use crate::call_context::{CallContext, Next, Unapplied};
+use crate::call_context::{ApplyError, CallContext, NextAction};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal_buffer::NextCall;
 
 /// The messages that a reply has handled. What they show is counted only once its effects are applied.
-pub(crate) struct Handled {
+pub(crate) struct HandledMessages {
     pub(crate) messages: u32,
     /// The duration of the call.
     took: Duration,
@@ -35,7 +35,7 @@ pub(crate) struct Handled {
     skipped_records: Vec<SkippedRecord>,
 }
 
-impl Handled {
+impl HandledMessages {
     /// Returns the skipped records that the node keeps, each with its reason.
     pub(crate) fn take_kept_records(&mut self) -> impl Iterator<Item = (Envelope, SmolStr)> {
         let skipped = self.skipped_records.iter_mut();
@@ -52,7 +52,7 @@ impl Remote {
         context: &mut CallContext<'_, impl BaseRead>,
         received: &ReceivedReply,
         effects: &mut Effects,
-    ) -> Result<Option<Handled>, FunctionError> {
+    ) -> Result<Option<HandledMessages>, FunctionError> {
         let &ReceivedReply { ref body, unix_us, took } = received;
         let &mut Batch { function, envelopes, began, specs_version, .. } = self.calls.batch(context.index);
         let specs = &mut self.types[function.0].specs;
@@ -94,7 +94,14 @@ impl Remote {
                     };
                 }
                 context.journal.next_call().unread = unread_answers(body);
-                Ok(Some(Handled { messages: handled, took, stop, skipped, late_answers, skipped_records }))
+                Ok(Some(HandledMessages {
+                    messages: handled,
+                    took,
+                    stop,
+                    skipped,
+                    late_answers,
+                    skipped_records,
+                }))
             }
             Reply::Missing(missing) => {
                 let new = specs.register(missing).map_err(|error| FunctionError::new(error.to_string()))?;
@@ -140,25 +147,25 @@ impl Remote {
     pub(crate) fn finish_reply(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        applied: Result<Handled, Unapplied>,
+        applied: Result<HandledMessages, ApplyError>,
         reply_bytes: usize,
-    ) -> Next {
+    ) -> NextAction {
         // The effects may not have been applied.
         context.journal.next_call().each_message.clear();
         match applied {
-            Err(Unapplied::NoRoom(bytes)) => {
+            Err(ApplyError::NoRoom(bytes)) => {
                 let is_yielded = self.yield_reply(context.index, context.instances);
-                Next::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
+                NextAction::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
             }
             // The replies of all addresses that wait so could fill the account.
-            Err(Unapplied::TooManyIds) => {
+            Err(ApplyError::TooManyIds) => {
                 self.discard_reply(context.index, context.instances);
-                Next::WaitForFewerIds
+                NextAction::WaitForFewerIds
             }
-            Err(Unapplied::Failed(error)) => {
+            Err(ApplyError::Failed(error)) => {
                 self.free_reply(context.index);
                 if let Some(reason) = context.storage.take_too_large() {
-                    Next::WaitForLimit(reason)
+                    NextAction::WaitForLimit(reason)
                 } else if error.is_terminal() {
                     self.refuse(context, error.to_string())
                 } else {
@@ -171,12 +178,12 @@ impl Remote {
                     return self.stopped(context, handled, stop);
                 }
                 self.consumed(context, handled);
-                Next::Nothing
+                NextAction::Nothing
             }
         }
     }
 
-    fn consumed(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: Handled) {
+    fn consumed(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: HandledMessages) {
         let &mut Batch { function, envelopes, .. } = self.calls.batch(context.index);
         context.instances.queue_next(context.index);
         self.note_success(context, handled);
@@ -188,9 +195,9 @@ impl Remote {
     fn stopped(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
-        handled: Handled,
+        handled: HandledMessages,
         stop: Stop,
-    ) -> Next {
+    ) -> NextAction {
         let function = self.calls.batch(context.index).function;
         self.states_known(function.0, context.instances);
         if stop.handled > 0 {
@@ -209,8 +216,9 @@ impl Remote {
     }
 
     /// Learns from a call that has handled at least one message.
-    fn note_success(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: Handled) {
-        let Handled { messages: envelopes, took, skipped, late_answers, skipped_records, .. } = handled;
+    fn note_success(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: HandledMessages) {
+        let HandledMessages { messages: envelopes, took, skipped, late_answers, skipped_records, .. } =
+            handled;
         let function = self.calls.batch(context.index).function;
         for _ in 0..late_answers {
             context.outputs.count(Counter::AnswersLate);

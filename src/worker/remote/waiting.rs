@@ -6,7 +6,7 @@ use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::program::ProcessIndex;
 
 use super::batch::Batch;
-use super::{Learning, Remote, RemoteType};
+use super::{Remote, RemoteType, StateDiscovery};
 use crate::instances::Instances;
 use crate::outputs::Outputs;
 
@@ -62,7 +62,7 @@ impl Remote {
 
     /// Marks a type's states as known, and releases the addresses that waited for them.
     pub(super) fn states_known(&mut self, function: usize, instances: &mut Instances) {
-        self.types[function].learning = Learning::Known;
+        self.types[function].learning = StateDiscovery::Known;
         self.types[function].held.drain(..).for_each(|index| instances.requeue(index));
     }
 

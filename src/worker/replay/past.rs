@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use fogfun_core::function::effects::StateValue;
-use fogfun_core::journal::{Call, Effect, Sent, StoredState};
+use fogfun_core::journal::{Call, Effect, SentMessage, StoredState};
 use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
 
@@ -11,7 +11,7 @@ use foldhash::fast::FixedState;
 pub(super) type States = BTreeMap<(String, Vec<u8>), StateValue>;
 
 #[derive(Default)]
-pub(super) struct Past {
+pub(super) struct RecordedState {
     /// An address is missing unless it has had a whole baseline.
     pub(super) states: HashMap<Address, States, FixedState>,
     /// By the sender's id, since the function types of an id share their tokens.
@@ -21,10 +21,10 @@ pub(super) struct Past {
 pub(super) struct Timer {
     pub(super) sender: Address,
     pub(super) due_ms: u64,
-    pub(super) sent: Sent,
+    pub(super) sent: SentMessage,
 }
 
-impl Past {
+impl RecordedState {
     pub(super) fn apply(&mut self, now_ms: u64, call: &Call) {
         let Some(states) = self.states.get_mut(&call.address) else { return };
         let timers = self.timers.entry(call.address.id().to_owned()).or_default();
@@ -53,7 +53,7 @@ impl Past {
         self.replace_timers(0, address, &[]);
     }
 
-    pub(super) fn replace_timers(&mut self, now_ms: u64, sender: &Address, pending: &[Sent]) {
+    pub(super) fn replace_timers(&mut self, now_ms: u64, sender: &Address, pending: &[SentMessage]) {
         let timers = self.timers.entry(sender.id().to_owned()).or_default();
         timers.retain(|timer| timer.sender != *sender);
         timers.extend(pending.iter().map(|sent| Timer::new(now_ms, sender, sent)));
@@ -87,7 +87,7 @@ impl Past {
 }
 
 impl Timer {
-    fn new(now_ms: u64, sender: &Address, sent: &Sent) -> Self {
+    fn new(now_ms: u64, sender: &Address, sent: &SentMessage) -> Self {
         Self { sender: sender.clone(), due_ms: sent.due_ms(now_ms), sent: sent.clone() }
     }
 }

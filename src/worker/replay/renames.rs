@@ -1,7 +1,7 @@
 //! Gives recorded entries the names that the new module's renames lead to.
 
 use fogfun_core::admin::Rename;
-use fogfun_core::journal::{Effect, Entry, Event, Outcome, Sent};
+use fogfun_core::journal::{Effect, Entry, Event, Outcome, SentMessage};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
@@ -54,7 +54,7 @@ impl Renaming<'_> {
         }
     }
 
-    fn sent(&self, sent: &mut Sent) {
+    fn sent(&self, sent: &mut SentMessage) {
         self.address(&mut sent.target);
         self.message(&sent.target, &mut sent.value);
         if sent.value.typename == CALL_TYPENAME

@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use fogfun_core::journal::{Call, Effect, Sent};
+use fogfun_core::journal::{Call, Effect, SentMessage};
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
@@ -32,14 +32,14 @@ pub(super) enum Turn {
 
 impl Routes {
     pub(super) fn add_recorded(&mut self, call: &Call) {
-        for Sent { target, value, .. } in messages_of(call) {
+        for SentMessage { target, value, .. } in messages_of(call) {
             let route = self.by_ends.entry([call.address.clone(), target.clone()]).or_default();
             route.recorded.push_back(value.clone());
         }
     }
 
     pub(super) fn add_new(&mut self, call: &Call) {
-        for Sent { target, value, .. } in messages_of(call) {
+        for SentMessage { target, value, .. } in messages_of(call) {
             let ends = [call.address.clone(), target.clone()];
             self.by_ends.entry(ends.clone()).or_default().new.push_back(value.clone());
             self.changed.push_back(ends);
@@ -97,7 +97,7 @@ impl Route {
     }
 }
 
-fn messages_of(call: &Call) -> impl Iterator<Item = &Sent> {
+fn messages_of(call: &Call) -> impl Iterator<Item = &SentMessage> {
     call.effects().iter().filter_map(|effect| match effect {
         Effect::Send(sent) if sent.delay_us.is_none() => Some(sent),
         _ => None,

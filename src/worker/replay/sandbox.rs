@@ -19,7 +19,7 @@ use super::past::{self, States, Timer};
 use super::{ReplayError, ReplayShell};
 use crate::admin::Search;
 use crate::channels::join;
-use crate::delayed::{Delayed, TimerKey};
+use crate::delayed::{DelayedMessage, TimerKey};
 use crate::epochs::Epochs;
 use crate::instances::{InstanceIndex, Status};
 use crate::io::{ShellRequest, WorkerOutput};
@@ -75,9 +75,10 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         let key = TimerKey::new(due_ms, sender, self.worker.storage.next_arrival(sender.key_group()));
         let envelope = Envelope { caller: Some(sender.clone()), value: sent.value.clone(), headers: None };
         let token = sent.token.as_deref().map(Into::into);
-        self.worker
-            .timers
-            .insert(key, Delayed { target: sent.target.clone(), envelope, token, persisted: Epoch(0) });
+        self.worker.timers.insert(
+            key,
+            DelayedMessage { target: sent.target.clone(), envelope, token, persisted: Epoch(0) },
+        );
     }
 
     /// Deletes the states of an address, and the timers that it has set.
@@ -85,7 +86,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         for (name, subkey) in self.states(address).keys() {
             self.set_state(address, name, subkey, None);
         }
-        let is_own = |_: &TimerKey, timer: &Delayed| timer.envelope.caller.as_ref() == Some(address);
+        let is_own = |_: &TimerKey, timer: &DelayedMessage| timer.envelope.caller.as_ref() == Some(address);
         while let Some((key, delayed)) = self.find_timer(u64::MAX, &is_own) {
             self.worker.timers.take_shown(&key, &delayed, &mut self.worker.epochs);
         }
@@ -100,8 +101,8 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
     pub(super) fn find_timer(
         &self,
         until_ms: u64,
-        is_wanted: &dyn Fn(&TimerKey, &Delayed) -> bool,
-    ) -> Option<(TimerKey, Delayed)> {
+        is_wanted: &dyn Fn(&TimerKey, &DelayedMessage) -> bool,
+    ) -> Option<(TimerKey, DelayedMessage)> {
         let mut found = None;
         let Worker { timers, storage, .. } = &*self.worker;
         let _all_in_memory = timers.visit(storage.base(), &TimerKey::default(), &mut |key, delayed| {
@@ -114,9 +115,9 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         found
     }
 
-    pub(super) fn fire(&mut self, key: &TimerKey, delayed: Delayed) {
+    pub(super) fn fire(&mut self, key: &TimerKey, delayed: DelayedMessage) {
         self.worker.timers.take_shown(key, &delayed, &mut self.worker.epochs);
-        self.worker.fire(self.now, key, Delayed { persisted: Epoch(0), ..delayed });
+        self.worker.fire(self.now, key, DelayedMessage { persisted: Epoch(0), ..delayed });
     }
 
     pub(super) fn deliver(&mut self, target: &Address, envelope: Envelope) {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
-use super::release::{ARCHITECTURES, Architecture, Built};
+use super::release::{ARCHITECTURES, Architecture, BuiltBinary};
 use crate::cli::cargo;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::console::Console;
@@ -18,7 +18,7 @@ use crate::cli::deploy::tree::entries;
 const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
 
 /// Returns no binary for an application without Rust.
-pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<Built>, String> {
+pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<BuiltBinary>, String> {
     let mut programs = Vec::new();
     let Some(name) = cargo::binary_name(Path::new("")) else { return Ok(programs) };
     for architecture in &ARCHITECTURES {
@@ -30,7 +30,7 @@ pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<Built>
                 }
                 None => build(console, &name, architecture)?,
             };
-            programs.push(Built { path, architecture: architecture.debian, build: None });
+            programs.push(BuiltBinary { path, architecture: architecture.debian, build: None });
         }
     }
     Ok(programs)

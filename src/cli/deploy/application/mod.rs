@@ -14,7 +14,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
-use fogfun_core::remote::config::Served;
+use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
 use fogfun_module::users::Users;
@@ -242,8 +242,8 @@ impl Application {
         self.names.extend(module.renames.iter().map(|rename| rename.function_type.clone()));
         for endpoint in &module.endpoints {
             match &endpoint.functions {
-                Served::Function(function_type) => self.names.push(function_type.to_string()),
-                Served::Namespace(namespace) => self.namespaces.push(namespace.to_string()),
+                ServedTypes::Function(function_type) => self.names.push(function_type.to_string()),
+                ServedTypes::Namespace(namespace) => self.namespaces.push(namespace.to_string()),
             }
         }
     }
@@ -336,8 +336,8 @@ fn read_users(path: &Path) -> Result<Option<UserList>, String> {
 pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> {
     let is_served = |function: &TypeName| {
         module.endpoints.iter().any(|endpoint| match &endpoint.functions {
-            Served::Function(served) => served == function,
-            Served::Namespace(namespace) => namespace == function.namespace(),
+            ServedTypes::Function(served) => served == function,
+            ServedTypes::Namespace(namespace) => namespace == function.namespace(),
         })
     };
     let function = module.target_functions().into_iter().find(|function| !is_served(function))?;

@@ -39,14 +39,14 @@ pub(crate) const ARCHITECTURES: [Architecture; 3] = [
 
 #[derive(Default)]
 pub(crate) struct Files {
-    pub(crate) fogfun: Vec<Built>,
+    pub(crate) fogfun: Vec<BuiltBinary>,
     /// The binaries of an application in Rust.
-    pub(crate) programs: Vec<Built>,
+    pub(crate) programs: Vec<BuiltBinary>,
     /// The clone of FogFun in which this command is installed.
     pub(crate) clone: Option<PathBuf>,
 }
 
-pub(crate) struct Built {
+pub(crate) struct BuiltBinary {
     pub(crate) path: PathBuf,
     pub(crate) architecture: &'static str,
     /// Compares with [`Facts::build`].
@@ -55,19 +55,19 @@ pub(crate) struct Built {
 
 impl Files {
     /// Returns the newest FogFun for a board, if the board has none or an older one.
-    pub(crate) fn upgrade_for(&self, board: &Facts) -> Option<&Built> {
+    pub(crate) fn upgrade_for(&self, board: &Facts) -> Option<&BuiltBinary> {
         let fitting = self.fogfun.iter().filter(|file| board.has_architecture(file.architecture));
         let newest = fitting.max_by_key(|file| &file.build)?;
         let is_needed = newest.build > board.build || newest.build == board.build && !board.has("fogfun");
         is_needed.then_some(newest)
     }
 
-    pub(crate) fn program_for(&self, board: &Facts) -> Option<&Built> {
+    pub(crate) fn program_for(&self, board: &Facts) -> Option<&BuiltBinary> {
         self.programs.iter().find(|file| board.has_architecture(file.architecture))
     }
 }
 
-pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec<Built>) -> Files {
+pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec<BuiltBinary>) -> Files {
     let own = std::env::current_exe().unwrap_or_default();
     let clone = own.ancestors().find(|folder| folder.join("cross/release").exists()).map(Path::to_owned);
     let folders = match (settings.release(), &clone) {
@@ -77,7 +77,7 @@ pub(crate) fn find(settings: &Settings, application: &Application, programs: Vec
     };
     let mut files = Files { fogfun: Vec::new(), programs, clone };
     for architecture in &ARCHITECTURES {
-        let built = |path, build| Built { path, architecture: architecture.debian, build };
+        let built = |path, build| BuiltBinary { path, architecture: architecture.debian, build };
         for path in folders.iter().flat_map(|folder| entries(folder)) {
             let build = settings.mode.backend().build_of(&path, architecture, application);
             files.fogfun.extend(build.map(|build| built(path, Some(build))));

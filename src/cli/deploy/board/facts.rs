@@ -67,7 +67,7 @@ pub(crate) struct Facts {
     pub(crate) has_lost_packages: bool,
     /// Whether the version's variables lie outside its directory, where they may be those of another one.
     pub(crate) lacks_own_variables: bool,
-    pub(crate) deployed: Deployed,
+    pub(crate) deployed: DeployHistory,
     pub(crate) node: Node,
     pub(crate) swarm: SwarmFacts,
 }
@@ -80,7 +80,7 @@ pub(crate) enum Runner {
 
 /// What the board remembers of earlier runs.
 #[derive(Default)]
-pub(crate) struct Deployed {
+pub(crate) struct DeployHistory {
     /// Grows with each version. It is zero if an earlier `deploy` has set the board up, or none.
     pub(crate) serial: u64,
     /// The file `variables` of the bundle.
@@ -265,7 +265,7 @@ impl Facts {
     }
 }
 
-impl Deployed {
+impl DeployHistory {
     fn note(&mut self, key: &str, value: &str) {
         let bytes = |encoded: &str| BASE64_STANDARD.decode(encoded).ok();
         let text = || bytes(value).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());

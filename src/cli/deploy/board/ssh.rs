@@ -81,7 +81,7 @@ pub(crate) enum Errors {
 }
 
 /// A script has run to its end.
-pub(crate) struct Ended {
+pub(crate) struct ScriptExit {
     pub(crate) code: i32,
     errors: String,
 }
@@ -157,7 +157,7 @@ impl Ssh {
         input: Input<'_>,
         errors: Errors,
         take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
-    ) -> Result<Ended, SshError> {
+    ) -> Result<ScriptExit, SshError> {
         let script = call.script(self.mode, login);
         match self.run(login, &script, input, errors, take) {
             Err(SshError::Refused { why, .. }) if self.passwords.of(login).is_none() => {
@@ -197,7 +197,7 @@ impl Ssh {
         input: Input<'_>,
         errors: Errors,
         take: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>,
-    ) -> Result<Ended, SshError> {
+    ) -> Result<ScriptExit, SshError> {
         let mark = new_mark();
         let password = self.passwords.of(login);
         let as_user =
@@ -215,7 +215,7 @@ impl Ssh {
         let why = errors.transpose()?.and_then(|reader| reader.join().ok()).unwrap_or_default();
         let login = login.to_owned();
         match (progress?, status.code()) {
-            (Progress::Ended { code }, _) => Ok(Ended { code, errors: why }),
+            (Progress::Ended { code }, _) => Ok(ScriptExit { code, errors: why }),
             (Progress::Begun, _) if why.is_empty() => {
                 Err(SshError::NoConnection { login, why: "the answer was cut off".to_owned() })
             }
@@ -361,7 +361,7 @@ impl SshError {
     }
 }
 
-impl Ended {
+impl ScriptExit {
     fn require_success(self, login: &str) -> Result<(), SshError> {
         match self.code {
             0 => Ok(()),

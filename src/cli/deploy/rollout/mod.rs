@@ -22,7 +22,7 @@ use super::on::{at, probe, with_data_of_service};
 use super::restore::{self, Snapshot};
 use super::settings::Settings;
 use super::side_by_side::side_by_side;
-use super::versions::{Incoming, Slot, Versions};
+use super::versions::{IncomingVersion, Slot, Versions};
 use super::watch::Baseline;
 
 /// Chosen: more than a small board needs to replay its log and to start a program with large imports.
@@ -151,7 +151,7 @@ impl Rollout<'_> {
 
     fn stage(&self, board: &Facts, snapshots: Option<&str>) -> Result<(), Halt> {
         let origin = &self.application.origin;
-        let staging = self.versions(board)?.staging(&Incoming {
+        let staging = self.versions(board)?.staging(&IncomingVersion {
             digest: &self.bundle.version,
             is_returning: *origin == Origin::Previous,
             lacks_program: *origin != Origin::Folder && self.bundle.has_file("Cargo.toml"),

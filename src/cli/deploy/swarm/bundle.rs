@@ -13,7 +13,7 @@ use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
 use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
-use crate::cli::deploy::back::Packed;
+use crate::cli::deploy::back::PackedVersion;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
 use crate::cli::deploy::settings::Settings;
@@ -133,7 +133,7 @@ fn add_mosquitto(
 }
 
 pub(super) fn unpack(
-    packed: &Packed,
+    packed: &PackedVersion,
     application: &mut Application,
     settings: &Settings,
     before: &Values,
@@ -163,7 +163,7 @@ pub(super) fn unpack(
 }
 
 /// Moves the secrets of a stack into the folder, and returns their paths there.
-fn return_secrets(packed: &Packed) -> io::Result<Vec<PathBuf>> {
+fn return_secrets(packed: &PackedVersion) -> io::Result<Vec<PathBuf>> {
     let mounts = packed.text("mounts");
     let mut secrets = Vec::new();
     for (file, target) in mounts.lines().filter_map(|line| line.split_once(' ')) {

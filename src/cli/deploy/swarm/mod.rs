@@ -18,7 +18,7 @@ use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::release::Architecture;
 use super::application::values::Values;
-use super::back::Packed;
+use super::back::PackedVersion;
 use super::board::facts::Facts;
 use super::board::mounts::PAGE_USERS;
 use super::checks::Checks;
@@ -75,7 +75,7 @@ impl Backend for Swarm {
 
     fn unpack(
         &self,
-        packed: &Packed,
+        packed: &PackedVersion,
         application: &mut Application,
         settings: &Settings,
         before: &Values,

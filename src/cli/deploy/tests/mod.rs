@@ -11,7 +11,7 @@ use fogfun_module::Specification;
 
 use super::Mode;
 use super::application::broker::{self, with_login};
-use super::application::release::{Built, Files};
+use super::application::release::{BuiltBinary, Files};
 use super::application::{Application, warning_of_missing_code};
 use super::board::calls;
 use super::board::facts::{Facts, Node, Role};
@@ -50,7 +50,7 @@ fn settings(mode: Mode, boards: &[Facts]) -> Settings {
 
 fn files() -> Files {
     Files {
-        fogfun: vec![Built { path: "file".into(), architecture: "arm64", build: Some("2".to_owned()) }],
+        fogfun: vec![BuiltBinary { path: "file".into(), architecture: "arm64", build: Some("2".to_owned()) }],
         ..Files::default()
     }
 }

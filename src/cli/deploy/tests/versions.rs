@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::cli::deploy::Mode;
 use crate::cli::deploy::board::calls::Call;
 use crate::cli::deploy::board::facts::Facts;
-use crate::cli::deploy::versions::{Binary, Incoming, Retirement, Slot, Staging, Versions};
+use crate::cli::deploy::versions::{Binary, IncomingVersion, Retirement, Slot, Staging, Versions};
 
 /// Each part is a slot with a digest and further pairs of key and value, or `unproven` with a digest.
 pub(super) fn facts(parts: &str) -> String {
@@ -31,17 +31,17 @@ fn candidates(parts: &str) -> Vec<String> {
     versions(parts).candidates().into_iter().map(|candidate| candidate.version).collect()
 }
 
-fn incoming(digest: &str) -> Incoming<'_> {
-    Incoming { digest, is_returning: false, lacks_program: false, replaces_unproven: false }
+fn incoming(digest: &str) -> IncomingVersion<'_> {
+    IncomingVersion { digest, is_returning: false, lacks_program: false, replaces_unproven: false }
 }
 
 #[test]
 fn a_new_version_is_unproven_unless_it_has_worked_before() {
     let unproven = |incoming| versions("current one").staging(&incoming).unproven;
     assert_eq!(unproven(incoming("two")), ["two"]);
-    assert_eq!(unproven(Incoming { replaces_unproven: true, ..incoming("two") }), ["one", "two"]);
+    assert_eq!(unproven(IncomingVersion { replaces_unproven: true, ..incoming("two") }), ["one", "two"]);
     assert!(unproven(incoming("one")).is_empty());
-    assert!(unproven(Incoming { is_returning: true, ..incoming("zero") }).is_empty());
+    assert!(unproven(IncomingVersion { is_returning: true, ..incoming("zero") }).is_empty());
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_second_run_keeps_the_version_from_before_the_first() {
 #[test]
 fn a_version_from_a_board_gets_the_program_that_is_kept_for_it() {
     let program =
-        |parts| versions(parts).staging(&Incoming { lacks_program: true, ..incoming("one") }).program;
+        |parts| versions(parts).staging(&IncomingVersion { lacks_program: true, ..incoming("one") }).program;
     assert_eq!(program("back one rust=yes, previous two rust=yes, current two rust=yes"), Some(Slot::Back));
     assert_eq!(program("current two rust=yes, new one rust=yes"), Some(Slot::New));
     assert_eq!(program("back zero rust=yes, current two rust=yes"), Some(Slot::Current));

@@ -93,7 +93,7 @@ pub struct InvocationResponse {
     #[prost(message, repeated, tag = "1")]
     pub state_mutations: Vec<PersistedValueMutation>,
     #[prost(message, repeated, tag = "2")]
-    pub outgoing_messages: Vec<Sent>,
+    pub outgoing_messages: Vec<SentMessage>,
     #[prost(message, repeated, tag = "3")]
     pub delayed_invocations: Vec<DelayedInvocation>,
     #[prost(message, repeated, tag = "4")]
@@ -113,7 +113,7 @@ pub struct PersistedValueMutation {
 
 /// `FromFunction.Invocation`.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Sent {
+pub struct SentMessage {
     #[prost(message, optional, tag = "1")]
     pub target: Option<Address>,
     #[prost(message, optional, tag = "2")]

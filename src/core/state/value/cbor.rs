@@ -9,10 +9,10 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use super::{AddressOnDisk, Envelope, EnvelopeOnDisk, StateOnDisk, StateValue};
 use crate::value::{Address, TypedValue};
 
-type Encoded<W> = Result<(), encode::Error<<W as Write>::Error>>;
+type EncodeResult<W> = Result<(), encode::Error<<W as Write>::Error>>;
 
 impl<C> Encode<C> for Envelope {
-    fn encode<W: Write>(&self, encoder: &mut Encoder<W>, context: &mut C) -> Encoded<W> {
+    fn encode<W: Write>(&self, encoder: &mut Encoder<W>, context: &mut C) -> EncodeResult<W> {
         EnvelopeOnDisk::from(self).encode(encoder, context)
     }
 }
@@ -24,7 +24,7 @@ impl<C> Decode<'_, C> for Envelope {
 }
 
 impl<C> Encode<C> for StateValue {
-    fn encode<W: Write>(&self, encoder: &mut Encoder<W>, context: &mut C) -> Encoded<W> {
+    fn encode<W: Write>(&self, encoder: &mut Encoder<W>, context: &mut C) -> EncodeResult<W> {
         StateOnDisk::from(self).encode(encoder, context)
     }
 }
@@ -42,7 +42,7 @@ pub(crate) mod address {
         address: &Address,
         encoder: &mut Encoder<W>,
         context: &mut C,
-    ) -> Encoded<W> {
+    ) -> EncodeResult<W> {
         AddressOnDisk::from(address).encode(encoder, context)
     }
 
@@ -58,7 +58,7 @@ pub(crate) mod value {
         value: &TypedValue,
         encoder: &mut Encoder<W>,
         context: &mut C,
-    ) -> Encoded<W> {
+    ) -> EncodeResult<W> {
         Envelope { caller: None, value: value.clone(), headers: None }.encode(encoder, context)
     }
 

@@ -34,17 +34,17 @@ pub(super) struct CloneCheck {
     /// The identity at the brokers of a state that this board brings into a cluster.
     brings: Option<u64>,
     conflict: Option<StateConflict>,
-    undecided: Option<Undecided>,
+    undecided: Option<UndecidedTwin>,
 }
 
 /// A twin that is checking too, and should yield. It may have missed this board, so it is asked again.
-struct Undecided {
+struct UndecidedTwin {
     address: SocketAddr,
     until: Instant,
 }
 
 /// A twin that is shut out, and still connects under its board's id.
-pub(super) struct Refused {
+pub(super) struct RefusedTwin {
     board: u64,
     at: Instant,
 }
@@ -135,7 +135,7 @@ impl Links {
 
     fn await_decision(&mut self, now: Instant, address: SocketAddr) {
         let Some(check) = &mut self.clone_check else { return };
-        check.undecided = Some(Undecided { address, until: now + DECISION_TIME_MAX });
+        check.undecided = Some(UndecidedTwin { address, until: now + DECISION_TIME_MAX });
         for peer in self.peers.iter_mut().filter(|peer| peer.addresses.contains(&address)) {
             peer.failure = None;
             peer.reset_backoff(now);
@@ -155,7 +155,7 @@ impl Links {
             (None, _) => {
                 self.refused.retain(|_, refused| now < refused.at + REFUSED_TIME);
                 if self.refused.len() < KNOWN_MAX {
-                    self.refused.insert(at, Refused { board: other.board, at: now });
+                    self.refused.insert(at, RefusedTwin { board: other.board, at: now });
                 }
             }
         }

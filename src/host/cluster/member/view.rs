@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use fogfun_cluster::checkpoint::Whole;
+use fogfun_cluster::checkpoint::AgreedCheckpoint;
 use fogfun_cluster::members::MEMBERS_MAX;
 use fogfun_cluster::membership::{Newcomer, Stage};
 use fogfun_cluster::peer_info::{Fault, PeerInfo, Table};
@@ -17,7 +17,7 @@ use fogfun_process::clock::wall_ms;
 
 use super::Names;
 use crate::cluster::links::Links;
-use crate::cluster::routes::{HttpRoute, Linked, ListenerRoutes, Route, Routes};
+use crate::cluster::routes::{HttpRoute, LinkedBoard, ListenerRoutes, Route, Routes};
 use crate::compute::status_of;
 
 /// Describes a member to the operator, with the names that its links know.
@@ -218,7 +218,7 @@ impl<'m> View<'m> {
     fn http_routes(&self) -> Vec<HttpRoute> {
         let describe = |board: BoardId| {
             let (from, host) = self.links.ends(board.0)?;
-            Some(Linked { from, host, http_ports: self.table.of(board)?.http_ports.as_deref() })
+            Some(LinkedBoard { from, host, http_ports: self.table.of(board)?.http_ports.as_deref() })
         };
         let leader = self.leader().and_then(|(term, board)| Some((term, describe(board)?)));
         let linked: Vec<_> = self.links.boards().into_iter().map(BoardId).filter_map(describe).collect();
@@ -265,7 +265,7 @@ impl<'m> View<'m> {
 
     /// The last comparison, unless it found no difference and a member or a base has been replaced since.
     fn compared(&self, member: &MemberStatus, now_ms: u64) -> Option<Comparison> {
-        let Whole { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
+        let AgreedCheckpoint { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
         let age_ms = now_ms.saturating_sub(checkpoint.runtime_ms);
         let is_newest = member.committed <= checkpoint.position.index;
         let mut repairs = same.iter().filter_map(|board| self.table.of(*board)?.repaired_ms);

@@ -41,9 +41,9 @@ use fogfun_process::clock::Clock;
 use fogfun_process::inbox::Inbox;
 use fogfun_worker::io::ConnectorIndex;
 use logins::Logins;
-use ports::{Accepted, Transport};
+use ports::{AcceptedConnection, Transport};
 pub use ports::{Ports, files_needed, lack_of_files, remedy, remedy_for_tls, remedy_for_web_socket};
-use relay::{Passed, Relay};
+use relay::{ProxyLine, Relay};
 use rustix::buffer::spare_capacity;
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -385,7 +385,7 @@ impl ListenerSockets {
     }
 
     /// Takes the client's address and time from the PROXY line of a follower.
-    fn on_passed(&mut self, connection: ConnectionNumber, passed: &Passed) {
+    fn on_passed(&mut self, connection: ConnectionNumber, passed: &ProxyLine) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         socket.peer = passed.peer;
         socket.source = if passed.waited.is_some() { Source::Follower } else { Source::OlderFollower };
@@ -511,7 +511,7 @@ impl ListenerSockets {
         self.inbox.push(Event::Alarm { kind: AlarmKind::AcceptFailed, text: error.to_string().into() });
     }
 
-    fn open(&mut self, Accepted { stream, peer, transport }: Accepted) {
+    fn open(&mut self, AcceptedConnection { stream, peer, transport }: AcceptedConnection) {
         let connections_max = self.connections_max;
         let connections = self.slots.len() - self.free.len() - self.lingering.len();
         if connections >= connections_max && !self.make_room(|_| true) {

@@ -23,7 +23,7 @@ pub enum Transport {
 }
 
 /// A connection that has waited at a port.
-pub struct Accepted {
+pub struct AcceptedConnection {
     pub stream: TcpStream,
     pub peer: SocketAddr,
     pub transport: Transport,
@@ -51,7 +51,7 @@ impl Ports {
     }
 
     /// Returns `None` if no connection waits.
-    pub fn accept(&self) -> Option<io::Result<Accepted>> {
+    pub fn accept(&self) -> Option<io::Result<AcceptedConnection>> {
         self.0.iter().find_map(|(port, transport)| accept(port, *transport))
     }
 
@@ -79,13 +79,13 @@ impl Ports {
 }
 
 /// Returns `None` if no connection waits.
-pub(super) fn accept(port: &TcpListener, transport: Transport) -> Option<io::Result<Accepted>> {
+pub(super) fn accept(port: &TcpListener, transport: Transport) -> Option<io::Result<AcceptedConnection>> {
     match port.accept() {
         Err(error) if error.kind() == ErrorKind::WouldBlock => None,
         Err(error) => Some(Err(error)),
         Ok((stream, peer)) => {
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            Some(Ok(Accepted { stream, peer, transport }))
+            Some(Ok(AcceptedConnection { stream, peer, transport }))
         }
     }
 }

@@ -34,7 +34,7 @@ use smol::channel::{Receiver, Sender};
 use smol::future::{or, poll_fn, yield_now};
 use smol::{Async, LocalExecutor};
 
-use super::ports::{self, Accepted, Ports, Transport};
+use super::ports::{self, AcceptedConnection, Ports, Transport};
 use crate::cluster::routes::{ListenerRoutes, Route};
 use crate::connections::age::established_at;
 use crate::connections::relaying::{DIAL_TIME_MAX, LEADERLESS_TIME_MAX, Waits, carry, dial, read};
@@ -53,7 +53,7 @@ pub struct Relay {
 
 /// What a PROXY line says.
 #[derive(Debug, PartialEq)]
-pub(super) struct Passed {
+pub(super) struct ProxyLine {
     /// The client's address.
     pub(super) peer: SocketAddr,
     /// How long the connection has waited at the follower; `None` if that is of an older version.
@@ -109,7 +109,7 @@ impl Relay {
     }
 
     /// Reads the PROXY line at the beginning of `bytes`, if a linked board has sent one.
-    pub(super) fn client_of(&self, board: IpAddr, bytes: &[u8]) -> Option<Passed> {
+    pub(super) fn client_of(&self, board: IpAddr, bytes: &[u8]) -> Option<ProxyLine> {
         let rest = bytes.strip_prefix(PROXY.as_bytes())?;
         if !self.is_linked(board) {
             return None;
@@ -121,7 +121,7 @@ impl Relay {
         let waited_ms = words.nth(1).and_then(|word| word.parse::<u32>().ok());
         let waited = waited_ms.map(|ms| embassy_time::Duration::from_millis(ms.into()));
         let transport = if words.next() == Some(TLS) { Transport::Tls } else { Transport::Plain };
-        Some(Passed {
+        Some(ProxyLine {
             peer: SocketAddr::new(address, port),
             waited,
             transport,
@@ -208,7 +208,7 @@ impl Slot {
         Self(Arc::clone(relay))
     }
 
-    async fn serve(self, accepted: Accepted, route: Route, displaced: Receiver<()>) {
+    async fn serve(self, accepted: AcceptedConnection, route: Route, displaced: Receiver<()>) {
         let address = accepted.peer.ip();
         if let Err(error) = pass(accepted, route, displaced).await {
             self.0
@@ -224,7 +224,7 @@ impl Drop for Slot {
 }
 
 /// Never returns `None`.
-async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<Accepted>> {
+async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<AcceptedConnection>> {
     poll_fn(|context| {
         for (port, transport) in ports {
             loop {
@@ -243,7 +243,7 @@ async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<
 
 /// Fails only if the client's bytes cannot reach the leader. A connection may end in any way.
 async fn pass(
-    Accepted { stream, peer, transport }: Accepted,
+    AcceptedConnection { stream, peer, transport }: AcceptedConnection,
     route: Route,
     displaced: Receiver<()>,
 ) -> io::Result<()> {

@@ -38,7 +38,7 @@ pub(super) struct Encryption {
 
 /// What the bytes of one read have brought.
 #[derive(Default)]
-pub(super) struct Decrypted {
+pub(super) struct Plaintext {
     pub(super) bytes: Vec<u8>,
     pub(super) end: Option<End>,
 }
@@ -55,19 +55,19 @@ impl Tls {
         Self::Hello { config, received: Vec::new() }
     }
 
-    pub(super) fn decrypt(&mut self, encrypted: &[u8]) -> Decrypted {
+    pub(super) fn decrypt(&mut self, encrypted: &[u8]) -> Plaintext {
         let (config, received) = match self {
             Self::Begun(encryption) => return encryption.decrypt(encrypted),
             Self::Hello { config, received } => (config, received),
         };
         received.extend_from_slice(encrypted);
-        let Some(limit) = framing::requested_limit(received) else { return Decrypted::default() };
+        let Some(limit) = framing::requested_limit(received) else { return Plaintext::default() };
         match Encryption::begin(config, limit, received) {
             Ok((encryption, decrypted)) => {
                 *self = Self::Begun(Box::new(encryption));
                 decrypted
             }
-            Err(error) => Decrypted { bytes: Vec::new(), end: Some(End::Failed(error.to_string())) },
+            Err(error) => Plaintext { bytes: Vec::new(), end: Some(End::Failed(error.to_string())) },
         }
     }
 
@@ -105,7 +105,7 @@ impl Tls {
 
 impl Encryption {
     /// Answers `hello`. No record of this connection will contain more than `limit` bytes.
-    fn begin(config: &ServerConfig, limit: usize, hello: &[u8]) -> io::Result<(Self, Decrypted)> {
+    fn begin(config: &ServerConfig, limit: usize, hello: &[u8]) -> io::Result<(Self, Plaintext)> {
         let mut config = config.clone();
         config.max_fragment_size = Some(framing::RECORD_HEADER_BYTES + limit);
         let mut connection = ServerConnection::new(Arc::new(config)).map_err(io::Error::other)?;
@@ -120,7 +120,7 @@ impl Encryption {
         Ok((encryption, decrypted))
     }
 
-    fn decrypt(&mut self, mut encrypted: &[u8]) -> Decrypted {
+    fn decrypt(&mut self, mut encrypted: &[u8]) -> Plaintext {
         let mut bytes = Vec::new();
         let mut end = None;
         while !encrypted.is_empty() && end.is_none() {
@@ -128,7 +128,7 @@ impl Encryption {
         }
         // rustls frees the buffer of a large record only at its next read.
         let _would_block = self.connection.read_tls(&mut NoBytes);
-        Decrypted { bytes, end }
+        Plaintext { bytes, end }
     }
 
     fn write(&mut self, unwritten: &mut VecDeque<Bytes>, mut stream: &TcpStream) -> io::Result<()> {

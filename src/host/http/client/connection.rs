@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::url::Url;
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
 use hyper::client::conn::http1::{self, Builder, SendRequest};
 use rustls::ClientConfig;
@@ -20,7 +20,7 @@ use crate::connections::{dial, tls};
 
 /// An HTTP connection. Dropping it closes the socket.
 pub(super) struct Connection {
-    pub(super) sender: SendRequest<Whole>,
+    pub(super) sender: SendRequest<FullBody>,
     pub(super) traffic: Rc<Traffic>,
     /// The task that does the sender's I/O.
     driver: Task<hyper::Result<()>>,
@@ -65,7 +65,7 @@ pub(super) async fn open(shared: &Shared, route: &Route, url: &Url) -> Result<Co
 pub(super) async fn handshake(
     mut builder: Builder,
     socket: Socket,
-) -> hyper::Result<(SendRequest<Whole>, http1::Connection<Socket, Whole>)> {
+) -> hyper::Result<(SendRequest<FullBody>, http1::Connection<Socket, FullBody>)> {
     builder.max_buf_size(CONNECTION_BUFFER_BYTES).max_header_size(HEAD_BYTES_MAX).handshake(socket).await
 }
 

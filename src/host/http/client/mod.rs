@@ -39,7 +39,7 @@ use fogfun_core::remote::config::{EndpointConfig, Transport};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_engine::Delivery;
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_http::client::{Headers, InvalidHeader};
 use fogfun_module::{Declared, EndpointSecrets as _, Specification};
 use fogfun_process::inbox::Inbox;
@@ -199,7 +199,7 @@ impl Shared {
 pub(crate) struct WholeBody;
 
 /// Builds a request. It is called again if an idle connection turns out to be closed.
-type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<Whole>, Failure>;
+type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<FullBody>, Failure>;
 
 /// The settings with which the connections of an endpoint or an egress are opened and kept.
 pub(crate) struct Route {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fogfun_core::remote::call::Failure;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::TlsFiles;
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_http::client::Partial;
 use hyper::body::Body;
 use hyper::client::conn::http1::Builder;
@@ -24,7 +24,7 @@ use crate::connections::{dial, tls};
 pub(crate) fn ask_once(
     url: &Url,
     files: &TlsFiles,
-    request: Request<Whole>,
+    request: Request<FullBody>,
     bytes_max: usize,
     time_max: Duration,
 ) -> Result<Response<Bytes>, String> {

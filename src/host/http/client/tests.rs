@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fogfun_core::remote::call::{CallFailure, CallKind, CallNumber, CallOutcome, EndpointIndex};
-use fogfun_core::remote::config::{BatchLimits, OnFailure, RetryPolicy, Served, Transport, UrlTemplate};
+use fogfun_core::remote::config::{BatchLimits, OnFailure, RetryPolicy, ServedTypes, Transport, UrlTemplate};
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_http::client::{CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX};
@@ -51,7 +51,7 @@ impl Client {
         let inbox = Arc::new(Inbox::default());
         let config = EndpointConfig {
             sets_payload: true,
-            functions: Served::Namespace("test".to_owned()),
+            functions: ServedTypes::Namespace("test".to_owned()),
             url: UrlTemplate::parse("http://unused/").unwrap(),
             batch: BatchLimits { invocations_max: 1, bytes_max: 1 },
             transport,

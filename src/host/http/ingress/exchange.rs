@@ -9,7 +9,7 @@ use fogfun_core::connector::io::Parcel;
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME};
 use fogfun_core::limits::{MEMORY_SETTING, SizeLimits};
 use fogfun_core::value::{TypedValue, suggest};
-use fogfun_http::Whole;
+use fogfun_http::FullBody;
 use fogfun_http::config::{HttpConfig, HttpIngress, HttpRole};
 use fogfun_http::connector::{Take, TakenRecord};
 use fogfun_http::server::body::Partial;
@@ -42,7 +42,7 @@ pub(super) async fn answer(
     shared: &Rc<Shared>,
     config: &HttpConfig,
     mut request: Request<Incoming>,
-) -> Response<Whole> {
+) -> Response<FullBody> {
     shared.counters.borrow_mut().requests += 1;
     let (answered, methods) = match &config.role {
         HttpRole::Ingress(ingress) => (take(shared, config, ingress, &mut request).await, ingress.methods()),
@@ -79,7 +79,7 @@ pub(super) fn replied(shared: &Shared, request: u64, value: TypedValue) -> bool 
 }
 
 /// Responds with the next record in a queue of the playground's egress.
-fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<Whole>, Refusal> {
+fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<FullBody>, Refusal> {
     if *request.method() != Method::GET {
         let text = "records are fetched with `GET /<topic>`";
         return Err(Refusal::new(StatusCode::NOT_FOUND, text));
@@ -126,7 +126,7 @@ async fn take(
     port: &HttpConfig,
     ingress: &HttpIngress,
     request: &mut Request<Incoming>,
-) -> Result<Response<Whole>, Refusal> {
+) -> Result<Response<FullBody>, Refusal> {
     let begin = Instant::now();
     let method = request.method();
     let uri = request.uri();
@@ -165,13 +165,13 @@ async fn take(
     }
 }
 
-/// Passes a record to its worker. Dropping the [`Waiting`] cancels the wait for an answer.
+/// Passes a record to its worker. Dropping the [`WaitingClient`] cancels the wait for an answer.
 fn hand_over(
     shared: &Rc<Shared>,
     port: &HttpConfig,
     asked: RequestHead,
     mut body: Partial,
-) -> Result<(Waiting, Receiver<Answer>), Refusal> {
+) -> Result<(WaitingClient, Receiver<Answer>), Refusal> {
     let unavailable = |text: &str| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let RequestHead { target, body: body_type, headers, idempotency, wait } = asked;
     let value = body.value(body_type)?;
@@ -195,7 +195,7 @@ fn hand_over(
     let record = TakenRecord { target, value, headers: headers.map(Arc::new), idempotency, reply_to };
     let parcel = Parcel::new(Take { request, record });
     shared.inbox.push(Event::Parcel { connector, group, parcel });
-    Ok((Waiting { shared: Rc::clone(shared), request }, answers))
+    Ok((WaitingClient { shared: Rc::clone(shared), request }, answers))
 }
 
 /// Waits for the function's reply. If none arrives in time, returns whether the record was accepted.
@@ -233,12 +233,12 @@ async fn outcome(
 }
 
 /// A waiting client. Dropped when the client has its response or has disconnected.
-struct Waiting {
+struct WaitingClient {
     shared: Rc<Shared>,
     request: u64,
 }
 
-impl Drop for Waiting {
+impl Drop for WaitingClient {
     fn drop(&mut self) {
         let mut under_way = self.shared.under_way.borrow_mut();
         match under_way.get(&self.request) {

@@ -26,7 +26,7 @@ use crate::node::aside;
 use crate::node::error::RunError;
 use crate::node::start::{self, Start, entropy};
 
-pub(super) struct Opened {
+pub(super) struct BoardResources {
     /// The listener's ports, if the module has the listener.
     pub(super) ports: Option<Ports>,
     pub(super) store: Store<FileDisk, LmdbBase>,
@@ -49,7 +49,7 @@ pub(super) fn open(
     start: &Start,
     others: &ClusterOptions,
     supervisor: &Supervisor,
-) -> Result<Opened, RunError> {
+) -> Result<BoardResources, RunError> {
     let listener = start.application.listener.as_deref();
     let early = listener.and_then(|listener| Ports::bind(listener).ok());
     let (mut store, recovered, reader) = open_store(start, others, supervisor)?;
@@ -75,7 +75,7 @@ pub(super) fn open(
     found.checkpoint_every = ticks(others.compare_every);
 
     let standing = Standing { links, found, left_behind, is_twin };
-    Ok(Opened { ports, store, recovered, reader, standing })
+    Ok(BoardResources { ports, store, recovered, reader, standing })
 }
 
 /// Opens the data directory. If it has no usable base for that, fetches another board's first.

@@ -12,7 +12,7 @@ use crate::config::{Protocol, Qos, SessionConfig};
 
 /// A received PUBLISH, which may have to wait for the intake.
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(super) struct IncomingPublish {
     pub(super) publish: Publish,
     /// The packet's length if it exceeds the size limit. The payload is then omitted.
     pub(super) oversize: Option<usize>,
@@ -20,7 +20,7 @@ pub(super) struct Incoming {
 
 #[derive(Debug)]
 pub(super) struct HeldPublishes {
-    queue: VecDeque<Incoming>,
+    queue: VecDeque<IncomingPublish>,
     /// The heap size of the PUBLISHes.
     heap_bytes: usize,
     /// How many have QoS 0. Receive Maximum does not count them, and the broker never resends them.
@@ -48,14 +48,14 @@ impl HeldPublishes {
         Self { queue, heap_bytes: 0, uncounted: 0, count_max, unread_beyond, bytes_max }
     }
 
-    pub(super) fn push(&mut self, incoming: Incoming) {
+    pub(super) fn push(&mut self, incoming: IncomingPublish) {
         self.heap_bytes += bytes_of(&incoming.publish);
         self.uncounted += usize::from(!is_counted(&incoming.publish));
         self.queue.push_back(incoming);
     }
 
     /// Removes the oldest PUBLISH, and returns it with its heap size.
-    pub(super) fn pop(&mut self) -> Option<(Incoming, usize)> {
+    pub(super) fn pop(&mut self) -> Option<(IncomingPublish, usize)> {
         let incoming = self.queue.pop_front()?;
         let bytes = bytes_of(&incoming.publish);
         self.heap_bytes -= bytes;
@@ -91,7 +91,7 @@ impl HeldPublishes {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.heap_bytes + self.queue.len() * size_of::<Incoming>()
+        self.heap_bytes + self.queue.len() * size_of::<IncomingPublish>()
     }
 }
 

@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 use super::*;
 
 impl Session {
-    pub(super) fn on_publish(&mut self, now: Instant, mut incoming: Incoming) {
+    pub(super) fn on_publish(&mut self, now: Instant, mut incoming: IncomingPublish) {
         let Some(topic) = self.reader.topic_of(&incoming.publish) else {
             return self.give_up(
                 now,
@@ -42,7 +42,12 @@ impl Session {
         }
     }
 
-    fn take_publish(&mut self, now: Instant, Incoming { publish, oversize }: Incoming, topic: SmolStr) {
+    fn take_publish(
+        &mut self,
+        now: Instant,
+        IncomingPublish { publish, oversize }: IncomingPublish,
+        topic: SmolStr,
+    ) {
         if publish.qos != Qos::AtMostOnce
             && self.inbound.judge(now, &publish, &mut self.wire) == DuplicateCheck::Repeat
         {

@@ -8,8 +8,8 @@
 
 use embassy_time::{Duration, Instant};
 
-use super::overdue::Overdue;
-use crate::client::outbound::Unanswered;
+use super::overdue::OverdueWatch;
+use crate::client::outbound::UnansweredPacket;
 
 #[derive(Debug)]
 pub(super) struct Liveness {
@@ -24,7 +24,7 @@ pub(super) struct Liveness {
     repeats: u32,
     /// Since when a packet is unanswered, and no bytes have moved.
     silent_since: Option<Instant>,
-    overdue: Overdue,
+    overdue: OverdueWatch,
     /// The connections in a row that ended for lack of a PINGRESP, with no record acknowledged in between.
     ping_losses: u32,
     /// When the records in flight last made progress without finishing, as they do for long on a slow link.
@@ -34,7 +34,7 @@ pub(super) struct Liveness {
 }
 
 /// The missing answer that ends a connection.
-pub(super) enum Missing {
+pub(super) enum MissingAnswer {
     PingResponse,
     Acknowledgement,
 }
@@ -55,7 +55,7 @@ impl Liveness {
             is_delayed: false,
             repeats: 0,
             silent_since: None,
-            overdue: Overdue::default(),
+            overdue: OverdueWatch::default(),
             ping_losses: 0,
             moved_at: None,
             away_since: None,
@@ -135,7 +135,7 @@ impl Liveness {
     }
 
     /// Watches the oldest packet to which the broker owes an answer.
-    pub(super) fn watch(&mut self, now: Instant, oldest: Option<Unanswered>, socket: Socket) {
+    pub(super) fn watch(&mut self, now: Instant, oldest: Option<UnansweredPacket>, socket: Socket) {
         match socket {
             Socket::Read => self.overdue.observe(now, oldest),
             Socket::Unread => self.overdue.observe(now, None),
@@ -143,7 +143,7 @@ impl Liveness {
     }
 
     /// Counts the broker's silence while it owes an answer to the `oldest` packet, or a PINGRESP.
-    pub(super) fn count_silence(&mut self, now: Instant, oldest: Option<Unanswered>) {
+    pub(super) fn count_silence(&mut self, now: Instant, oldest: Option<UnansweredPacket>) {
         let is_owed = oldest.is_some() || self.is_waiting();
         self.silent_since = is_owed.then(|| self.silent_since.unwrap_or(now));
     }
@@ -170,12 +170,12 @@ impl Liveness {
     }
 
     /// Returns the answer whose absence ends the connection now.
-    pub(super) fn handle_timeout(&mut self, now: Instant, socket: Socket) -> Option<Missing> {
+    pub(super) fn handle_timeout(&mut self, now: Instant, socket: Socket) -> Option<MissingAnswer> {
         if self.ping_lost_at(socket).is_some_and(|at| at <= now) {
             self.ping_losses = self.ping_losses.saturating_add(1);
-            Some(Missing::PingResponse)
+            Some(MissingAnswer::PingResponse)
         } else if self.overdue.lost_at().is_some_and(|at| at <= now) {
-            Some(Missing::Acknowledgement)
+            Some(MissingAnswer::Acknowledgement)
         } else {
             None
         }

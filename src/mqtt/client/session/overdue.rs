@@ -12,11 +12,11 @@
 
 use embassy_time::{Duration, Instant};
 
-use crate::client::outbound::Unanswered;
+use crate::client::outbound::UnansweredPacket;
 
 /// Watches the oldest packet to which the broker owes an answer.
 #[derive(Debug, Default)]
-pub(super) struct Overdue(Option<(Unanswered, Stage)>);
+pub(super) struct OverdueWatch(Option<(UnansweredPacket, Stage)>);
 
 #[derive(Debug, Clone, Copy)]
 enum Stage {
@@ -25,8 +25,8 @@ enum Stage {
     Skipped { lost_at: Instant },
 }
 
-impl Overdue {
-    pub(super) fn observe(&mut self, now: Instant, oldest: Option<Unanswered>) {
+impl OverdueWatch {
+    pub(super) fn observe(&mut self, now: Instant, oldest: Option<UnansweredPacket>) {
         if self.0.map(|(watched, _)| watched) != oldest {
             self.0 = oldest.map(|oldest| (oldest, Stage::Waiting { ping_at: now + ANSWER_TIME_MAX }));
         }

@@ -4,7 +4,7 @@ use bytes::{Buf, BytesMut};
 use smol_str::SmolStr;
 
 use super::TOPIC_ALIAS_MAXIMUM;
-use super::held_publishes::Incoming;
+use super::held_publishes::IncomingPublish;
 use crate::codec::{self, CodecError, Packet, Publish, PublishHead};
 use crate::config::SessionConfig;
 
@@ -50,13 +50,13 @@ impl Reader {
     }
 
     /// Skips the received part of an oversized payload. At its end, returns the PUBLISH.
-    pub(super) fn skip(&mut self) -> Option<Incoming> {
+    pub(super) fn skip(&mut self) -> Option<IncomingPublish> {
         let head = self.skipping.as_mut()?;
         let skipped = head.left.min(self.input.len());
         self.input.advance(skipped);
         head.left -= skipped;
         let head = self.skipping.take_if(|head| head.left == 0)?;
-        Some(Incoming { publish: head.publish, oversize: Some(head.bytes) })
+        Some(IncomingPublish { publish: head.publish, oversize: Some(head.bytes) })
     }
 
     /// Returns the topic name, resolving an alias. Returns `None` if the broker violated the protocol.

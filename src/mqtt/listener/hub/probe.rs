@@ -29,7 +29,7 @@ use crate::listener::sessions::connection::Connection;
 use crate::listener::sessions::queue::UNUSED_ID;
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
-use crate::listener::wire::handshakes::{Arrival, Handshakes, Replaced, client_name};
+use crate::listener::wire::handshakes::{Arrival, Handshakes, ReplacedConnection, client_name};
 use crate::listener::wire::writer::{Answer, turn_away};
 
 /// Probes the site that has the client id of `arrival`, if it is connected. Returns until when `arrival` must
@@ -57,8 +57,12 @@ pub(crate) fn await_late_answer(
     let connection = probed_connection(&client_id, sessions)?;
     connection.writer.leaves_socket = true;
     let closes_at = now + LATE_ANSWER_TIME;
-    let replaced =
-        Replaced { client_id, address: connection.peer.ip(), successor: arrival.peer.ip(), closes_at };
+    let replaced = ReplacedConnection {
+        client_id,
+        address: connection.peer.ip(),
+        successor: arrival.peer.ip(),
+        closes_at,
+    };
     handshakes.keep_replaced(connection.writer.connection, replaced);
     Some(closes_at)
 }
@@ -92,7 +96,7 @@ impl Hub {
     /// in the middle of a packet.
     pub(crate) fn take_late_answer(
         &mut self,
-        replaced: &Replaced,
+        replaced: &ReplacedConnection,
         bytes: &[u8],
         context: &mut ListenerContext<'_>,
     ) -> bool {
@@ -101,7 +105,7 @@ impl Hub {
         if !bytes.windows(4).any(is_answer) {
             return false;
         }
-        let Replaced { client_id, address, successor, .. } = replaced;
+        let ReplacedConnection { client_id, address, successor, .. } = replaced;
         let id = client_name(client_id);
         let text = format!(
             "a second board at {successor} has taken the session, although {id} at {address} is alive"

@@ -24,7 +24,7 @@ use crate::listener::context::ListenerContext;
 #[derive(Default)]
 pub(crate) struct CatchUp {
     /// The sessions that may still bring records of the downtime, by session number.
-    watched: BTreeMap<u64, Watched>,
+    watched: BTreeMap<u64, WatchedClient>,
     stage: Stage,
     next_beat: Option<Instant>,
     /// After a freeze, any record before this time may have waited in a socket.
@@ -43,7 +43,7 @@ enum Stage {
 }
 
 #[derive(Default)]
-struct Watched {
+struct WatchedClient {
     activity: Activity,
     /// Whether timers wait for the client.
     is_awaited: bool,
@@ -89,7 +89,7 @@ impl CatchUp {
         self.reading_until = Some(now + BEAT * SILENCE_BEATS);
         let queued_until = Some(now + RETURN_MAX);
         for session in sessions.iter().filter(|session| session.connection.is_some()) {
-            let watched = Watched { queued_until, has_stayed: true, ..Watched::default() };
+            let watched = WatchedClient { queued_until, has_stayed: true, ..WatchedClient::default() };
             self.watched.insert(session.session_number, watched);
             self.observe(now, session);
         }
@@ -102,7 +102,7 @@ impl CatchUp {
             let queued_until = Some(now + RETURN_MAX);
             self.watched
                 .entry(session.session_number)
-                .or_insert(Watched { queued_until, ..Watched::default() });
+                .or_insert(WatchedClient { queued_until, ..WatchedClient::default() });
         }
         // Any connection may have ended an awaited session, which the next beat notices.
         if session.connection.is_some() && do_timers_wait && !self.watched.is_empty() {
@@ -118,7 +118,11 @@ impl CatchUp {
             // The client may have given the frozen node up, and then returns with its queue.
             None if watched.has_stayed => {
                 let queued_until = Some(now + RETURN_MAX);
-                *watched = Watched { is_awaited: watched.is_awaited, queued_until, ..Watched::default() };
+                *watched = WatchedClient {
+                    is_awaited: watched.is_awaited,
+                    queued_until,
+                    ..WatchedClient::default()
+                };
                 return;
             }
             _ => Activity::Idle { beats: 0 },
@@ -176,7 +180,7 @@ impl CatchUp {
         {
             self.watched
                 .entry(session.session_number)
-                .or_insert(Watched { has_stayed: true, ..Watched::default() });
+                .or_insert(WatchedClient { has_stayed: true, ..WatchedClient::default() });
             self.observe(now, session);
         }
     }
@@ -194,7 +198,7 @@ impl CatchUp {
     }
 }
 
-impl Watched {
+impl WatchedClient {
     fn turn_to(&mut self, activity: Activity) {
         if std::mem::discriminant(&self.activity) == std::mem::discriminant(&activity) {
             return;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::config::Qos;
 use crate::listener::context::ListenerContext;
 use crate::listener::records::pool::SharedRecord;
-use crate::listener::wire::writer::{Sending, Writer};
+use crate::listener::wire::writer::{SubscriberFields, Writer};
 
 /// A record as one session gets it.
 #[derive(Debug)]
@@ -39,8 +39,11 @@ impl Delivery {
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let flags = u8::from(repeat == Repeat::Again) << 3 | (self.qos as u8) << 1 | u8::from(self.retain);
-        let is_sent =
-            writer.publish(&self.record, &Sending { flags, id, identifiers: &self.identifiers }, context);
+        let is_sent = writer.publish(
+            &self.record,
+            &SubscriberFields { flags, id, identifiers: &self.identifiers },
+            context,
+        );
         context.common.status.sent += u64::from(is_sent);
         is_sent
     }

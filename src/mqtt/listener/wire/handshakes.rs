@@ -39,7 +39,7 @@ enum Stage {
         arrival: Box<Arrival>,
         held_until: Option<Instant>,
     },
-    Replaced(Replaced),
+    Replaced(ReplacedConnection),
 }
 
 /// What a connection brings to its session.
@@ -63,7 +63,7 @@ impl Arrival {
 }
 
 /// A connection that has lost its session, and whose socket stays open for a while.
-pub(crate) struct Replaced {
+pub(crate) struct ReplacedConnection {
     pub(crate) client_id: SmolStr,
     pub(crate) address: IpAddr,
     /// The address of the client that has got the session.
@@ -212,11 +212,11 @@ impl Handshakes {
         self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: Some(until) });
     }
 
-    pub(crate) fn keep_replaced(&mut self, connection: ConnectionNumber, replaced: Replaced) {
+    pub(crate) fn keep_replaced(&mut self, connection: ConnectionNumber, replaced: ReplacedConnection) {
         self.0.insert(connection, Stage::Replaced(replaced));
     }
 
-    pub(crate) fn replaced(&self, connection: ConnectionNumber) -> Option<&Replaced> {
+    pub(crate) fn replaced(&self, connection: ConnectionNumber) -> Option<&ReplacedConnection> {
         match self.0.get(&connection)? {
             Stage::Replaced(replaced) => Some(replaced),
             Stage::Incomplete { .. } | Stage::Complete { .. } => None,

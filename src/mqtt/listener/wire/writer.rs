@@ -43,11 +43,11 @@ pub(crate) struct Writer {
     /// A large record among those bytes, and how many of them are shared with it.
     in_socket: Option<(Rc<SharedRecord>, usize)>,
     /// Set while the shell owes `Drained`.
-    draining: Option<Draining>,
+    draining: Option<Drain>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Draining {
+struct Drain {
     since: Instant,
     /// The bytes of the answers that were written since then.
     answer_bytes: usize,
@@ -79,7 +79,7 @@ impl Answer {
 }
 
 /// The parts of a PUBLISH that differ between subscribers.
-pub(crate) struct Sending<'a> {
+pub(crate) struct SubscriberFields<'a> {
     /// The flags in the first byte.
     pub(crate) flags: u8,
     /// `None` with QoS 0.
@@ -174,7 +174,7 @@ impl Writer {
     }
 
     pub(crate) fn on_congested(&mut self, now: Instant) {
-        self.draining.get_or_insert(Draining { since: now, answer_bytes: 0 });
+        self.draining.get_or_insert(Drain { since: now, answer_bytes: 0 });
     }
 
     pub(crate) fn on_drained(&mut self) {
@@ -187,7 +187,7 @@ impl Writer {
     pub(crate) fn publish(
         &mut self,
         record: &Rc<SharedRecord>,
-        sending: &Sending<'_>,
+        sending: &SubscriberFields<'_>,
         context: &mut ListenerContext<'_>,
     ) -> bool {
         let left_ms = record.expires_at_ms.map(|at_ms| at_ms.saturating_sub(context.now.as_millis()));

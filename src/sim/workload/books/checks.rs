@@ -6,7 +6,7 @@ use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
 use fogfun_mqtt::config::Qos;
 
 use super::arrivals::Arrivals;
-use super::{COUNTER, EGRESS, Published, SUBSCRIBER, Scenario, count_of, state_of, status, unproven};
+use super::{COUNTER, EGRESS, PublishedCounts, SUBSCRIBER, Scenario, count_of, state_of, status, unproven};
 use crate::counting::{OVERSIZED, check_sequences, mirror_of, mirrored, without_repeats};
 use crate::simulation::Simulation;
 
@@ -15,7 +15,7 @@ impl Scenario {
     pub(super) fn check(
         &self,
         simulation: &mut Simulation,
-        published: &Published,
+        published: &PublishedCounts,
         forgotten: usize,
     ) -> Result<(), String> {
         if simulation.posts_open() > 0 {
@@ -49,8 +49,8 @@ impl Scenario {
     fn check_dropped(
         &self,
         simulation: &mut Simulation,
-        published: &Published,
-        dead: &Published,
+        published: &PublishedCounts,
+        dead: &PublishedCounts,
         counts: &mut BTreeMap<String, i64>,
     ) -> Result<(), String> {
         let dropped = dropped_dead_letters(simulation)?;
@@ -210,10 +210,10 @@ fn dropped_dead_letters(simulation: &mut Simulation) -> Result<BTreeMap<String, 
 }
 
 /// Counts the dead letters of counters, egress and ingress. A mirror's dead letter is an error.
-fn dead_letters(simulation: &mut Simulation) -> Result<Published, String> {
+fn dead_letters(simulation: &mut Simulation) -> Result<PublishedCounts, String> {
     let letters = DeadLetterFilter::default();
     let question = AdminRequest::DeadLetterList { letters, after: None, entries_max: u32::MAX };
-    let mut dead = Published::default();
+    let mut dead = PublishedCounts::default();
     let Some(AdminReply::DeadLetters { letters, .. }) = simulation.ask(&question) else {
         return Err("the request for dead letters got no answer".to_owned());
     };

@@ -1,5 +1,5 @@
-//! Wires [`Moving`](super::Moving) to the worker's other parts: the check at a start, the answers to the
-//! gateway, and the messages to and from functions that have left.
+//! Wires [`MoveState`](super::MoveState) to the worker's other parts: the check at a start, the answers to
+//! the gateway, and the messages to and from functions that have left.
 
 use embassy_time::Instant;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};

@@ -189,7 +189,7 @@ fn a_leader_believes_only_a_whole_proxy_line_of_a_linked_board() {
         let waited = embassy_time::Duration::from_secs(7);
         let line = proxy_line(client, own.parse().unwrap(), waited, transport);
         let bytes = format!("{line}\x10\n").into_bytes();
-        let expected = Passed { peer: client, waited: Some(waited), transport, length: line.len() };
+        let expected = ProxyLine { peer: client, waited: Some(waited), transport, length: line.len() };
         assert_eq!(relay.client_of(HERE, &bytes), Some(expected));
         assert_eq!(relay.client_of(client.ip(), &bytes), None);
         assert!((0..line.len()).all(|length| relay.client_of(HERE, &bytes[..length]).is_none()));
