@@ -8,12 +8,12 @@ use fogfun_module::{AUTO_BOARD, Hardware};
 use fogfun_process::platform::platform;
 
 use super::arguments::{Command, Doctor, Program};
-use super::finding::Finding;
+use super::check_result::CheckResult;
 use super::launch::Launch;
 use crate::loading::board::describe_auto;
 
 /// Judges the board of the running node, or else the one that `doctor` was given.
-pub(super) fn finding(arguments: &Doctor) -> Finding {
+pub(super) fn check(arguments: &Doctor) -> CheckResult {
     let of_node = board_of_node(&arguments.data);
     judge(of_node.as_deref().unwrap_or(&arguments.board), &hardware::read(&arguments.data))
 }
@@ -26,16 +26,16 @@ fn board_of_node(data: &Path) -> Option<String> {
     }
 }
 
-fn judge(name: &str, hardware: &Hardware) -> Finding {
+fn judge(name: &str, hardware: &Hardware) -> CheckResult {
     let place = hardware.describe();
     match name {
-        AUTO_BOARD => Finding::ok("board", describe_auto(hardware)),
-        "generic" if hardware.epoch_pause_ms() > 0 => Finding::warn(
+        AUTO_BOARD => CheckResult::ok("board", describe_auto(hardware)),
+        "generic" if hardware.epoch_pause_ms() > 0 => CheckResult::warn(
             "board",
             format!("generic: it is meant for an SSD and would wear a card, but {place}"),
             format!("use `--board auto`{}", platform().unless_contained(FOR_SERVICE)),
         ),
-        _ => Finding::ok("board", format!("{name}: {place}")),
+        _ => CheckResult::ok("board", format!("{name}: {place}")),
     }
 }
 
@@ -47,7 +47,7 @@ mod tests {
     use fogfun_store::Compression;
 
     use super::*;
-    use crate::cli::finding::Severity;
+    use crate::cli::check_result::Severity;
     use crate::loading::board::{self, with_pause_of};
 
     fn pi_3_on(disk: &str) -> Hardware {

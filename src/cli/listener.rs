@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use fogfun_core::admin::{AlarmKind, DeclaredStatus, ListenerStatus, Status};
 
-use super::finding::Finding;
+use super::check_result::CheckResult;
 use super::words::{bytes, count, duration, grouped};
 
 /// The rows of `status`: the clients, and each kind of trouble of the last minutes.
@@ -109,10 +109,10 @@ pub(super) fn standby_row(status: &Status) -> Option<(&'static str, String)> {
     Some(("Passes on", format!("{passed} to the active board; {failed} could not be passed")))
 }
 
-/// The findings of `doctor` on a running node.
-pub(super) fn findings(status: &Status) -> Vec<Finding> {
+/// The checks of `doctor` on a running node.
+pub(super) fn check(status: &Status) -> Vec<CheckResult> {
     let Some(listener) = status.listener() else { return Vec::new() };
-    let mut findings = Vec::new();
+    let mut report = Vec::new();
     if listener.unrouted > 0 {
         let records = count(listener.unrouted, "record");
         let topic = &listener.unrouted_topic;
@@ -120,14 +120,14 @@ pub(super) fn findings(status: &Status) -> Vec<Finding> {
             Some(nearest) => format!("if that is a mistake: the nearest topic of an ingress is `{nearest}`"),
             None => "no ingress has `address: listener`".to_owned(),
         };
-        findings.push(Finding::warn(
+        report.push(CheckResult::warn(
             CHECK,
             format!("{records} reached no ingress and no subscriber, the last on {topic}"),
             advice,
         ));
     }
     let advice = "correct the client that `fogfun dlq list` shows; `whenFull: wait` keeps all dead letters";
-    findings.extend(letters_dropped(status).map(|text| Finding::warn(CHECK, text, advice)));
+    report.extend(letters_dropped(status).map(|text| CheckResult::warn(CHECK, text, advice)));
     for function in status.functions().filter(|function| !function.in_helpers) {
         if let Some(cost_us) = function.cost_us.filter(|cost_us| *cost_us > SLOW_US) {
             let text = format!(
@@ -135,14 +135,14 @@ pub(super) fn findings(status: &Status) -> Vec<Finding> {
                 function.function_type,
                 cost_us / 1000
             );
-            findings.push(Finding::warn(
+            report.push(CheckResult::warn(
                 CHECK,
                 text,
                 "use `--compute auto`, or make the slow work an operation",
             ));
         }
     }
-    findings
+    report
 }
 
 /// This event comes from the ingresses, so it is not among the listener's troubles.
@@ -173,7 +173,7 @@ mod tests {
         assert!(
             rows[2].1.starts_with("3 discarded") && rows[3].1.starts_with("160 × client-letters-dropped")
         );
-        assert_eq!(findings(&status)[0].text, rows[3].1);
+        assert_eq!(check(&status)[0].text, rows[3].1);
         assert!(rows[1].1.contains("160 dropped"));
     }
 
@@ -203,8 +203,8 @@ mod tests {
         let function = |name, cost_us| json!({ "function_type": name, "cost_us": cost_us });
         let functions = [function("a/slow", 250_000), function("a/quick", 100_000)];
         let worker = json!({ "functions": functions, "sessions": [{ "listener": {} }] });
-        let found = findings(&json!({ "workers": [worker] }).into());
+        let found = check(&json!({ "workers": [worker] }).into());
         assert!(matches!(&found[..], [only] if only.text.starts_with("a/slow takes 250 ms")));
-        assert!(findings(&json!({ "workers": [{ "functions": functions }] }).into()).is_empty());
+        assert!(check(&json!({ "workers": [{ "functions": functions }] }).into()).is_empty());
     }
 }

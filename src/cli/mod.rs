@@ -13,6 +13,7 @@ mod arguments;
 mod ask;
 mod board;
 mod cargo;
+mod check_result;
 mod cluster;
 mod data;
 mod declarations;
@@ -27,7 +28,6 @@ mod dev;
 mod dlq;
 mod doctor;
 mod excerpt;
-mod finding;
 #[cfg(feature = "flink")]
 mod flink;
 mod harness;

@@ -1,13 +1,13 @@
-//! The finding of `doctor` on whether `--compute` would pay, from the measured cost of each function.
+//! The check of `doctor` on whether `--compute` would pay, from the measured cost of each function.
 
 use fogfun_core::admin::Status;
 use fogfun_core::compute::cost::LINE_US;
 
-use crate::cli::finding::Finding;
+use crate::cli::check_result::CheckResult;
 use crate::cli::words::grouped;
 
 /// Returns `None` until the node has measured an embedded function.
-pub(super) fn compute(status: &Status) -> Option<Finding> {
+pub(super) fn compute(status: &Status) -> Option<CheckResult> {
     let costs = || status.functions().filter_map(|function| Some((function.cost_us?, function)));
     let (cost_us, dearest) = costs().max_by_key(|(cost_us, _)| *cost_us)?;
     let takes = |name: &str, cost_us| format!("{name} takes {} µs per invocation", grouped(cost_us));
@@ -15,7 +15,7 @@ pub(super) fn compute(status: &Status) -> Option<Finding> {
     let text = format!("{}; {pays}", takes(&dearest.function_type, cost_us));
     let wasted = costs().find(|(cost_us, function)| function.in_helpers && *cost_us < LINE_US / 2);
     Some(match wasted {
-        Some((cost_us, cheap)) => Finding::warn(
+        Some((cost_us, cheap)) => CheckResult::warn(
             CHECK,
             format!("{}, which is less than its call costs; {pays}", takes(&cheap.function_type, cost_us)),
             "`--compute auto` keeps such functions on the active board",
@@ -23,9 +23,9 @@ pub(super) fn compute(status: &Status) -> Option<Finding> {
         None if status.node.compute.is_none() && cost_us >= LINE_US => {
             let advice =
                 "if the functions keep everything in their state, `--compute auto` uses all cores and boards";
-            Finding { advice: Some(advice.to_owned()), ..Finding::ok(CHECK, text) }
+            CheckResult { advice: Some(advice.to_owned()), ..CheckResult::ok(CHECK, text) }
         }
-        None => Finding::ok(CHECK, text),
+        None => CheckResult::ok(CHECK, text),
     })
 }
 
@@ -36,13 +36,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cli::finding::Severity;
+    use crate::cli::check_result::Severity;
 
     fn found(cost_us: Option<u64>, in_helpers: bool) -> Option<(Severity, String, bool)> {
         let function = json!({ "function_type": "a/b", "cost_us": cost_us, "in_helpers": in_helpers });
         let node = json!({ "compute": in_helpers.then(|| json!({})) });
-        let finding = compute(&json!({ "node": node, "workers": [{ "functions": [function] }] }).into())?;
-        Some((finding.severity, finding.text, finding.advice.is_some()))
+        let line = compute(&json!({ "node": node, "workers": [{ "functions": [function] }] }).into())?;
+        Some((line.severity, line.text, line.advice.is_some()))
     }
 
     #[test]

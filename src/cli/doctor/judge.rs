@@ -13,8 +13,8 @@ use fogfun_mqtt::client::reason::describe_connack;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig};
 
 use super::examine::Storage;
+use crate::cli::check_result::CheckResult;
 use crate::cli::data::with_data;
-use crate::cli::finding::Finding;
 
 /// A longer median sync, in microseconds, makes the node slow. SD cards of class A1 take 5 to 30 ms.
 const SYNC_MEDIAN_US_MAX: u64 = 50_000;
@@ -32,12 +32,12 @@ const CLIENT_ID_NOT_VALID: [u8; 2] = [0x02, 0x85];
 /// The codes of CONNACK for "not authorized", in MQTT 3.1.1 and 5.
 const NOT_AUTHORIZED: [u8; 2] = [0x05, 0x87];
 
-pub(super) fn clock(is_synchronised: bool, platform: &Platform) -> Finding {
+pub(super) fn clock(is_synchronised: bool, platform: &Platform) -> CheckResult {
     if is_synchronised {
-        return Finding::ok("clock", "synchronised");
+        return CheckResult::ok("clock", "synchronised");
     }
     let how = platform.unless_contained(" with `timedatectl set-ntp true`");
-    Finding::warn(
+    CheckResult::warn(
         "clock",
         "the kernel's clock is not synchronised: time that passes while the board is off does not count for delayed messages",
         platform.on_machine(&format!("switch on NTP{how}, and check that the board reaches a time server")),
@@ -48,17 +48,17 @@ pub(super) fn memory_groups(
     has: Option<bool>,
     command_line_file: Option<&str>,
     platform: &Platform,
-) -> Finding {
+) -> CheckResult {
     let name = "memory-cgroup";
     match has {
-        Some(true) => Finding::ok(name, "enabled"),
-        None => Finding::ok(name, "unknown"),
+        Some(true) => CheckResult::ok(name, "enabled"),
+        None => CheckResult::ok(name, "unknown"),
         Some(false) => {
             let file = command_line_file.unwrap_or("/boot/firmware/cmdline.txt");
             let advice = format!(
                 "append `cgroup_enable=memory cgroup_memory=1` to the one line of {file} and restart the board"
             );
-            Finding::warn(
+            CheckResult::warn(
                 name,
                 "disabled: memory limits of containers and units have no effect",
                 platform.on_machine(&advice),
@@ -67,7 +67,7 @@ pub(super) fn memory_groups(
     }
 }
 
-pub(super) fn storage(storage: &Storage) -> Finding {
+pub(super) fn storage(storage: &Storage) -> CheckResult {
     let name = "storage";
     let at = |percent: usize| {
         let place = (storage.syncs_us.len().saturating_sub(1)) * percent / 100;
@@ -85,7 +85,7 @@ pub(super) fn storage(storage: &Storage) -> Finding {
         storage.bytes_per_second / 1_000_000
     );
     if storage.is_memory {
-        return Finding::fail(
+        return CheckResult::fail(
             name,
             format!("the file system is in RAM, which a reboot erases; {text}"),
             ram::REMEDY,
@@ -93,12 +93,12 @@ pub(super) fn storage(storage: &Storage) -> Finding {
     }
     if median > SYNC_MEDIAN_US_MAX || longest > SYNC_LONGEST_US_MAX {
         let advice = "every result waits for a sync: use an SD card of class A1 or better, or an SSD, and check that no other program writes heavily";
-        return Finding::warn(name, text, advice);
+        return CheckResult::warn(name, text, advice);
     }
-    Finding::ok(name, text)
+    CheckResult::ok(name, text)
 }
 
-pub(super) fn free_space(free: u64, board: &BoardProfile) -> Finding {
+pub(super) fn free_space(free: u64, board: &BoardProfile) -> CheckResult {
     let name = "free-space";
     let mib = |bytes: u64| bytes / (1024 * 1024);
     // The log, as much again for the base, and what a fold and a new segment need.
@@ -106,24 +106,24 @@ pub(super) fn free_space(free: u64, board: &BoardProfile) -> Finding {
     let text = format!("{} MiB", mib(free));
     if free < least {
         let advice = format!("free some space: the log alone may take {} MiB", mib(board.log_bytes_max));
-        Finding::fail(name, text, advice)
+        CheckResult::fail(name, text, advice)
     } else if free < 4 * least {
-        Finding::warn(
+        CheckResult::warn(
             name,
             text,
             format!("the state has little room to grow: {} MiB are recommended", mib(4 * least)),
         )
     } else {
-        Finding::ok(name, text)
+        CheckResult::ok(name, text)
     }
 }
 
 /// Judges the node's own status. `not_serving` describes a single node that is not serving.
-pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Finding> {
+pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<CheckResult> {
     let node = &status.node;
     let not_serving = if node.cluster.is_some() { "standby" } else { not_serving };
     let role = if node.serving { "active" } else { not_serving };
-    let mut found = vec![Finding::ok("node", role)];
+    let mut found = vec![CheckResult::ok("node", role)];
     // `doctor` checks the brokers itself.
     let needs =
         judgement::judge(status, 0).problems.into_iter().filter(|need| need.kind != AlarmKind::Disconnected);
@@ -135,24 +135,24 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Findi
         let check = need.kind.as_str();
         match need.kind {
             AlarmKind::Degraded | AlarmKind::KeyGroupsStopped | AlarmKind::KafkaGap => {
-                Finding::damage(check, need.text, advice)
+                CheckResult::damage(check, need.text, advice)
             }
-            AlarmKind::NotFolded => Finding::fail(check, need.text, advice),
-            _ if need.halts => Finding::fail(check, need.text, advice),
-            _ => Finding::warn(check, need.text, advice),
+            AlarmKind::NotFolded => CheckResult::fail(check, need.text, advice),
+            _ if need.halts => CheckResult::fail(check, need.text, advice),
+            _ => CheckResult::warn(check, need.text, advice),
         }
     }));
     if node.is_surveying_states {
-        found.push(Finding::ok("states", "the node is still looking for states that no function uses"));
+        found.push(CheckResult::ok("states", "the node is still looking for states that no function uses"));
     }
     found
 }
 
-pub(super) fn page_size(bytes: Option<u64>) -> Finding {
+pub(super) fn page_size(bytes: Option<u64>) -> CheckResult {
     match bytes {
-        None => Finding::ok("page-size", "unknown"),
-        Some(4096) => Finding::ok("page-size", "4096 bytes"),
-        Some(bytes) => Finding::warn(
+        None => CheckResult::ok("page-size", "unknown"),
+        Some(4096) => CheckResult::ok("page-size", "4096 bytes"),
+        Some(bytes) => CheckResult::warn(
             "page-size",
             format!("{bytes} bytes: compaction writes more and needs more memory with large pages"),
             "on a Raspberry Pi 5, `kernel=kernel8.img` in /boot/firmware/config.txt gives pages of 4096 bytes; change it only before the node has data",
@@ -160,23 +160,23 @@ pub(super) fn page_size(bytes: Option<u64>) -> Finding {
     }
 }
 
-pub(super) fn temperature(milli: Option<i64>) -> Finding {
+pub(super) fn temperature(milli: Option<i64>) -> CheckResult {
     let name = "temperature";
-    let Some(milli) = milli else { return Finding::ok(name, "no sensor") };
+    let Some(milli) = milli else { return CheckResult::ok(name, "no sensor") };
     let text = format!("{} °C", milli / 1000);
     let advice = "improve the airflow or add a heat sink: a hot board slows down";
     if milli >= HOT_MILLI {
-        Finding::fail(name, text, advice)
+        CheckResult::fail(name, text, advice)
     } else if milli >= WARM_MILLI {
-        Finding::warn(name, text, advice)
+        CheckResult::warn(name, text, advice)
     } else {
-        Finding::ok(name, text)
+        CheckResult::ok(name, text)
     }
 }
 
-pub(super) fn power(sensors: &HostSensors) -> Finding {
+pub(super) fn power(sensors: &HostSensors) -> CheckResult {
     let name = "power";
-    let Some(is_low) = sensors.flag(0) else { return Finding::ok(name, "no sensor") };
+    let Some(is_low) = sensors.flag(0) else { return CheckResult::ok(name, "no sensor") };
     let named = |from: u32| {
         let set = THROTTLED_FLAGS.iter().filter(|(bit, _)| sensors.flag(bit + from) == Some(true));
         set.map(|(_, flag)| *flag).collect::<Vec<_>>().join(", ")
@@ -185,11 +185,11 @@ pub(super) fn power(sensors: &HostSensors) -> Finding {
     let since = named(16);
     let advice = "use the board's own power supply and a short cable; under-voltage corrupts SD cards";
     match (now.is_empty(), since.is_empty()) {
-        (true, true) if sensors.throttled.is_none() => Finding::ok(name, "no under-voltage now"),
-        (true, true) => Finding::ok(name, "no under-voltage since power came on"),
-        (true, false) => Finding::warn(name, format!("since power came on: {since}"), advice),
-        (false, _) if is_low => Finding::fail(name, format!("now: {now}"), advice),
-        (false, _) => Finding::warn(name, format!("now: {now}"), advice),
+        (true, true) if sensors.throttled.is_none() => CheckResult::ok(name, "no under-voltage now"),
+        (true, true) => CheckResult::ok(name, "no under-voltage since power came on"),
+        (true, false) => CheckResult::warn(name, format!("since power came on: {since}"), advice),
+        (false, _) if is_low => CheckResult::fail(name, format!("now: {now}"), advice),
+        (false, _) => CheckResult::warn(name, format!("now: {now}"), advice),
     }
 }
 
@@ -201,7 +201,7 @@ pub(super) fn descriptors(
     for_clients: u64,
     lack: Option<String>,
     platform: &Platform,
-) -> Finding {
+) -> CheckResult {
     let name = "file-descriptors";
     let least = DESCRIPTORS_OF_A_NODE + connections;
     let needed = least.max(for_clients);
@@ -211,37 +211,39 @@ pub(super) fn descriptors(
         Platform::Machine | Platform::Unknown(_) => "raise `LimitNOFILE=` in the unit, or `ulimit -n`",
     };
     match (max, lack) {
-        (Some(max), _) if least > max => Finding::fail(name, format!("{max}, {needed} are needed"), raise),
-        (_, Some(text)) => Finding::warn(name, text, format!("{raise}, or lower `connectionsMax`")),
-        (Some(max), None) => Finding::ok(name, format!("{max}, {needed} are needed")),
-        (None, None) => Finding::ok(name, "no limit"),
+        (Some(max), _) if least > max => {
+            CheckResult::fail(name, format!("{max}, {needed} are needed"), raise)
+        }
+        (_, Some(text)) => CheckResult::warn(name, text, format!("{raise}, or lower `connectionsMax`")),
+        (Some(max), None) => CheckResult::ok(name, format!("{max}, {needed} are needed")),
+        (None, None) => CheckResult::ok(name, "no limit"),
     }
 }
 
-/// Returns a finding if a running node may hold a broker's one session. `doctor` must not log in then,
+/// Returns a line if a running node may hold a broker's one session. `doctor` must not log in then,
 /// because a broker that allows a device one connection would end the node's.
-pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option<Finding> {
+pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option<CheckResult> {
     session.shared.as_ref()?;
     let name = format!("broker {}", session.name);
     let place = session.broker.place();
     if status.is_standby() {
-        return Some(Finding::ok(
+        return Some(CheckResult::ok(
             &name,
             format!("{place} was not checked: the active board has its one session"),
         ));
     }
     let of_node = status.connectors().find(|it| it.name == session.name.as_str() && it.broker == place)?;
     let text = format!("the running node is connected to {place}; the broker's settings were not checked");
-    of_node.is_connected().then(|| Finding::ok(&name, text))
+    of_node.is_connected().then(|| CheckResult::ok(&name, text))
 }
 
-/// Returns one finding per problem, or a single good one. `roles` has the role of each ingress and egress
+/// Returns one line per problem, or a single good one. `roles` has the role of each ingress and egress
 /// that uses the session.
 pub(super) fn broker(
     session: &SessionConfig,
     roles: &[&Role],
     read: &Result<Broker, ClientError>,
-) -> Vec<Finding> {
+) -> Vec<CheckResult> {
     let name = format!("broker {}", session.name);
     let place = format!("{}:{}", session.broker.host, session.broker.port);
     let broker = match read {
@@ -255,7 +257,7 @@ pub(super) fn broker(
             // An address that refuses is named already.
             let error = error.to_string();
             let text = if error.starts_with(&place) { error } else { format!("{place}: {error}") };
-            return vec![Finding::fail(&name, text, advice)];
+            return vec![CheckResult::fail(&name, text, advice)];
         }
     };
     let ack = &broker.ack;
@@ -263,9 +265,9 @@ pub(super) fn broker(
         let text = format!("{place} refuses: {}", describe_connack(session.broker.protocol, ack.reason));
         if may_refuse_client_id(session, ack.reason) {
             let advice = "this check has a client id of its own, and the broker may admit only the node's: see whether `fogfun status` shows the running node as connected";
-            return vec![Finding::warn(&name, text, advice)];
+            return vec![CheckResult::warn(&name, text, advice)];
         }
-        return vec![Finding::fail(
+        return vec![CheckResult::fail(
             &name,
             text,
             "check the user name, the password, and the broker's ACL and log",
@@ -275,45 +277,45 @@ pub(super) fn broker(
     if ack.session_present {
         let text = format!("{place} replaces the client id by the user name; its $SYS was not read");
         let advice = "this check disconnects a running node for a moment; the session stays";
-        found.push(Finding::warn(&name, text, advice));
+        found.push(CheckResult::warn(&name, text, advice));
     }
     if roles.iter().any(|role| qos_wanted(role) > ack.qos_max) {
         let text = format!("{place} allows at most QoS {}", ack.qos_max as u8);
         let advice = "exactly once needs QoS 2: raise `max_qos`, or lower the QoS in module.yaml";
-        found.push(Finding::fail(&name, text, advice));
+        found.push(CheckResult::fail(&name, text, advice));
     }
     let receive_maximum = ack.receive_maximum.unwrap_or(u16::MAX);
     if receive_maximum < RECEIVE_MAXIMUM_MIN {
         let text = format!("{place} allows only {receive_maximum} messages in flight");
         let advice = "`max_inflight_messages 1000` in mosquitto.conf: this limits the messages per commit";
-        found.push(Finding::warn(&name, text, advice));
+        found.push(CheckResult::warn(&name, text, advice));
     }
     let wanted = session.session_expiry.as_secs();
     let granted = ack.session_expiry_seconds;
     if let Some(granted) = granted.map(u64::from).filter(|granted| *granted < wanted) {
         let text = format!("{place} forgets the session after {granted} s, not {wanted} s");
         let advice = "raise `persistent_client_expiration`: records for a node that is off longer are lost";
-        found.push(Finding::fail(&name, text, advice));
+        found.push(CheckResult::fail(&name, text, advice));
     }
     let retains = roles.iter().any(|role| matches!(role, Role::Egress(egress) if egress.retain));
     if retains && !ack.retain_available {
         let text = format!("{place} keeps no retained records");
-        found.push(Finding::warn(&name, text, "`retain_available true` in mosquitto.conf"));
+        found.push(CheckResult::warn(&name, text, "`retain_available true` in mosquitto.conf"));
     }
     if broker.keeps_qos_0 == Some(false) {
         let text = format!("{place} drops what devices publish with QoS 0 while the node is disconnected");
         let advice = "`queue_qos0_messages true` in mosquitto.conf: Tasmota has no other QoS (docs/reference/mosquitto.md)";
-        found.push(Finding::warn(&name, text, advice));
+        found.push(CheckResult::warn(&name, text, advice));
     }
     if let Some(dropped) = broker.dropped.filter(|dropped| *dropped > 0) {
         let text = format!("{place} has dropped {dropped} records since its start");
         let advice = "raise `max_queued_messages`: messages that the broker drops are lost (docs/reference/mosquitto.md)";
-        found.push(Finding::warn(&name, text, advice));
+        found.push(CheckResult::warn(&name, text, advice));
     }
     if found.is_empty() {
         let version = broker.version.as_deref().unwrap_or("version unknown");
         let dropped = if broker.dropped.is_some() { "nothing dropped" } else { "its $SYS is not readable" };
-        found.push(Finding::ok(&name, format!("{place}, {version}; {dropped}")));
+        found.push(CheckResult::ok(&name, format!("{place}, {version}; {dropped}")));
     }
     found
 }
@@ -344,7 +346,7 @@ mod tests {
     use fogfun_mqtt::config::{Protocol, SharedSession};
 
     use super::*;
-    use crate::cli::finding::Severity::{Fail, Ok as Good, Warn};
+    use crate::cli::check_result::Severity::{Fail, Ok as Good, Warn};
 
     #[test]
     fn a_disk_is_judged_by_its_syncs() {
@@ -418,7 +420,7 @@ mod tests {
         let of = |control| {
             let status = serde_json::json!({ "node": { "control": control } }).into();
             let found = node(&status, "not running", Path::new("data"));
-            found.into_iter().map(|finding| finding.severity).collect::<Vec<_>>()
+            found.into_iter().map(|line| line.severity).collect::<Vec<_>>()
         };
         assert_eq!(of(serde_json::json!({})), [Good]);
         assert_eq!(of(serde_json::json!({ "latched": "no space" })), [Good, Fail]);
@@ -453,7 +455,7 @@ mod tests {
         };
         let of = |broker: Broker| {
             let found = super::broker(&session, &roles, &Ok(broker));
-            found.into_iter().map(|finding| finding.severity).collect::<Vec<_>>()
+            found.into_iter().map(|line| line.severity).collect::<Vec<_>>()
         };
         let with = |change: fn(&mut ConnAck)| {
             let mut broker = good.clone();

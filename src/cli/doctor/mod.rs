@@ -26,8 +26,8 @@ use fogfun_process::{clock, cores};
 use fogfun_store::io::WITHOUT_LOG;
 
 use super::arguments::Doctor;
+use super::check_result::{CheckResult, Severity};
 use super::data::with_data;
-use super::finding::{Finding, Severity};
 use super::{Exit, Failure, ask, listener, load, print};
 use crate::cli::launch::as_node;
 use crate::cli::repair::{self, Condition};
@@ -38,12 +38,12 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
     if arguments.accept {
         return accept::accept(&arguments.data);
     }
-    let findings = examine(module, arguments)?;
-    let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Ok);
+    let report = examine(module, arguments)?;
+    let worst = report.iter().map(|line| line.severity).max().unwrap_or(Severity::Ok);
     if arguments.json {
-        print(&serde_json::json!({ "worst": worst, "findings": findings }).to_string());
+        print(&serde_json::json!({ "worst": worst, "findings": report }).to_string());
     } else {
-        for Finding { check, severity, text, advice, .. } in &findings {
+        for CheckResult { check, severity, text, advice, .. } in &report {
             let severity = match severity {
                 Severity::Ok => "ok  ",
                 Severity::Warn => "warn",
@@ -56,33 +56,33 @@ pub(super) fn doctor(module: &Module, arguments: &Doctor) -> Result<Exit, Failur
         }
     }
     Ok(match worst {
-        _ if findings.iter().any(|finding| finding.is_damage) => Exit::Degraded,
+        _ if report.iter().any(|line| line.is_damage) => Exit::Degraded,
         Severity::Fail => Exit::Failed,
         Severity::Ok | Severity::Warn => Exit::Done,
     })
 }
 
-fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<Finding>, Failure> {
+fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<CheckResult>, Failure> {
     let board = loading::board::load(&arguments.board)?;
     let (running, unreachable) = match ask::running(&arguments.data, &AdminRequest::Status) {
         Ok(running) => (running, None),
         Err(Failure(_, error)) => (None, Some(error)),
     };
-    let (status, mut findings) = examine_node(arguments, &board, running.as_deref(), unreachable);
+    let (status, mut report) = examine_node(arguments, &board, running.as_deref(), unreachable);
     let (specification, of_module) = examine_module(module, arguments, &board);
-    findings.push(of_module);
-    findings.extend(examine_machine(specification.as_ref()));
-    findings.extend(disk(&arguments.data, &board));
-    findings.push(super::board::finding(arguments));
+    report.push(of_module);
+    report.extend(examine_machine(specification.as_ref()));
+    report.extend(disk(&arguments.data, &board));
+    report.push(super::board::check(arguments));
     if let Some(specification) = &specification {
-        findings.extend(offsets(specification, &status));
-        findings.extend(running.is_none().then(|| removed_egresses(specification, &status)).flatten());
-        findings.extend(for_flink(specification, &status));
-        findings.extend(ports(specification, running.is_some()));
-        findings.extend(certificates(specification));
-        findings.extend(examine_brokers(specification, &status));
+        report.extend(offsets(specification, &status));
+        report.extend(running.is_none().then(|| removed_egresses(specification, &status)).flatten());
+        report.extend(for_flink(specification, &status));
+        report.extend(ports(specification, running.is_some()));
+        report.extend(certificates(specification));
+        report.extend(examine_brokers(specification, &status));
     }
-    Ok(findings)
+    Ok(report)
 }
 
 /// `running` is the status that a running node has sent, and `unreachable` says why it has sent none.
@@ -91,7 +91,7 @@ fn examine_node(
     board: &BoardProfile,
     running: Option<&str>,
     unreachable: Option<String>,
-) -> (Status, Vec<Finding>) {
+) -> (Status, Vec<CheckResult>) {
     let mut status = Status::default();
     let mut node = |answer: &str, not_serving| {
         status = Status::decode(answer).unwrap_or_default();
@@ -100,31 +100,31 @@ fn examine_node(
     // The base comes first, because a request at rest locks the directory until the process ends.
     let has_data = ["log", "base"].iter().any(|name| arguments.data.join(name).is_dir());
     let base = (has_data && unreachable.is_none())
-        .then(|| if running.is_some() { Finding::ok("base", NOT_READ) } else { base(&arguments.data) });
-    let mut findings = match (running, unreachable) {
+        .then(|| if running.is_some() { CheckResult::ok("base", NOT_READ) } else { base(&arguments.data) });
+    let mut report = match (running, unreachable) {
         (Some(answer), _) => node(answer, "starting or stopping"),
-        (None, Some(error)) => vec![Finding::fail("node", "cannot be asked", error)],
-        _ if !has_data => vec![Finding::ok("node", NONE_RUNS)],
+        (None, Some(error)) => vec![CheckResult::fail("node", "cannot be asked", error)],
+        _ if !has_data => vec![CheckResult::ok("node", NONE_RUNS)],
         // LMDB may end the process if it reads a damaged page.
         _ if base.as_ref().is_some_and(|base| base.severity == Severity::Fail) => {
-            vec![Finding::warn("node", "not running; its state was not examined", "see the next finding")]
+            vec![CheckResult::warn("node", "not running; its state was not examined", "see the next finding")]
         }
         // Reports what a start would find.
         _ => match start::ask_at_rest(board.clone(), &arguments.data, AdminRequest::Status) {
             Ok((found, _)) => node(&found, NONE_RUNS),
             Err(error) => {
-                vec![Finding::fail("node", format!("not running, and cannot start: {error}"), RESTORE)]
+                vec![CheckResult::fail("node", format!("not running, and cannot start: {error}"), RESTORE)]
             }
         },
     };
-    findings.extend(base);
+    report.extend(base);
     if let Some(status) = running.and_then(|answer| Status::decode(answer).ok()) {
-        findings.extend(advice::compute(&status));
-        findings.extend(processes::finding(&status, cores::count(), cores::processes()));
-        findings.extend(writes::finding(&status.node));
-        findings.extend(listener::findings(&status));
+        report.extend(advice::compute(&status));
+        report.extend(processes::check(&status, cores::count(), cores::processes()));
+        report.extend(writes::check(&status.node));
+        report.extend(listener::check(&status));
     }
-    (status, findings)
+    (status, report)
 }
 
 /// Loads the module that `doctor` was given, or else that of the running node, or else the default one.
@@ -132,7 +132,7 @@ fn examine_module(
     module: &Module,
     arguments: &Doctor,
     board: &BoardProfile,
-) -> (Option<Specification>, Finding) {
+) -> (Option<Specification>, CheckResult) {
     let built_in = module.built_in();
     let of_node = if arguments.module.is_some() { None } else { module_of_node(&built_in, &arguments.data) };
     let is_given = arguments.module.is_some() || of_node.is_none() && built_in.specification.is_some();
@@ -143,20 +143,20 @@ fn examine_module(
     match specification {
         Ok((specification, name)) => {
             let text = format!("{name} is valid; its functions were not checked");
-            (Some(specification), Finding::ok("module", text))
+            (Some(specification), CheckResult::ok("module", text))
         }
         Err(Failure(_, error)) if !is_given => {
             let advice = "pass a module.yaml to check its brokers, endpoints and ports too";
-            (None, Finding::warn("module", error, advice))
+            (None, CheckResult::warn("module", error, advice))
         }
-        Err(Failure(_, error)) => (None, Finding::fail("module", error, "see `fogfun check`")),
+        Err(Failure(_, error)) => (None, CheckResult::fail("module", error, "see `fogfun check`")),
     }
 }
 
-fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
+fn examine_machine(specification: Option<&Specification>) -> Vec<CheckResult> {
     let sensors = sensors::read();
     let platform = platform();
-    let mut findings = vec![
+    let mut report = vec![
         judge::clock(clock::proven_wall_ms().is_some(), &platform),
         judge::memory_groups(examine::has_memory_groups(), examine::command_line_file(), &platform),
         judge::temperature(sensors.temperature_milli),
@@ -167,49 +167,49 @@ fn examine_machine(specification: Option<&Specification>) -> Vec<Finding> {
     let config = specification.and_then(|it| it.listener.as_deref());
     let lack = config.and_then(lack_of_files);
     let for_clients = config.map_or(0, files_needed);
-    findings.push(judge::descriptors(examine::descriptors_max(), connections, for_clients, lack, &platform));
-    findings
+    report.push(judge::descriptors(examine::descriptors_max(), connections, for_clients, lack, &platform));
+    report
 }
 
-fn certificates(specification: &Specification) -> Vec<Finding> {
+fn certificates(specification: &Specification) -> Vec<CheckResult> {
     let now_ms = clock::wall_ms();
-    let finding = |certificate: CertificateStatus| match certificate.warning(now_ms) {
+    let line = |certificate: CertificateStatus| match certificate.warning(now_ms) {
         Some(text) if certificate.ends_ms < now_ms => {
-            Finding::fail("certificate", text, CertificateStatus::ADVICE)
+            CheckResult::fail("certificate", text, CertificateStatus::ADVICE)
         }
-        Some(text) => Finding::warn("certificate", text, CertificateStatus::ADVICE),
+        Some(text) => CheckResult::warn("certificate", text, CertificateStatus::ADVICE),
         None => {
             let left = duration(certificate.ends_ms - now_ms);
-            Finding::ok("certificate", format!("{} is valid for {left}", certificate.file))
+            CheckResult::ok("certificate", format!("{} is valid for {left}", certificate.file))
         }
     };
-    tls::expiry::read(&specification.certificate_files()).into_iter().map(finding).collect()
+    tls::expiry::read(&specification.certificate_files()).into_iter().map(line).collect()
 }
 
 /// Logs in for each MQTT session, and lets the other connectors and their drivers try their peers.
-fn examine_brokers(specification: &Specification, status: &Status) -> Vec<Finding> {
-    let mut findings = Vec::new();
+fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckResult> {
+    let mut report = Vec::new();
     for session in specification.sessions() {
-        if let Some(finding) = judge::session_in_use(session, status) {
-            findings.push(finding);
+        if let Some(line) = judge::session_in_use(session, status) {
+            report.push(line);
             continue;
         }
         let members = specification.at_brokers.iter().filter(|it| it.owner() == Some(&session.name));
         let roles: Vec<_> = members.chain([session]).map(|it| &it.role).collect();
-        findings.extend(judge::broker(session, &roles, &broker_probe::probe(session)));
+        report.extend(judge::broker(session, &roles, &broker_probe::probe(session)));
     }
     for config in specification.connectors() {
         for mut each in config.probes(Purpose::Doctor(status), fastrand::u64(..)) {
             probe::run(&mut *each);
-            findings.push(each.verdict().into());
+            report.push(each.verdict().into());
         }
     }
-    // Flink's two topics are probed one by one, mostly with the same finding.
-    findings.dedup();
+    // Flink's two topics are probed one by one, mostly with the same outcome.
+    report.dedup();
     for examine in DRIVERS.iter().filter_map(|driver| driver.examine) {
-        findings.extend(examine(specification).into_iter().map(Finding::from));
+        report.extend(examine(specification).into_iter().map(CheckResult::from));
     }
-    findings
+    report
 }
 
 /// Loads the running node's module with its variables and board, and also returns the file's name.
@@ -245,33 +245,33 @@ const NOT_READ: &str =
     "not read by this command: the running node checks it, and reports damage under `node`";
 
 /// Reads the whole base of a stopped node.
-fn base(data: &Path) -> Finding {
+fn base(data: &Path) -> CheckResult {
     let accept = with_data("fogfun doctor --accept", data);
     match repair::examine(data) {
-        Ok(Condition::Sound) => Finding::ok("base", "all checksums match"),
+        Ok(Condition::Sound) => CheckResult::ok("base", "all checksums match"),
         Ok(Condition::Repairable(losses)) if losses.is_empty() => {
             let advice = format!("replace the storage; `{accept}` rebuilds the base");
-            Finding::damage("base", "damaged, but every entry can be recovered", advice)
+            CheckResult::damage("base", "damaged, but every entry can be recovered", advice)
         }
         Ok(Condition::Repairable(losses)) => {
             let advice = format!(
                 "replace the storage; restore a snapshot, or keep what can be read: `{accept}` (docs/reference/alarms.md)"
             );
-            Finding::damage("base", format!("damaged: {}", losses.join("; ")), advice)
+            CheckResult::damage("base", format!("damaged: {}", losses.join("; ")), advice)
         }
-        Ok(Condition::NeedsCopy) => Finding::damage("base", "damaged", repair::advice_for_member(data)),
-        Ok(Condition::LogLost) => Finding::damage(
+        Ok(Condition::NeedsCopy) => CheckResult::damage("base", "damaged", repair::advice_for_member(data)),
+        Ok(Condition::LogLost) => CheckResult::damage(
             "log",
             "no segment is left, so all since the last fold is lost",
             with_data_in(&WITHOUT_LOG, data),
         ),
-        Err(error) => Finding::fail("base", format!("not read: {error}"), RESTORE),
+        Err(error) => CheckResult::fail("base", format!("not read: {error}"), RESTORE),
     }
 }
 
-fn disk(data: &Path, board: &BoardProfile) -> Vec<Finding> {
+fn disk(data: &Path, board: &BoardProfile) -> Vec<CheckResult> {
     let Some(directory) = examine::nearest(data) else {
-        return vec![Finding::fail(
+        return vec![CheckResult::fail(
             "storage",
             format!("{}: no such path", data.display()),
             "name another `--data`",
@@ -285,7 +285,7 @@ fn disk(data: &Path, board: &BoardProfile) -> Vec<Finding> {
             }
             _ => platform().remedy_to_write(),
         };
-        Finding::fail(name, format!("{}: {error}", directory.display()), advice)
+        CheckResult::fail(name, format!("{}: {error}", directory.display()), advice)
     };
     vec![
         examine::free_bytes(&directory)
@@ -296,53 +296,59 @@ fn disk(data: &Path, board: &BoardProfile) -> Vec<Finding> {
 }
 
 /// Finds the stored offsets for which a start with this module would be refused.
-fn offsets(specification: &Specification, status: &Status) -> Vec<Finding> {
-    let mut findings = Vec::new();
+fn offsets(specification: &Specification, status: &Status) -> Vec<CheckResult> {
+    let mut report = Vec::new();
     for refusal in status.workers.iter().flat_map(|worker| specification.offset_refusals(&worker.offsets)) {
         let advice = "the node does not start with this module";
-        findings.push(Finding::fail("offsets", refusal.as_str(), advice));
+        report.push(CheckResult::fail("offsets", refusal.as_str(), advice));
     }
     let mut of_module = WorkerStatus::default();
     specification.connectors().iter().for_each(|config| config.add_status(&mut of_module));
     if !of_module.offsets.is_empty() && status.is_standby() {
-        findings
-            .push(Finding::ok("offsets", "not compared with the module: only the active board can do that"));
+        report.push(CheckResult::ok(
+            "offsets",
+            "not compared with the module: only the active board can do that",
+        ));
     }
-    findings
+    report
 }
 
 /// Finds the results that a start with this module would leave waiting. A stopped node knows no module, so
 /// its status lists every egress that has results.
-fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<Finding> {
+fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<CheckResult> {
     let connectors = specification.connectors();
     let with_results = at_rest.workers.iter().flat_map(|worker| &worker.egresses_without_session);
     let is_removed = |name: &&str| connectors.iter().all(|config| config.home_id() != *name);
     let removed: Vec<&str> = with_results.map(String::as_str).filter(is_removed).collect();
     let text = format!("results wait for an egress that the module no longer names: {}", removed.join(", "));
     let advice = "keep the egress in the module, with an `address` or `url` that works, until they are sent";
-    (!removed.is_empty()).then(|| Finding::warn(AlarmKind::EgressRemoved.as_str(), text, advice))
+    (!removed.is_empty()).then(|| CheckResult::warn(AlarmKind::EgressRemoved.as_str(), text, advice))
 }
 
 /// Names what Flink cannot run of a module with its document. Only a running node says if it has moved.
-fn for_flink(specification: &Specification, status: &Status) -> Vec<Finding> {
+fn for_flink(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
     let obstacles = specification.gateway.iter().flat_map(|_| specification.incompatibilities_in_documents());
-    let finding = |text| match has_left {
-        true => Finding::fail("flink", text, "the node has moved, and does not start with this module"),
-        false => Finding::warn("flink", text, "a move is refused, and a moved node does not start with this"),
+    let line = |text| match has_left {
+        true => CheckResult::fail("flink", text, "the node has moved, and does not start with this module"),
+        false => {
+            CheckResult::warn("flink", text, "a move is refused, and a moved node does not start with this")
+        }
     };
-    obstacles.map(finding).collect()
+    obstacles.map(line).collect()
 }
 
-fn ports(specification: &Specification, is_running: bool) -> Vec<Finding> {
+fn ports(specification: &Specification, is_running: bool) -> Vec<CheckResult> {
     let of = |name: &str, address: std::net::SocketAddr, advice: fn(u16, &std::io::Error) -> String| {
         let name = format!("port {name}");
         match std::net::TcpListener::bind(address) {
-            Ok(_) => Finding::ok(&name, format!("{address} is free")),
+            Ok(_) => CheckResult::ok(&name, format!("{address} is free")),
             Err(error) if is_running && error.kind() == std::io::ErrorKind::AddrInUse => {
-                Finding::ok(&name, format!("{address} is in use, as expected while the node runs"))
+                CheckResult::ok(&name, format!("{address} is in use, as expected while the node runs"))
             }
-            Err(error) => Finding::fail(&name, format!("{address}: {error}"), advice(address.port(), &error)),
+            Err(error) => {
+                CheckResult::fail(&name, format!("{address}: {error}"), advice(address.port(), &error))
+            }
         }
     };
     let listener = specification.listener.iter().flat_map(|listener| {

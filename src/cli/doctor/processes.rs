@@ -1,24 +1,24 @@
-//! The finding of `doctor` on whether the core of a program limits its functions.
+//! The check of `doctor` on whether the core of a program limits its functions.
 
 use std::ops::RangeInclusive;
 
 use fogfun_core::admin::Status;
 use fogfun_core::admin::status::ProgramStatus;
 
-use crate::cli::finding::Finding;
+use crate::cli::check_result::CheckResult;
 
 /// Judges the busiest process. Returns `None` if the node has started none. `fitting` is the number of
 /// processes that `processes: cores` starts.
-pub(super) fn finding(status: &Status, cores: usize, fitting: usize) -> Option<Finding> {
+pub(super) fn check(status: &Status, cores: usize, fitting: usize) -> Option<CheckResult> {
     let processes = &status.node.programs;
     let measured = processes.iter().filter_map(|process| Some((process.cpu_percent?, process)));
     let (percent, busiest) = measured.max_by_key(|(percent, _)| *percent)?;
     let text = format!("`{}` uses {percent} % of a core", busiest.program);
     if !ONE_CORE_PERCENT.contains(&percent) {
-        return Some(Finding::ok(CHECK, text));
+        return Some(CheckResult::ok(CHECK, text));
     }
     let advice = match ids_at(status, busiest) {
-        0 => return Some(Finding::ok(CHECK, text)),
+        0 => return Some(CheckResult::ok(CHECK, text)),
         1 => "one id takes its messages in turn, so only a faster function or more ids help",
         _ if processes.len() < fitting => {
             "to use all cores, write `App(…, processes=\"cores\")`, or `processes: cores` beside `program` in module.yaml"
@@ -31,7 +31,7 @@ pub(super) fn finding(status: &Status, cores: usize, fitting: usize) -> Option<F
         }
         _ => "each core has a process. To use other boards too, run replicas (docs/guide/cores.md)",
     };
-    Some(Finding::warn(CHECK, format!("{text}, which limits its functions"), advice))
+    Some(CheckResult::warn(CHECK, format!("{text}, which limits its functions"), advice))
 }
 
 fn is_idle(process: &ProgramStatus) -> bool {
@@ -58,7 +58,7 @@ mod tests {
     fn advice(percent: u64, ids: u64, cores: usize) -> Option<String> {
         let node = json!({ "programs": [{ "program": "f.py", "cpu_percent": percent }] });
         let worker = json!({ "endpoints": [{ "program": "f.py", "in_flight": ids }] });
-        finding(&json!({ "node": node, "workers": [worker] }).into(), cores, cores).unwrap().advice
+        check(&json!({ "node": node, "workers": [worker] }).into(), cores, cores).unwrap().advice
     }
 
     #[test]
@@ -74,7 +74,7 @@ mod tests {
         let programs = json!([{ "program": "f.py #1", "cpu_percent": 99 }, { "program": "f.py #2" }]);
         let worker = json!({ "endpoints": [{ "program": "f.py #1", "in_flight": 5 }] });
         let status = json!({ "node": { "programs": programs }, "workers": [worker] }).into();
-        assert!(finding(&status, 2, 2).unwrap().advice.unwrap().contains("More ids"));
+        assert!(check(&status, 2, 2).unwrap().advice.unwrap().contains("More ids"));
     }
 
     #[test]
@@ -83,6 +83,6 @@ mod tests {
         let worker = json!({ "endpoints": [{ "program": "f.py", "in_flight": 5 }] });
         let status = json!({ "node": node, "workers": [worker] }).into();
         let share = format!("each {} MiB", fogfun_process::cores::PROCESS_BYTES >> 20);
-        assert!(finding(&status, 4, 1).unwrap().advice.unwrap().contains(&share));
+        assert!(check(&status, 4, 1).unwrap().advice.unwrap().contains(&share));
     }
 }

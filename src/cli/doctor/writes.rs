@@ -1,15 +1,15 @@
-//! The finding of `doctor` on how much a running node writes to its storage.
+//! The check of `doctor` on how much a running node writes to its storage.
 //!
 //! The figure is the average since the start, as on the live page, so the start's own writes raise it in the
 //! first minutes. It counts the pages of log and base, and not the journal of the file system.
 
 use fogfun_core::admin::status::HostStatus;
 
-use crate::cli::finding::Finding;
+use crate::cli::check_result::CheckResult;
 use crate::cli::words::{bytes, count, duration};
 
 /// Returns `None` for a node of an older version, which does not say for how long it has counted.
-pub(super) fn finding(node: &HostStatus) -> Option<Finding> {
+pub(super) fn check(node: &HostStatus) -> Option<CheckResult> {
     let store = node.store.as_ref().filter(|store| store.counted_ms > 0)?;
     let rate = match node.bytes_a_day() {
         Some(a_day) => {
@@ -20,7 +20,10 @@ pub(super) fn finding(node: &HostStatus) -> Option<Finding> {
     };
     let written = bytes(store.bytes_written);
     let syncs = count(store.syncs, "sync");
-    Some(Finding::ok("writes", format!("{rate} ({written} and {syncs} in {})", duration(store.counted_ms))))
+    Some(CheckResult::ok(
+        "writes",
+        format!("{rate} ({written} and {syncs} in {})", duration(store.counted_ms)),
+    ))
 }
 
 #[cfg(test)]
@@ -35,7 +38,7 @@ mod tests {
         let text = |counted_ms: u64| {
             let store = json!({ "bytes_written": 43_750_000, "counted_ms": counted_ms });
             let status = Status::from(json!({ "node": { "uptime_ms": 1_000, "store": store } }));
-            finding(&status.node).map(|finding| finding.text)
+            check(&status.node).map(|line| line.text)
         };
         assert!(text(3_600_000).unwrap().starts_with("1.05 GB a day"));
         assert!(text(59_000).unwrap().contains("after a minute"));

@@ -1,7 +1,7 @@
 //! Finds the stored states that no function uses, so that `status` has the answer ready.
 //!
 //! A task lists the function types and state names that the workers have stored, a page at a time, and asks
-//! the programs what they declare. It runs after a start, and again when its findings may be outdated.
+//! the programs what they declare. It runs after a start, and again when its result may be outdated.
 //!
 //! Invariants:
 //! - A state counts as unused only if the module does not bind its type, or if its program says so. A server
@@ -40,7 +40,7 @@ use crate::programs::declaration::declaration_call;
 
 /// The shell's handle of the task, which ends with it.
 pub(super) struct Usage {
-    findings: Rc<Findings>,
+    result: Rc<SurveyResult>,
     wake: Sender<()>,
     _task: Task<()>,
     /// Covers the states that the module renames, which the task leaves out.
@@ -48,18 +48,18 @@ pub(super) struct Usage {
 }
 
 #[derive(Default)]
-struct Findings {
+struct SurveyResult {
     unused: RefCell<Vec<UnusedStates>>,
     is_current: Cell<bool>,
-    /// Whether a program that starts again may change the findings: it has caused some, or was away.
-    depend_on_program: Cell<bool>,
+    /// Whether a program that starts again may change the result: it has caused an entry, or was away.
+    depends_on_program: Cell<bool>,
 }
 
 struct Survey {
     application: Arc<Application>,
     inbox: Arc<Inbox<Event>>,
     programs: Rc<Programs>,
-    findings: Rc<Findings>,
+    result: Rc<SurveyResult>,
 }
 
 /// The number of ids by function type and state name. Without a name it is that of the whole type.
@@ -72,16 +72,16 @@ impl Usage {
         inbox: &Arc<Inbox<Event>>,
         programs: Rc<Programs>,
     ) -> Self {
-        let findings = Rc::new(Findings::default());
+        let result = Rc::new(SurveyResult::default());
         let (wake, woken) = smol::channel::bounded(1);
         let name_checks = NameChecks::start(application, executor, inbox, Rc::clone(&programs));
         let survey = Survey {
             application: Arc::clone(application),
             inbox: Arc::clone(inbox),
             programs,
-            findings: Rc::clone(&findings),
+            result: Rc::clone(&result),
         };
-        Self { findings, wake, _task: executor.spawn(survey.repeat(woken)), name_checks }
+        Self { result, wake, _task: executor.spawn(survey.repeat(woken)), name_checks }
     }
 
     /// The operator may be about to rename or delete states that are unused.
@@ -100,8 +100,8 @@ impl Usage {
     }
 
     fn may_report(&self, function_type: &str) -> bool {
-        let unused = self.findings.unused.borrow();
-        !self.findings.is_current.get() || unused.iter().any(|unused| unused.function_type == function_type)
+        let unused = self.result.unused.borrow();
+        !self.result.is_current.get() || unused.iter().any(|unused| unused.function_type == function_type)
     }
 
     /// A program that begins to serve may run a changed file.
@@ -109,7 +109,7 @@ impl Usage {
         self.name_checks.on_broadcast(broadcast);
         let is_outdated = match broadcast {
             Broadcast::Reloaded => true,
-            Broadcast::Serving(..) => self.findings.depend_on_program.get(),
+            Broadcast::Serving(..) => self.result.depends_on_program.get(),
             _ => false,
         };
         if is_outdated {
@@ -118,14 +118,14 @@ impl Usage {
     }
 
     pub(super) fn add_status(&self, status: &mut HostStatus) {
-        status.unused_states.clone_from(&self.findings.unused.borrow());
-        status.is_surveying_states = !self.findings.is_current.get();
+        status.unused_states.clone_from(&self.result.unused.borrow());
+        status.is_surveying_states = !self.result.is_current.get();
     }
 
-    /// Withdraws the findings that may have become wrong, and has the task look again.
+    /// Withdraws the entries that may have become wrong, and has the task look again.
     fn outdate(&self, is_doubtful: impl Fn(&UnusedStates) -> bool) {
-        self.findings.unused.borrow_mut().retain(|unused| !is_doubtful(unused));
-        self.findings.is_current.set(false);
+        self.result.unused.borrow_mut().retain(|unused| !is_doubtful(unused));
+        self.result.is_current.set(false);
         let _already_pending = self.wake.try_send(());
     }
 }
@@ -136,11 +136,11 @@ impl Survey {
             self.await_end_of_migration().await;
             let stored = self.list_stored().await;
             let unused = self.find_unused(&stored).await;
-            let has_findings = !unused.is_empty();
+            let has_unused = !unused.is_empty();
             if woken.is_empty() {
                 self.publish(unused);
             }
-            if has_findings {
+            if has_unused {
                 timeout(REFRESH_INTERVAL, woken.recv()).await;
             } else if woken.recv().await.is_err() {
                 return;
@@ -185,7 +185,7 @@ impl Survey {
     }
 
     async fn find_unused(&self, stored: &StoredIdCounts) -> Vec<UnusedStates> {
-        self.findings.depend_on_program.set(false);
+        self.result.depends_on_program.set(false);
         let mut unused = Vec::new();
         for ((function_type, _), &ids) in stored.iter().filter(|((_, name), _)| name.is_none()) {
             let Ok(parsed) = TypeName::parse(function_type) else { continue };
@@ -207,7 +207,7 @@ impl Survey {
                 None => {}
             }
             if unused.len() > before {
-                self.findings.depend_on_program.set(true);
+                self.result.depends_on_program.set(true);
             }
         }
         unused
@@ -218,19 +218,19 @@ impl Survey {
         let call = declaration_call(&self.application, endpoint, function_type)?;
         let outcome = self.programs.perform(&call).await;
         if matches!(outcome, CallOutcome::Failed { failure: CallFailure::Unreachable, .. }) {
-            self.findings.depend_on_program.set(true);
+            self.result.depends_on_program.set(true);
         }
         let reply = judge(&outcome, &config.retry).ok()?.body;
         Declaration::decode(&reply)
     }
 
     fn publish(&self, unused: Vec<UnusedStates>) {
-        for new in unused.iter().filter(|new| !self.findings.unused.borrow().contains(new)) {
+        for new in unused.iter().filter(|new| !self.result.unused.borrow().contains(new)) {
             let text = format!("{}; `fogfun status` says what to do", new.text());
             self.inbox.push(Event::Alarm { kind: AlarmKind::StatesUnused, text: text.into() });
         }
-        self.findings.unused.replace(unused);
-        self.findings.is_current.set(true);
+        self.result.unused.replace(unused);
+        self.result.is_current.set(true);
     }
 
     async fn ask(&self, request: AdminRequest) -> Option<AdminReply> {
@@ -256,5 +256,5 @@ const KINDS_MAX: usize = 1_024;
 /// The pause after a page, which takes a Raspberry Pi about as long.
 const PAGE_PAUSE: Duration = Duration::from_millis(10);
 const MIGRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Unused states may expire, so findings are renewed after this time.
+/// Unused states may expire, so the result is renewed after this time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);

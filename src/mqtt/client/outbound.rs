@@ -43,7 +43,7 @@ mod suspects;
 use learned_limits::LearnedLimits;
 use pace::Pace;
 use record::{packet_of, publish, record_bytes, unfit};
-use suspects::{Finding, STRIKES_MAX, Suspects};
+use suspects::{STRIKES_MAX, Suspects, Verdict};
 
 /// The outbox: the records that the session sends to the broker, and their handshakes.
 #[derive(Debug)]
@@ -177,8 +177,8 @@ impl Outbound {
         let sent = self.window.iter().take_while(|(number, _)| *number < self.cursor);
         let unanswered =
             sent.filter(|(_, entry)| entry.state == State::Open && entry.of.qos.is_some()).last();
-        let finding = self.suspects.on_connection_lost(unanswered.map(|(number, _)| number + 1));
-        if let Finding::Guilty(number) = finding
+        let verdict = self.suspects.on_connection_lost(unanswered.map(|(number, _)| number + 1));
+        if let Verdict::Guilty(number) = verdict
             && !self.learned.is_qos_to_blame(wire.protocol, self.qos_of(number))
         {
             let reason = format!(
@@ -186,7 +186,7 @@ impl Outbound {
             );
             self.refuse(number, reason, RefusalScope::Record, wire);
         }
-        finding != Finding::Nothing
+        verdict != Verdict::Nothing
     }
 
     /// Reports that the broker has read the oldest record and has not answered it. Silence proves nothing, so

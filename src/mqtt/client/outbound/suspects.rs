@@ -27,7 +27,7 @@ pub(super) struct Suspects {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum Verdict {
     /// There is no evidence against a particular record.
     Nothing,
     /// The record that was in flight alone may be the cause.
@@ -70,14 +70,14 @@ impl Suspects {
 
     /// Handles a connection closed by the broker. `unanswered` is one past the last entry that was published
     /// on it without an acknowledgement, if any.
-    pub(super) fn on_connection_lost(&mut self, unanswered: Option<u64>) -> Finding {
+    pub(super) fn on_connection_lost(&mut self, unanswered: Option<u64>) -> Verdict {
         if let Some(number) = self.alone.take() {
             self.strikes += 1;
             if self.strikes < STRIKES_MAX {
-                return Finding::Suspicion;
+                return Verdict::Suspicion;
             }
             self.strikes = 0;
-            return Finding::Guilty(number);
+            return Verdict::Guilty(number);
         }
         self.end = 0;
         self.strikes = 0;
@@ -86,7 +86,7 @@ impl Suspects {
             self.breaks = 0;
             self.end = unanswered.unwrap_or(0);
         }
-        Finding::Nothing
+        Verdict::Nothing
     }
 }
 

@@ -4,7 +4,7 @@ use fogfun_core::connector::probe::{Grade, Verdict};
 use serde::Serialize;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(super) struct Finding {
+pub(super) struct CheckResult {
     pub(super) check: String,
     #[serde(rename = "verdict")]
     pub(super) severity: Severity,
@@ -25,7 +25,7 @@ pub(super) enum Severity {
     Fail,
 }
 
-impl Finding {
+impl CheckResult {
     pub(super) fn ok(check: &str, text: impl Into<String>) -> Self {
         Self {
             check: check.to_owned(),
@@ -49,7 +49,7 @@ impl Finding {
     }
 }
 
-impl From<Verdict> for Finding {
+impl From<Verdict> for CheckResult {
     fn from(Verdict { check, text, grade }: Verdict) -> Self {
         match grade {
             Grade::Ok => Self::ok(&check, text),
