@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_method_that_has_only_skipped_records_is_in_the_headline_but_no_need() {
+    fn a_method_that_has_only_skipped_records_is_in_the_headline_but_is_not_a_problem() {
         let with = |has_taken_record: bool| {
             let mut method = json!({ "function_type": "a/f", "name": "m", "skipped": 9 });
             method["has_taken_record"] = has_taken_record.into();

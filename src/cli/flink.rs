@@ -91,14 +91,15 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
                 if flink.is_here() || flink.has_moved() {
                     return Ok(flink.clone());
                 }
-                let needs = judge(&status, wall_ms()).problems.into_iter();
-                let mut needs = needs.filter(|need| {
-                    need.kind.is_of_flink()
-                        || need.connector.as_deref() == Some(GATEWAY.as_str())
-                        || flink.step == FlinkStep::Rest && need.kind != AlarmKind::DeadLetter
+                let problems = judge(&status, wall_ms()).problems.into_iter();
+                let mut problems = problems.filter(|problem| {
+                    problem.kind.is_of_flink()
+                        || problem.connector.as_deref() == Some(GATEWAY.as_str())
+                        || flink.step == FlinkStep::Rest && problem.kind != AlarmKind::DeadLetter
                 });
-                let need = needs.next().map(|need| format!("  {}. {}", need.text, need.advice));
-                let now = [flink.step.to_string(), flink.words(), need.unwrap_or_default()];
+                let problem =
+                    problems.next().map(|problem| format!("  {}. {}", problem.text, problem.advice));
+                let now = [flink.step.to_string(), flink.words(), problem.unwrap_or_default()];
                 if now[0] != shown[0] || now != shown && shown_at.elapsed() >= Duration::from_secs(1) {
                     let changed = now.iter().zip(&shown).skip(1).filter(|(now, shown)| now != shown);
                     changed.filter(|(line, _)| !line.is_empty()).for_each(|(line, _)| print(line));

@@ -150,7 +150,7 @@ fn is_still_looking(status: &Status) -> bool {
 /// Leaves out that a new board waits for the others to be installed, which is no failure of `install`.
 fn without_expected(mut judgement: Judgement, status: &Status) -> Judgement {
     if is_new_board(status) {
-        judgement.problems.retain(|need| need.kind != AlarmKind::NoMajority);
+        judgement.problems.retain(|problem| problem.kind != AlarmKind::NoMajority);
     }
     judgement
 }

@@ -52,8 +52,8 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         judgement.headline = format!("No node runs on {}", arguments.data.display());
     }
     let colour = Colour::choose();
-    let needs_max = if arguments.all { usize::MAX } else { NEEDS_MAX };
-    let mut lines = answer_for_terminal(&judgement, &arguments.data, needs_max);
+    let problems_max = if arguments.all { usize::MAX } else { PROBLEMS_MAX };
+    let mut lines = answer_for_terminal(&judgement, &arguments.data, problems_max);
     let mut rows = rows(&status, is_running);
     if !is_running {
         rows.push(("Storage", format!("not checked: {}", with_data("fogfun doctor", &arguments.data))));
@@ -77,42 +77,42 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-pub(super) fn answer_for_terminal(judgement: &Judgement, data: &Path, needs_max: usize) -> Vec<String> {
-    answer(judgement, data, needs_max, size().0.min(LINE_CHARS_MAX), Colour::choose())
+pub(super) fn answer_for_terminal(judgement: &Judgement, data: &Path, problems_max: usize) -> Vec<String> {
+    answer(judgement, data, problems_max, size().0.min(LINE_CHARS_MAX), Colour::choose())
 }
 
 /// Formats the headline and each problem: what is wrong, since when, and what to do.
 pub(super) fn answer(
     judgement: &Judgement,
     data: &Path,
-    needs_max: usize,
+    problems_max: usize,
     width: usize,
     colour: Colour,
 ) -> Vec<String> {
     let mut lines = vec![paint(&judgement.headline, BOLD, colour), String::new()];
     let now = LocalTime::of(wall_ms());
-    for need in judgement.problems.iter().take(needs_max) {
+    for problem in judgement.problems.iter().take(problems_max) {
         let mark = paint("!", RED, colour);
-        let describe = wrap(&describe(need, now), width.saturating_sub(INDENT.len()));
+        let describe = wrap(&describe(problem, now), width.saturating_sub(INDENT.len()));
         lines.extend(describe.iter().enumerate().map(|(at, line)| match at {
             0 => format!("{mark} {line}"),
             _ => format!("{INDENT}{line}"),
         }));
-        let command = need.command.as_deref().map(|command| with_data(command, data)).unwrap_or_default();
+        let command = problem.command.as_deref().map(|command| with_data(command, data)).unwrap_or_default();
         // A command is never wrapped, so that it can be copied.
-        let together = format!("{} {command}", need.advice);
+        let together = format!("{} {command}", problem.advice);
         let advice = if INDENT.len() + together.chars().count() <= width {
             vec![together]
         } else {
-            let mut advice = wrap(need.advice, width.saturating_sub(INDENT.len()));
+            let mut advice = wrap(problem.advice, width.saturating_sub(INDENT.len()));
             advice.extend((!command.is_empty()).then_some(command));
             advice
         };
         lines.extend(advice.iter().map(|line| format!("{INDENT}{}", paint(line.trim_end(), FAINT, colour))));
     }
-    if judgement.problems.len() > needs_max {
+    if judgement.problems.len() > problems_max {
         let command = with_data("fogfun status --all", data);
-        lines.push(format!("{INDENT}and {} more: {command}", judgement.problems.len() - needs_max));
+        lines.push(format!("{INDENT}and {} more: {command}", judgement.problems.len() - problems_max));
     }
     if !judgement.problems.is_empty() {
         lines.push(String::new());
@@ -120,10 +120,10 @@ pub(super) fn answer(
     lines
 }
 
-fn describe(need: &Problem, now: LocalTime) -> String {
-    match need.since_ms {
-        Some(since) => format!("{} (since {})", need.text, clock(LocalTime::of(since), now)),
-        None => need.text.clone(),
+fn describe(problem: &Problem, now: LocalTime) -> String {
+    match problem.since_ms {
+        Some(since) => format!("{} (since {})", problem.text, clock(LocalTime::of(since), now)),
+        None => problem.text.clone(),
     }
 }
 
@@ -313,7 +313,7 @@ fn healthy(arguments: &arguments::Status) -> Result<Exit, Failure> {
         health_check::check(&status, &judgement)?;
     }
     print(&judgement.headline);
-    judgement.problems.iter().for_each(|need| print(&need.text));
+    judgement.problems.iter().for_each(|problem| print(&problem.text));
     Ok(Exit::Done)
 }
 
@@ -346,7 +346,7 @@ fn flatten(path: &str, value: &Value, rows: &mut Vec<Vec<String>>) {
 }
 
 /// The most problems shown without `--all`, so that the output fits a small terminal.
-const NEEDS_MAX: usize = 2;
+const PROBLEMS_MAX: usize = 2;
 /// Longer lines are hard to read.
 const LINE_CHARS_MAX: usize = 100;
 /// The width of the column with the names of the rows.

@@ -56,7 +56,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     };
     let status = Status::decode(&line)?;
     history.add(Moment::of(&status), status.node.uptime_ms);
-    let mut lines = answer(&judge(&status, wall_ms()), data, NEEDS_MAX, width, colour);
+    let mut lines = answer(&judge(&status, wall_ms()), data, PROBLEMS_MAX, width, colour);
     if let Some(text) = referral::of_status(&status) {
         // The advice may end with a command, which must not be cut off.
         lines.extend(text.split_inclusive(": ").map(|part| fit(part.trim_end(), width)));
@@ -243,7 +243,7 @@ const END_KEYS: [u8; 4] = [b'q', 3, 4, 27];
 const PERIOD: Duration = Duration::from_secs(1);
 /// Sixty intervals need 61 moments.
 const MOMENTS_MAX: usize = 61;
-const NEEDS_MAX: usize = 2;
+const PROBLEMS_MAX: usize = 2;
 const HEIGHTS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 #[cfg(test)]

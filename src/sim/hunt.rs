@@ -79,13 +79,13 @@ mod tests {
     #[test]
     fn what_is_not_needed_is_left_out() {
         let case = Case::new(Workload::Counting, 1);
-        let needs = |candidate: &Case| {
+        let fails = |candidate: &Case| {
             candidate.records >= 17
                 && !candidate.without.contains(&Trouble::Crash)
                 && !candidate.without.contains(&Trouble::LostTail)
         };
         let mut tries = 0;
-        let least = smaller(&case, &mut tries, &mut { needs });
+        let least = smaller(&case, &mut tries, &mut { fails });
         assert_eq!(least.records, 17);
         let kept = Trouble::ALL.into_iter().filter(|trouble| !least.without.contains(trouble));
         assert_eq!(kept.collect::<Vec<_>>(), [Trouble::LostTail, Trouble::Crash]);

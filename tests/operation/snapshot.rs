@@ -355,7 +355,7 @@ fn snapshots(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn needs(node: &Node) -> String {
+fn problems(node: &Node) -> String {
     String::from_utf8(node.command(&["status"]).stdout).unwrap()
 }
 
@@ -367,7 +367,7 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
     let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &arguments);
     node.start();
     wait_until("it says that it cannot", PATIENCE, || {
-        needs(&node).contains("The scheduled snapshot was not written")
+        problems(&node).contains("The scheduled snapshot was not written")
     });
     assert_eq!(node.command(&["status", "--healthy"]).status.code(), Some(0), "the node goes on");
     std::fs::create_dir(&directory).unwrap();
@@ -385,7 +385,7 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
         all.extend(snapshots(&directory));
     }
     assert!(all.len() >= 4, "{all:?}");
-    assert!(!needs(&node).contains("snapshot"));
+    assert!(!problems(&node).contains("snapshot"));
     let before = snapshots(&directory);
     std::thread::sleep(Duration::from_millis(2_500));
     assert_eq!(snapshots(&directory), before, "without news there is none");

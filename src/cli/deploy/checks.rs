@@ -215,14 +215,14 @@ impl<'c> Checks<'c> {
     }
 
     /// Gives one command that installs what any board lacks.
-    pub(crate) fn packages(&mut self, needs: &[&str]) {
+    pub(crate) fn packages(&mut self, required: &[&str]) {
         let mut missing = Vec::new();
         let mut commands = Vec::new();
         for board in self.boards {
             // The bundle may bring protobuf, or pip can fetch it.
             let gets_protobuf = self.application.sdk.is_some() || board.has("python3-venv");
             let has = |package: &str| board.has(package) || package == PROTOBUF && gets_protobuf;
-            let mut lacks: Vec<&str> = needs.iter().copied().filter(|package| !has(package)).collect();
+            let mut lacks: Vec<&str> = required.iter().copied().filter(|package| !has(package)).collect();
             if board.lacks_docker_cli {
                 lacks.push("docker-cli");
             }

@@ -45,7 +45,8 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
 }
 
 fn loss_of(status: &Status) -> Option<String> {
-    let of_restore = || judge(status, 0).problems.into_iter().find(|need| need.kind == AlarmKind::Restored);
+    let of_restore =
+        || judge(status, 0).problems.into_iter().find(|problem| problem.kind == AlarmKind::Restored);
     status.node.degraded.as_ref().or(status.shrinkage()).cloned().or_else(|| Some(of_restore()?.text))
 }
 

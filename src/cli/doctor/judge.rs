@@ -125,21 +125,23 @@ pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<Check
     let role = if node.serving { "active" } else { not_serving };
     let mut found = vec![CheckResult::ok("node", role)];
     // `doctor` checks the brokers itself.
-    let needs =
-        judgement::judge(status, 0).problems.into_iter().filter(|need| need.kind != AlarmKind::Disconnected);
-    found.extend(needs.map(|need| {
-        let advice = match need.command {
-            Some(command) => format!("{} `{}`", need.advice, with_data(&command, data)),
-            None => need.advice.to_owned(),
+    let problems = judgement::judge(status, 0)
+        .problems
+        .into_iter()
+        .filter(|problem| problem.kind != AlarmKind::Disconnected);
+    found.extend(problems.map(|problem| {
+        let advice = match problem.command {
+            Some(command) => format!("{} `{}`", problem.advice, with_data(&command, data)),
+            None => problem.advice.to_owned(),
         };
-        let check = need.kind.as_str();
-        match need.kind {
+        let check = problem.kind.as_str();
+        match problem.kind {
             AlarmKind::Degraded | AlarmKind::KeyGroupsStopped | AlarmKind::KafkaGap => {
-                CheckResult::damage(check, need.text, advice)
+                CheckResult::damage(check, problem.text, advice)
             }
-            AlarmKind::NotFolded => CheckResult::fail(check, need.text, advice),
-            _ if need.halts => CheckResult::fail(check, need.text, advice),
-            _ => CheckResult::warn(check, need.text, advice),
+            AlarmKind::NotFolded => CheckResult::fail(check, problem.text, advice),
+            _ if problem.halts => CheckResult::fail(check, problem.text, advice),
+            _ => CheckResult::warn(check, problem.text, advice),
         }
     }));
     if node.is_surveying_states {

@@ -22,7 +22,7 @@ impl Application {
         let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {
             Some((_, flink)) => (flink.name.clone(), Edge::Node(flink)),
             None => {
-                outline.incompatibilities.extend(self.needs_of_node());
+                outline.incompatibilities.extend(self.node_only_parts());
                 let kafka: Vec<Arc<KafkaConfig>> = self.of_kind().into_iter().map(|(_, it)| it).collect();
                 let first = kafka.first().map_or("", |kafka| kafka.name.as_str()).to_ascii_lowercase();
                 let name = first.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
@@ -98,16 +98,16 @@ impl Application {
     }
 
     /// Names what only a node can run.
-    fn needs_of_node(&self) -> Vec<String> {
+    fn node_only_parts(&self) -> Vec<String> {
         let connectors = self.connectors();
         let others = connectors.iter().map(|config| config.name());
         let kafka = self.of_kind::<KafkaConfig>();
         let others = others.filter(|name| kafka.iter().all(|(_, kafka)| kafka.name != **name));
-        let mut needs: Vec<_> = others.map(|name| format!("`{name}`, which is not Kafka's,")).collect();
-        needs.extend(self.routers.keys().map(|ingress| format!("the router of `{ingress}`")));
-        needs.extend(self.operations.keys().map(|name| format!("the operation `{name}`")));
-        needs.iter_mut().for_each(|need| *need += " needs a node: add a document `fogfun.flink.v1/cluster`");
-        needs
+        let mut parts: Vec<_> = others.map(|name| format!("`{name}`, which is not Kafka's,")).collect();
+        parts.extend(self.routers.keys().map(|ingress| format!("the router of `{ingress}`")));
+        parts.extend(self.operations.keys().map(|name| format!("the operation `{name}`")));
+        parts.iter_mut().for_each(|part| *part += " needs a node: add a document `fogfun.flink.v1/cluster`");
+        parts
     }
 }
 

@@ -196,9 +196,14 @@ fn a_backlog_that_fills_is_reported_with_the_time_that_is_left() {
         bench.pass_time(Duration::from_secs(600));
     }
     let status = serde_json::json!({ "node": { "serving": true }, "workers": bench.statuses() });
-    let need = judge(&status.into(), 0).problems.into_iter().find(|it| it.kind == "backlog-filling").unwrap();
-    assert!(need.text.contains("fill 11 % of its storage. It is full in about 5 days"), "{}", need.text);
-    assert_eq!(need.command.unwrap(), "fogfun messages drop test/out");
+    let problem =
+        judge(&status.into(), 0).problems.into_iter().find(|it| it.kind == "backlog-filling").unwrap();
+    assert!(
+        problem.text.contains("fill 11 % of its storage. It is full in about 5 days"),
+        "{}",
+        problem.text
+    );
+    assert_eq!(problem.command.unwrap(), "fogfun messages drop test/out");
 }
 
 #[test]

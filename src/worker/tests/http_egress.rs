@@ -160,8 +160,9 @@ impl Rig {
     fn alarms(&mut self) -> Vec<String> {
         let node = json!({ "serving": true, "runtime_ms": self.bench.now.as_millis() });
         let status = Status::from(json!({ "node": node, "workers": [self.bench.status(0)] }));
-        let needs = judge(&status, 0).problems.into_iter().filter(|need| need.text.contains(WEB.as_str()));
-        needs.map(|need| format!("{} {}", need.kind, need.text)).collect()
+        let problems =
+            judge(&status, 0).problems.into_iter().filter(|problem| problem.text.contains(WEB.as_str()));
+        problems.map(|problem| format!("{} {}", problem.kind, problem.text)).collect()
     }
 
     fn dead_letters(&mut self) -> Vec<String> {

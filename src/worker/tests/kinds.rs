@@ -109,8 +109,8 @@ fn judged(bench: &mut Bench) -> ([u64; 2], Vec<String>) {
     worker.connectors.retain(|connector| connector.peer.is_some());
     assert!(worker.connectors.iter().all(|connector| connector.intake_open));
     let status = Status::from(json!({ "node": node, "workers": [worker] }));
-    let needs = judge(&status, 0).problems.into_iter().map(|need| need.text);
-    ([status.records_in(), status.records_out()], needs.collect())
+    let problems = judge(&status, 0).problems.into_iter().map(|problem| problem.text);
+    ([status.records_in(), status.records_out()], problems.collect())
 }
 
 #[test]

@@ -89,10 +89,13 @@ fn other_topics_pass_and_the_status_asks_for_the_owner() {
     assert_eq!(site.heard_on("allowed"), numbers(0..300));
     site.wait(MINUTE);
     let node = json!({ "serving": true, "runtime_ms": site.bench.now.as_millis() });
-    let needs = judge(&json!({ "node": node, "workers": site.bench.statuses() }).into(), 0).problems;
-    let need = needs.iter().find(|need| need.kind == "results-refused").unwrap();
-    assert!(need.text.contains("300 refused results wait: refused/a: the broker says 0x87"), "{need:?}");
-    assert!(needs.iter().all(|need| !need.halts), "{needs:?}");
+    let problems = judge(&json!({ "node": node, "workers": site.bench.statuses() }).into(), 0).problems;
+    let problem = problems.iter().find(|problem| problem.kind == "results-refused").unwrap();
+    assert!(
+        problem.text.contains("300 refused results wait: refused/a: the broker says 0x87"),
+        "{problem:?}"
+    );
+    assert!(problems.iter().all(|problem| !problem.halts), "{problems:?}");
 }
 
 #[test]

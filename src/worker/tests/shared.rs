@@ -106,8 +106,12 @@ fn status(site: &mut Linked) -> Status {
     status
 }
 
-fn needs(site: &mut Linked) -> Vec<String> {
-    judge(&status(site), 0).problems.into_iter().map(|need| format!("{} {}", need.kind, need.text)).collect()
+fn problems(site: &mut Linked) -> Vec<String> {
+    judge(&status(site), 0)
+        .problems
+        .into_iter()
+        .map(|problem| format!("{} {}", problem.kind, problem.text))
+        .collect()
 }
 
 #[test]
@@ -124,12 +128,12 @@ fn one_connection_carries_both_directions_and_the_status_counts_each_record_once
         assert!(message_id_of(result).is_some() && result.user_properties.len() == 1, "{result:?}");
         let status = status(&mut site);
         assert_eq!((status.records_in(), status.records_out()), (50, 50));
-        assert_eq!(needs(&mut site), [""; 0]);
+        assert_eq!(problems(&mut site), [""; 0]);
     }
 }
 
 #[test]
-fn in_an_outage_each_egress_keeps_its_results_and_the_status_has_one_need() {
+fn in_an_outage_each_egress_keeps_its_results_and_the_status_has_one_problem() {
     let mut site = site(apart());
     site.cut();
     send(&mut site, "a", 0..300, "");
@@ -137,7 +141,7 @@ fn in_an_outage_each_egress_keeps_its_results_and_the_status_has_one_need() {
     site.wait(MINUTE);
     let waiting = ["test/in", "test/out", "test/other"].map(|name| site.connector(name).outbox_entries);
     assert_eq!(waiting, [0, 300, 200]);
-    assert_eq!(needs(&mut site), ["disconnected There is no connection to the broker hub:1883: cut"]);
+    assert_eq!(problems(&mut site), ["disconnected There is no connection to the broker hub:1883: cut"]);
     assert_eq!(site.bench.drop_results(&TypeName::from_static("test/other")), 200);
     site.mend();
     assert_eq!((site.heard_on("out"), site.heard_on("other/a")), (numbers(0..300), Vec::new()));
@@ -372,12 +376,12 @@ fn s9_beside_an_older_board_the_session_waits_and_nothing_is_posted() {
     send(&mut site, "a", 0..5, "");
     site.wait(MINUTE);
     assert_eq!((site.client_ids.len(), site.attempts), (0, 0));
-    assert!(needs(&mut site).concat().contains("older FogFun"), "{:?}", needs(&mut site));
+    assert!(problems(&mut site).concat().contains("older FogFun"), "{:?}", problems(&mut site));
     for worker in 0..apart() {
         site.bench.tell_features(worker, Features::ALL);
     }
     site.wait(MINUTE);
-    assert_eq!((site.heard_on("out"), needs(&mut site)), (numbers(0..5), vec![]));
+    assert_eq!((site.heard_on("out"), problems(&mut site)), (numbers(0..5), vec![]));
 }
 
 #[test]
@@ -387,7 +391,7 @@ fn the_lowest_rate_holds_for_the_whole_session_and_is_no_stall() {
     send(&mut site, "a", 0..20, "other");
     site.wait(Duration::from_secs(40));
     assert!((39..=41).contains(&site.attempts), "{}", site.attempts);
-    assert_eq!(needs(&mut site), [""; 0]);
+    assert_eq!(problems(&mut site), [""; 0]);
     site.wait(MINUTE);
     assert_eq!((site.heard_on("out"), site.heard_on("other/a")), (numbers(0..60), numbers(0..20)));
 }
@@ -421,7 +425,7 @@ fn results_with_a_qos_that_the_broker_ignores_leave_once_the_module_has_lowered_
     send(&mut site, "a", 0..5, "other");
     site.wait(2 * MINUTE);
     assert_eq!(site.heard_on("other/a"), numbers(0..0));
-    assert!(needs(&mut site).concat().contains("`qos: 1`"), "{:?}", needs(&mut site));
+    assert!(problems(&mut site).concat().contains("`qos: 1`"), "{:?}", problems(&mut site));
     let lowered = yaml(ONE, ", qos: 1").replace("id: test/out,", "id: test/out, qos: 1,");
     site.bench.application = site_of(&lowered);
     site.restart(apart());

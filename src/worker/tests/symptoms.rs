@@ -28,7 +28,7 @@ pub(super) fn status_of(bench: &mut Bench) -> Status {
 }
 
 fn alarms(status: &Status) -> Vec<String> {
-    judge(status, 0).problems.iter().map(|need| need.kind.to_string()).collect()
+    judge(status, 0).problems.iter().map(|problem| problem.kind.to_string()).collect()
 }
 
 fn after(seconds: usize, mut second: impl FnMut() -> Status) -> Status {

@@ -46,7 +46,7 @@ pub(crate) struct Application {
     /// The name of the binary of its Cargo package, if it is in Rust.
     pub(crate) package: Option<String>,
     /// The Debian packages that it needs as a service.
-    pub(crate) needs: Vec<&'static str>,
+    pub(crate) system_packages: Vec<&'static str>,
     /// What a service needs for Python, if this computer has it.
     pub(crate) sdk: Option<Sdk>,
     /// The user's variables, from the folder or from an earlier run.
@@ -106,7 +106,7 @@ impl Application {
         let mut application = Self {
             folder: PathBuf::from("."),
             package: cargo::binary_name(Path::new("")),
-            needs: needs(),
+            system_packages: system_packages(),
             variables: kept.variables.clone().into_iter().chain(own).collect(),
             has_replicas: settings.has_replicas || kept.has_replicas,
             ..Self::default()
@@ -353,20 +353,20 @@ fn name_of(module: &Specification) -> String {
     name.filter(|name| !name.is_empty()).unwrap_or_else(|| "application".to_owned())
 }
 
-fn needs() -> Vec<&'static str> {
-    let mut needs = Vec::new();
+fn system_packages() -> Vec<&'static str> {
+    let mut system_packages = Vec::new();
     let mut entries = fs::read_dir(".").into_iter().flatten().flatten();
     let requirements = fs::read_to_string("requirements.txt");
     if requirements.is_ok() || entries.any(|entry| entry.path().extension() == Some("py".as_ref())) {
-        needs.extend(["python3", PROTOBUF]);
+        system_packages.extend(["python3", PROTOBUF]);
     }
     if requirements.unwrap_or_default().lines().any(needs_pip) {
-        needs.push("python3-venv");
+        system_packages.push("python3-venv");
     }
     if Path::new("package.json").exists() {
-        needs.push("npm");
+        system_packages.push("npm");
     }
-    needs
+    system_packages
 }
 
 /// Whether a line of `requirements.txt` names another package than FogFun, which `install` leaves out.

@@ -12,7 +12,7 @@ pub(super) fn check(checks: &mut Checks<'_>) {
     checks.other_application(|_| {
         format!("{SET_ASIDE}; sudo fogfun uninstall; sudo mv /etc/fogfun/module.yaml{{,.old}}")
     });
-    checks.packages(&[&["adduser", "procps"], &application.needs[..]].concat());
+    checks.packages(&[&["adduser", "procps"], &application.system_packages[..]].concat());
     // A program in Rust contains FogFun.
     if application.package.is_none() {
         checks.release(advice_for_packages);

@@ -84,7 +84,7 @@ impl Backend for Service {
         boards: &[Facts],
     ) {
         application.peers = peers::peers(settings, before.peers.as_deref(), boards);
-        if application.needs.contains(&PROTOBUF) {
+        if application.system_packages.contains(&PROTOBUF) {
             application.sdk = Sdk::find(boards);
         }
     }

@@ -89,7 +89,7 @@ fn complete_context(bundle: &Bundle, application: &Application) -> io::Result<()
     }
     let dockerfile = match application.package {
         Some(_) => RUST_DOCKERFILE,
-        None if application.needs.contains(&"npm") => {
+        None if application.system_packages.contains(&"npm") => {
             include_str!("../../templates/javascript.Dockerfile")
         }
         None => include_str!("../../templates/python.Dockerfile"),

@@ -56,7 +56,7 @@ fn files() -> Files {
 }
 
 fn home() -> Application {
-    Application { name: "home".to_owned(), needs: vec!["python3"], ..Application::default() }
+    Application { name: "home".to_owned(), system_packages: vec!["python3"], ..Application::default() }
 }
 
 fn problems(mode: Mode, application: &Application, boards: &[Facts]) -> String {
@@ -149,7 +149,7 @@ fn a_board_stops_only_if_the_others_keep_a_majority() {
 
 #[test]
 fn all_that_is_missing_is_listed_at_once() {
-    let application = Application { local_broker: Some(1883), needs: vec!["npm"], ..home() };
+    let application = Application { local_broker: Some(1883), system_packages: vec!["npm"], ..home() };
     let text = problems(
         Mode::Service,
         &application,

@@ -80,7 +80,11 @@ fn questions_that_time_out_while_others_are_answered_get_the_advice_to_send_fewe
         rig.wait(3_000);
         requests[answered..].iter().for_each(|request| drop(rig.end(request, failed(Cause::Unanswered))));
         rig.wait(2_000);
-        let needs = judge(&status_of(&mut rig.bench), 0).problems;
-        assert_eq!(needs[0].advice.contains("Lower the egress's `requestsMax`"), is_advised, "{needs:?}");
+        let problems = judge(&status_of(&mut rig.bench), 0).problems;
+        assert_eq!(
+            problems[0].advice.contains("Lower the egress's `requestsMax`"),
+            is_advised,
+            "{problems:?}"
+        );
     }
 }
