@@ -23,12 +23,12 @@ use super::records::retained_in_memory::RetainedInMemory;
 pub(super) struct ListenerContext<'a> {
     pub(super) now: Instant,
     pub(super) worker: &'a mut dyn PostApi,
-    pub(super) common: &'a mut Common,
+    pub(super) state: &'a mut ListenerState,
 }
 
 /// The part of a [`ListenerContext`] that outlasts it.
 #[derive(Default)]
-pub(super) struct Common {
+pub(super) struct ListenerState {
     pub(super) config: Arc<ListenerConfig>,
     pub(super) wire: Wire,
     pub(super) committed: Epoch,
@@ -57,7 +57,7 @@ pub(super) struct Common {
     next_read: Option<Instant>,
 }
 
-impl Common {
+impl ListenerState {
     pub(super) fn new(config: Arc<ListenerConfig>) -> Self {
         Self { config, ..Self::default() }
     }
@@ -80,21 +80,21 @@ impl ListenerContext<'_> {
     }
 
     pub(super) fn is_committed(&self, epoch: Epoch) -> bool {
-        epoch <= self.common.committed
+        epoch <= self.state.committed
     }
 
     /// Writes or deletes a key, and asks for a commit.
     pub(super) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        assert!(!self.common.is_damaged, "a listener with damaged keys stores nothing");
+        assert!(!self.state.is_damaged, "a listener with damaged keys stores nothing");
         self.worker.keys().write(key, value);
         self.worker.commit();
     }
 
     /// Writes or deletes a key with the next frame, or after `delay` at the latest.
     pub(super) fn write_lazily(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, delay: Duration) {
-        assert!(!self.common.is_damaged, "a listener with damaged keys stores nothing");
+        assert!(!self.state.is_damaged, "a listener with damaged keys stores nothing");
         self.worker.keys().write(key, value);
-        advance(&mut self.common.lazy_due, self.now + delay);
+        advance(&mut self.state.lazy_due, self.now + delay);
     }
 
     /// Visits the keys with `prefix` behind `after`. On a failure it arranges a retry, and returns `None`.
@@ -104,7 +104,7 @@ impl ListenerContext<'_> {
         after: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Option<()> {
-        if self.common.is_damaged {
+        if self.state.is_damaged {
             return Some(());
         }
         let Err(error) = self.worker.keys().scan(prefix, after, visit) else { return Some(()) };
@@ -134,12 +134,12 @@ impl ListenerContext<'_> {
     ///
     /// While memory is short, a page is still read now and then. That sheds what stalled clients hold.
     pub(super) fn may_read_page(&mut self) -> bool {
-        if !self.common.is_memory_short {
+        if !self.state.is_memory_short {
             return true;
         }
-        let may_read = self.common.next_read.is_none_or(|due| due <= self.now);
+        let may_read = self.state.next_read.is_none_or(|due| due <= self.now);
         if may_read {
-            self.common.next_read = Some(self.now + ROOM_RETRY);
+            self.state.next_read = Some(self.now + ROOM_RETRY);
         } else {
             self.retry_in(ROOM_RETRY);
         }
@@ -147,7 +147,7 @@ impl ListenerContext<'_> {
     }
 
     pub(super) fn retry_at(&mut self, at: Instant) {
-        advance(&mut self.common.retry_at, at);
+        advance(&mut self.state.retry_at, at);
     }
 
     fn retry_in(&mut self, delay: Duration) {
@@ -157,7 +157,7 @@ impl ListenerContext<'_> {
     /// Counts and logs an event, and keeps the latest of each kind for `status`.
     pub(super) fn event(&mut self, kind: AlarmKind, text: &str) {
         self.worker.event(kind, text);
-        let troubles = &mut self.common.status.troubles;
+        let troubles = &mut self.state.status.troubles;
         let before = troubles.iter().position(|trouble| trouble.kind == kind).map(|at| troubles.remove(at));
         let count = before.map_or(1, |before| before.count + 1);
         let last_ms = self.now.as_millis();
@@ -167,27 +167,27 @@ impl ListenerContext<'_> {
     /// Reports records or clients that the listener does not take. A wrong login is no such refusal.
     pub(super) fn refuse(&mut self, kind: AlarmKind, count: u64, text: &str) {
         self.event(kind, text);
-        self.common.outcomes.refuse(self.now, count, text);
+        self.state.outcomes.refuse(self.now, count, text);
     }
 
     pub(super) fn count_received(&mut self) {
-        self.common.status.received += 1;
-        self.common.outcomes.count(self.now, 1);
+        self.state.status.received += 1;
+        self.state.outcomes.count(self.now, 1);
     }
 
     /// Logs a refused login, and keeps the text for `status` if the client has a declared session.
     pub(super) fn note_refused_login(&mut self, client_id: &str, text: String) {
         self.event(AlarmKind::LoginRefused, &text);
-        if let Some(faults) = self.common.client_faults.get_mut(client_id) {
+        if let Some(faults) = self.state.client_faults.get_mut(client_id) {
             faults.refusal = Some(text);
         }
     }
 
     /// Passes the outputs of this turn to the sockets.
     pub(super) fn finish(self) {
-        self.common.wire.seal();
-        if !self.common.wire.outputs.is_empty() {
-            self.worker.send_now(Parcel::new(std::mem::take(&mut self.common.wire.outputs)));
+        self.state.wire.seal();
+        if !self.state.wire.outputs.is_empty() {
+            self.worker.send_now(Parcel::new(std::mem::take(&mut self.state.wire.outputs)));
         }
     }
 }

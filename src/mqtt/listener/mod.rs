@@ -54,7 +54,7 @@ pub use access::{AccessError, AccessList};
 pub use config::{
     DECLARED_SESSIONS_MAX, HOME_ID, ListenerConfig, NAME, PACKET_BYTES_DEFAULT, TlsConfig, WebSocketConfig,
 };
-use context::{Common, ListenerContext};
+use context::{ListenerContext, ListenerState};
 pub use declarations::{DeclaredSession, SitePattern};
 use embassy_time::{Duration, Instant};
 pub use filter_tree::is_filter;
@@ -114,14 +114,14 @@ impl ConnectorConfig for ListenerConfig {
             &opening,
             Phase::Unread { is_outdated: false, older_boards: None, users: None },
         );
-        listener.common.is_damaged = true;
+        listener.state.is_damaged = true;
         Some(Box::new(listener))
     }
 }
 
 struct ListenerConnector {
     server: Server,
-    common: Common,
+    state: ListenerState,
     phase: Phase,
     /// The inputs since the last flush.
     inputs: Vec<Input>,
@@ -152,8 +152,8 @@ impl Connector for ListenerConnector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
         match input {
             ConnectorInput::Committed { epoch } => {
-                self.common.committed = epoch;
-                self.common.retained.on_committed(epoch);
+                self.state.committed = epoch;
+                self.state.retained.on_committed(epoch);
                 self.server.dispatcher.on_committed();
                 self.server.sessions.touch_awaiting();
             }
@@ -184,7 +184,7 @@ impl Connector for ListenerConnector {
                     *older_boards = Some(names.clone())
                 }
                 (Input::Users(names), Phase::Unread { users, .. }) => *users = Some(Arc::clone(names)),
-                (Input::Access(access), _) => self.common.access = Some(Arc::clone(access)),
+                (Input::Access(access), _) => self.state.access = Some(Arc::clone(access)),
                 _ => self.inputs.push(input.clone()),
             }
         }
@@ -192,8 +192,8 @@ impl Connector for ListenerConnector {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let due = match self.phase {
-            Phase::Unread { .. } | Phase::Retained => [self.common.retry_at, self.common.lazy_due, None],
-            Phase::Serving => [self.common.retry_at, self.common.lazy_due, self.server.poll_timeout()],
+            Phase::Unread { .. } | Phase::Retained => [self.state.retry_at, self.state.lazy_due, None],
+            Phase::Serving => [self.state.retry_at, self.state.lazy_due, self.server.poll_timeout()],
             Phase::Stopping { patience, deadline } => [patience, Some(deadline), None],
             Phase::Stopped { .. } => return None,
         };
@@ -201,8 +201,8 @@ impl Connector for ListenerConnector {
     }
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
-        let Self { server, common, phase, inputs } = self;
-        let mut context = ListenerContext { now, worker: worker.posts(), common };
+        let Self { server, state, phase, inputs } = self;
+        let mut context = ListenerContext { now, worker: worker.posts(), state };
         if matches!(phase, Phase::Unread { .. } | Phase::Retained) {
             phase.begin(server, &mut context);
         }
@@ -216,7 +216,7 @@ impl Connector for ListenerConnector {
             phase.end(server, &mut context);
         }
         let is_stopped = matches!(phase, Phase::Stopped { .. });
-        if context.common.lazy_due.take_if(|due| *due <= now || is_stopped).is_some() {
+        if context.state.lazy_due.take_if(|due| *due <= now || is_stopped).is_some() {
             context.worker.commit();
         }
         context.finish();
@@ -235,12 +235,12 @@ impl Connector for ListenerConnector {
         let Some((record, purpose)) = Record::of_message(posted) else {
             unreachable!("its type is a posted one")
         };
-        let mut context = ListenerContext { now, worker: worker.posts(), common: &mut self.common };
+        let mut context = ListenerContext { now, worker: worker.posts(), state: &mut self.state };
         self.server.take_result(record, purpose, &mut context);
     }
 
     fn cut(&mut self, _: Epoch, _: &mut FrameBuilder) {
-        self.common.lazy_due = None;
+        self.state.lazy_due = None;
     }
 
     fn condition(&self) -> Condition {
@@ -268,13 +268,13 @@ impl Connector for ListenerConnector {
     }
 
     fn end_queues(&mut self, now: Instant, name: &str, worker: &mut dyn WorkerApi) -> Result<(), String> {
-        let mut context = ListenerContext { now, worker: worker.posts(), common: &mut self.common };
+        let mut context = ListenerContext { now, worker: worker.posts(), state: &mut self.state };
         self.server.end_named(name, &mut context)
     }
 
     fn add_progress(&self, now: Instant, worker: &mut WorkerStatus) {
         worker.queues.extend(status::of_subscribers(now, &self.server));
-        worker.refusals.push(self.common.outcomes.status(now, LISTENER_NAME));
+        worker.refusals.push(self.state.outcomes.status(now, LISTENER_NAME));
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
@@ -292,12 +292,12 @@ impl Connector for ListenerConnector {
 impl ListenerConnector {
     fn new(config: Arc<ListenerConfig>, opening: &Opening<'_>, phase: Phase) -> Self {
         let server = Server::new(SubscribedConnectors::of(opening.module), opening.seed);
-        Self { server, common: Common::new(config), phase, inputs: Vec::new() }
+        Self { server, state: ListenerState::new(config), phase, inputs: Vec::new() }
     }
 
     /// Whether the dispatcher knows all filters, so that it can take results.
     fn is_open(&self) -> bool {
-        self.has_served() && !self.common.is_damaged
+        self.has_served() && !self.state.is_damaged
     }
 
     fn has_served(&self) -> bool {
@@ -305,14 +305,14 @@ impl ListenerConnector {
     }
 
     fn listener_status(&self) -> ListenerStatus {
-        let mut status = status::of(&self.server, &self.common);
+        let mut status = status::of(&self.server, &self.state);
         status.is_serving = matches!(self.phase, Phase::Serving);
         if let Phase::Unread { older_boards: Some(names), .. } = &self.phase {
             status.older_boards.clone_from(names);
         }
         if self.is_open() {
             let Server { hub, sessions, dispatcher, .. } = &self.server;
-            status.sites = hub.sites_status(sessions, dispatcher, &self.common);
+            status.sites = hub.sites_status(sessions, dispatcher, &self.state);
         }
         status
     }
@@ -321,16 +321,16 @@ impl ListenerConnector {
 impl Phase {
     /// Advances the start as far as possible.
     fn begin(&mut self, server: &mut Server, context: &mut ListenerContext<'_>) {
-        context.common.retry_at = None;
-        if context.common.config.access_file.is_some() && context.common.access.is_none() {
+        context.state.retry_at = None;
+        if context.state.config.access_file.is_some() && context.state.access.is_none() {
             return;
         }
-        if context.common.is_damaged {
+        if context.state.is_damaged {
             *self = Self::Serving;
-            return context.common.wire.push(Output::Ready);
+            return context.state.wire.push(Output::Ready);
         }
         if let Self::Unread { is_outdated, older_boards, users } = self {
-            if context.common.config.sites.is_some() && users.is_none() {
+            if context.state.config.sites.is_some() && users.is_none() {
                 return;
             }
             // An older board that is elected could not read the log. Once such keys exist, waiting is futile.
@@ -348,7 +348,7 @@ impl Phase {
         }
         if matches!(self, Self::Retained) && server.dispatcher.connectors.read_retained(context) {
             *self = Self::Serving;
-            context.common.wire.push(Output::Ready);
+            context.state.wire.push(Output::Ready);
             if !server.dispatcher.roster.is_empty() {
                 server.dispatcher.roster.begin_wait(context.now);
                 server.dispatcher.missed.begin();

@@ -48,7 +48,7 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
     let key = retained_key(parts.topic);
     let before = value_before(&key, record, context);
     let is_same = before.is_some_and(|before| before.is_same);
-    let waits = !is_same && (context.common.is_damaged || parts.is_relayed() && !context.worker.has_room());
+    let waits = !is_same && (context.state.is_damaged || parts.is_relayed() && !context.worker.has_room());
     let bytes = (key.len() + record.bytes().len()) as u64;
     let bytes_before = before.map_or(0, |before| before.bytes);
     let is_kept = !parts.payload.is_empty()
@@ -58,18 +58,18 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
         uncount(bytes_before, context);
     }
     if is_kept {
-        context.common.status.retained += 1;
-        context.common.status.retained_bytes += bytes;
+        context.state.status.retained += 1;
+        context.state.status.retained_bytes += bytes;
     }
     let is_changed = if before.is_some() { !is_same } else { is_kept };
     let value = is_kept.then_some(record);
     if !is_changed {
         // The acknowledgement also claims what a lazy write has done before.
-        if !parts.is_relayed() && context.common.lazy_due.is_some() {
+        if !parts.is_relayed() && context.state.lazy_due.is_some() {
             context.worker.commit();
         }
     } else if waits {
-        let value = value.map(|record| context.common.pool.share(record, parts));
+        let value = value.map(|record| context.state.pool.share(record, parts));
         keep_unwritten(key, value, context);
     } else {
         write(key, value, parts, context);
@@ -80,20 +80,20 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
 pub(super) fn retain_metric(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
     let key = retained_key(parts.topic);
     if parts.payload.is_empty() {
-        context.common.retained.metrics.remove(&key);
+        context.state.retained.metrics.remove(&key);
     } else {
-        let value = context.common.pool.share(record, parts);
-        context.common.retained.metrics.insert(key, Some(value));
+        let value = context.state.pool.share(record, parts);
+        context.state.retained.metrics.insert(key, Some(value));
     }
 }
 
 /// Writes the values that have waited in memory, while storage has room.
 pub(super) fn write_unwritten(context: &mut ListenerContext<'_>) {
-    while !context.common.retained.unwritten.is_empty()
-        && !context.common.is_damaged
+    while !context.state.retained.unwritten.is_empty()
+        && !context.state.is_damaged
         && context.worker.has_room()
     {
-        let retained = &mut context.common.retained;
+        let retained = &mut context.state.retained;
         let Some((key, value)) = retained.unwritten.pop_first() else { break };
         retained.unwritten_bytes -= memory_bytes(&key, value.as_deref());
         retained.congested_since = None;
@@ -111,8 +111,8 @@ pub(super) fn measure(context: &mut ListenerContext<'_>) -> Option<()> {
         bytes += (key.len() + value.len()) as u64;
         ControlFlow::Continue(())
     })?;
-    context.common.status.retained = count;
-    context.common.status.retained_bytes = bytes;
+    context.state.status.retained = count;
+    context.state.status.retained_bytes = bytes;
     Some(())
 }
 
@@ -120,7 +120,7 @@ pub(super) fn measure(context: &mut ListenerContext<'_>) -> Option<()> {
 pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContext<'_>) -> Option<Page> {
     let fixed = filter.find(['+', '#']).map(|at| filter[..at].strip_suffix('/').unwrap_or(""));
     let prefix = fixed.map_or_else(|| retained_key(filter), retained_prefix);
-    let pool = context.common.pool.clone();
+    let pool = context.state.pool.clone();
     let now = context.now;
     let mut page = Page { records: Vec::new(), after: None, cost: 1 };
     let mut bytes = 0;
@@ -180,11 +180,11 @@ fn scan(
     visit: &mut Visit<'_>,
 ) -> Option<()> {
     if filter.starts_with('$') {
-        let _all_visited = visit_memory(in_range(&context.common.retained.metrics, prefix, after), visit);
+        let _all_visited = visit_memory(in_range(&context.state.retained.metrics, prefix, after), visit);
         return Some(());
     }
     // The scan borrows the turn, and does not look at these values.
-    let unwritten = std::mem::take(&mut context.common.retained.unwritten);
+    let unwritten = std::mem::take(&mut context.state.retained.unwritten);
     let mut newer = in_range(&unwritten, prefix, after).peekable();
     let mut flow = ControlFlow::Continue(());
     let scanned = context.scan(prefix, after, &mut |key, value| {
@@ -199,7 +199,7 @@ fn scan(
         let _all_visited = visit_memory(&mut newer, visit);
     }
     drop(newer);
-    context.common.retained.unwritten = unwritten;
+    context.state.retained.unwritten = unwritten;
     scanned
 }
 
@@ -226,7 +226,7 @@ fn visit_memory<'a>(
 
 fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) -> Option<PreviousValue> {
     let bytes_with = |value: &[u8]| (key.len() + value.len()) as u64;
-    if let Some(unwritten) = context.common.retained.unwritten.get(key) {
+    if let Some(unwritten) = context.state.retained.unwritten.get(key) {
         let bytes = unwritten.as_ref().map_or(0, |value| bytes_with(value.bytes()));
         return Some(PreviousValue { bytes, is_same: false });
     }
@@ -240,7 +240,7 @@ fn value_before(key: &[u8], record: &Record, context: &mut ListenerContext<'_>) 
 }
 
 fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
-    let fits = context.common.status.retained_bytes + growth <= context.common.config.stored_bytes_max;
+    let fits = context.state.status.retained_bytes + growth <= context.state.config.stored_bytes_max;
     if !fits {
         let topic = quoted_excerpt(parts.topic);
         let text = format!("retained values fill their part of the base; {topic} is not retained");
@@ -250,7 +250,7 @@ fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) 
 }
 
 fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
-    let fits = context.common.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
+    let fits = context.state.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
     if !fits {
         let topic = quoted_excerpt(parts.topic);
         let text = format!("storage takes no retained values, and memory is full; {topic} is not retained");
@@ -262,19 +262,19 @@ fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext
 fn write(key: Vec<u8>, value: Option<&Record>, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
     let topic = TopicHash::of(parts.topic);
     let value = value.map(|record| record.bytes().to_vec());
-    context.common.retained.forget_unwritten(&key);
+    context.state.retained.forget_unwritten(&key);
     if parts.is_relayed() {
         context.write_lazily(key, value, LAZILY);
-        context.common.retained.uncommitted.remove(&topic);
+        context.state.retained.uncommitted.remove(&topic);
     } else {
         context.write(key, value);
         let awaited = context.awaited();
-        context.common.retained.uncommitted.insert(topic, awaited);
+        context.state.retained.uncommitted.insert(topic, awaited);
     }
 }
 
 fn keep_unwritten(key: Vec<u8>, value: Option<Rc<SharedRecord>>, context: &mut ListenerContext<'_>) {
-    let retained = &mut context.common.retained;
+    let retained = &mut context.state.retained;
     retained.forget_unwritten(&key);
     if let Some(value) = &value {
         retained.uncommitted.remove(&value.topic_hash);
@@ -285,17 +285,17 @@ fn keep_unwritten(key: Vec<u8>, value: Option<Rc<SharedRecord>>, context: &mut L
 }
 
 fn note_congestion(context: &mut ListenerContext<'_>) {
-    if context.common.retained.unwritten_bytes > unwritten_bytes_max(context) / 2 {
-        context.common.retained.congested_since.get_or_insert(context.now);
+    if context.state.retained.unwritten_bytes > unwritten_bytes_max(context) / 2 {
+        context.state.retained.congested_since.get_or_insert(context.now);
     }
 }
 
 fn unwritten_bytes_max(context: &ListenerContext<'_>) -> usize {
-    context.common.config.memory_bytes / 4
+    context.state.config.memory_bytes / 4
 }
 
 fn uncount(bytes: u64, context: &mut ListenerContext<'_>) {
-    let status = &mut context.common.status;
+    let status = &mut context.state.status;
     status.retained = status.retained.saturating_sub(1);
     status.retained_bytes = status.retained_bytes.saturating_sub(bytes);
 }

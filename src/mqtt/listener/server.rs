@@ -83,7 +83,7 @@ impl Server {
             Input::Revoked(users) => self.revoke(&users, context),
             Input::LossAccepted => hub::operator::accept_losses(&mut self.sessions, context),
             Input::Trouble { kind, text } => context.event(kind, &text),
-            Input::Mended { kind } => context.common.status.troubles.retain(|trouble| trouble.kind != kind),
+            Input::Mended { kind } => context.state.status.troubles.retain(|trouble| trouble.kind != kind),
             Input::Metrics(metrics) => {
                 for (topic, payload) in metrics {
                     self.dispatcher.relay_metric(&topic, &payload, &mut self.sessions, context);
@@ -164,7 +164,7 @@ impl Server {
 
     /// Lets what has waited go on, ahead of new input.
     pub(super) fn resume(&mut self, context: &mut ListenerContext<'_>) {
-        let is_retry = context.common.retry_at.take_if(|due| *due <= context.now).is_some();
+        let is_retry = context.state.retry_at.take_if(|due| *due <= context.now).is_some();
         if self.dispatcher.is_congested() && context.worker.uncommitted().is_none() {
             self.dispatcher.on_committed();
         }
@@ -190,9 +190,9 @@ impl Server {
             self.sweep(due, context);
         }
         while let Some(session_number) = self.sessions.pop_touched() {
-            context.common.status.turns += 1;
-            let memory_bytes = self.sessions.memory_bytes(context.common.pool.bytes());
-            context.common.is_memory_short = memory_bytes > context.common.config.memory_bytes / 4 * 3;
+            context.state.status.turns += 1;
+            let memory_bytes = self.sessions.memory_bytes(context.state.pool.bytes());
+            context.state.is_memory_short = memory_bytes > context.state.config.memory_bytes / 4 * 3;
             if let Err(refusal) = self.serve_session(session_number, context) {
                 self.expel(session_number, refusal, context);
             }
@@ -208,7 +208,7 @@ impl Server {
             }
             self.sessions.shed_from_memory(context);
         }
-        if context.common.held.take_freed()
+        if context.state.held.take_freed()
             || self.dispatcher.is_congested() && context.worker.uncommitted().is_none()
         {
             context.resume_soon();
@@ -264,7 +264,7 @@ impl Server {
                     self.on_subscribed(session_number, &added, context);
                     self.sessions.recount(session_number);
                     // The next SUBSCRIBE may have a thousand filters.
-                    self.make_room(context.common.config.memory_bytes / 32, context);
+                    self.make_room(context.state.config.memory_bytes / 32, context);
                 }
                 Step::Unsubscribed(removed) => self.on_unsubscribed(session_number, &removed),
                 Step::Publish(publish) => self.accept(session_number, &publish, context),
@@ -287,7 +287,7 @@ impl Server {
     /// Keeps the large packets within their memory. Clients that have paused within one give way first.
     fn check_large(&mut self, session_number: u64, context: &mut ListenerContext<'_>) -> Result<(), Refusal> {
         self.sessions.recount(session_number);
-        let bytes_max = large_bytes_max(context).max(context.common.config.packet_bytes_max);
+        let bytes_max = large_bytes_max(context).max(context.state.config.packet_bytes_max);
         let now = context.now;
         let has_paused =
             |session: &&Session| session.connection.as_ref().is_some_and(|it| it.has_paused(now));
@@ -306,13 +306,13 @@ impl Server {
     /// Sessions may take three quarters of the memory. From one half on, little may wait in a connection.
     fn allowance(&self, context: &ListenerContext<'_>) -> Allowance {
         let usage = self.sessions.usage();
-        let bytes_max = context.common.config.memory_bytes;
+        let bytes_max = context.state.config.memory_bytes;
         let is_short = usage.sessions >= bytes_max / 2;
         let usual = if is_short { SMALL_BYTES_MAX / 64 } else { SMALL_BYTES_MAX };
         // What waits beyond the usual bound counts as large packets, and leaves them half of their memory.
         let has_spare = !is_short && usage.large < large_bytes_max(context) / 2;
         Allowance {
-            may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.common.is_damaged,
+            may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.state.is_damaged,
             waiting: WaitingBounds { usual, with_qos_0: if has_spare { STUCK_BYTES_MAX } else { usual } },
             room: (bytes_max / 4 * 3).saturating_sub(usage.sessions),
         }
@@ -377,7 +377,7 @@ impl Server {
         if let Some(reached_at) = session.reached_at {
             self.ended.insert(session.origin, reached_at);
         }
-        context.common.status.dropped += session.queue.records();
+        context.state.status.dropped += session.queue.records();
         if session.is_persistent {
             context.write(client_key(&session.id), None);
             self.ending.retain(|(_, epoch)| !context.is_committed(*epoch));
@@ -437,7 +437,7 @@ impl Server {
 
 /// The memory for the large packets of all clients.
 fn large_bytes_max(context: &ListenerContext<'_>) -> usize {
-    (context.common.config.memory_bytes / 2).min(LARGE_BYTES_MAX)
+    (context.state.config.memory_bytes / 2).min(LARGE_BYTES_MAX)
 }
 
 fn is_live(session: &Session) -> bool {

@@ -5,15 +5,15 @@ use std::cmp::Reverse;
 use embassy_time::Instant;
 use fogfun_core::admin::{ListenerStatus, QueueStatus};
 
-use super::context::{Common, quoted_excerpt};
+use super::context::{ListenerState, quoted_excerpt};
 use super::server::Server;
 use super::sessions::connection::Connection;
 use super::sessions::session::Session;
 
 /// Leaves out what depends on the listener's phase.
-pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {
+pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
     let sessions = &server.sessions;
-    let counted = &common.status;
+    let counted = &state.status;
     let connections = sessions.iter().filter_map(|session| session.connection.as_deref());
     // The other sessions only hold a will.
     let listed = || sessions.iter().filter(|session| session.is_persistent || session.connection.is_some());
@@ -23,8 +23,8 @@ pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {
         unacknowledged: connections.map(Connection::unacknowledged).sum(),
         queued: sessions.iter().map(|session| session.queue.records()).sum(),
         queued_bytes: sessions.usage().stored,
-        memory_bytes: sessions.memory_bytes(common.pool.bytes()) as u64,
-        memory_bytes_max: common.config.memory_bytes as u64,
+        memory_bytes: sessions.memory_bytes(state.pool.bytes()) as u64,
+        memory_bytes_max: state.config.memory_bytes as u64,
         expected: server.dispatcher.roster.expected() as u64,
         kept_results: server.dispatcher.missed.count() as u64,
         clean_with_qos_2: listed().find(|it| is_clean_with_qos_2(it)).map(|it| it.id.to_string()),
@@ -43,7 +43,7 @@ pub(super) fn of(server: &Server, common: &Common) -> ListenerStatus {
     };
     let ranked = (0..4).flat_map(|wanted| listed().filter(move |session| rank(session) == Some(wanted)));
     status.clients = ranked.take(CLIENTS_LISTED_MAX).map(Session::status).collect();
-    server.hub.add_status(&mut status, sessions, &server.dispatcher, common);
+    server.hub.add_status(&mut status, sessions, &server.dispatcher, state);
     status
 }
 

@@ -29,7 +29,7 @@ impl Hub {
         sessions: &Sessions,
         context: &mut ListenerContext<'_>,
     ) -> Option<u8> {
-        if would_end_other_site(arrival, sessions, &context.common.config) {
+        if would_end_other_site(arrival, sessions, &context.state.config) {
             arrival.connect.client_id = SmolStr::default();
         }
         self.refusal_of(arrival, sessions, context)
@@ -66,7 +66,7 @@ impl Hub {
         let client_id = &arrival.connect.client_id;
         let user = arrival.connect.login.as_ref().map(|login| login.user.as_str());
         let existing = sessions.with_id(client_id).and_then(|session| session.declared.clone());
-        let declared = existing.clone().or_else(|| context.common.config.declared(client_id, user))?;
+        let declared = existing.clone().or_else(|| context.state.config.declared(client_id, user))?;
         let refused = |why: &str| {
             format!(
                 "the client {} at {} is refused, because {why}",
@@ -84,7 +84,7 @@ impl Hub {
             context.note_refused_login(client_id, text);
             return Some(code::NOT_AUTHORIZED);
         }
-        if context.common.is_damaged {
+        if context.state.is_damaged {
             let text = refused("its declared session is in damaged storage");
             context.event(AlarmKind::ListenerUnread, &text);
             return Some(code::UNAVAILABLE);

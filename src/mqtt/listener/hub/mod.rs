@@ -60,14 +60,14 @@ impl Hub {
     /// Begins to track a session that has just been declared. The caller stores the session afterwards.
     pub(super) fn on_declared(&mut self, session: &mut Session, context: &mut ListenerContext<'_>) {
         session.lost_in_restore += self.lost_in_restore.remove(session.id.as_str()).unwrap_or(0);
-        context.common.client_faults.insert(session.id.clone(), ClientFaults::default());
+        context.state.client_faults.insert(session.id.clone(), ClientFaults::default());
         if session.is_site() {
             self.sites.insert(session.id.clone(), Site::default());
         }
     }
 
     pub(super) fn on_ended(&mut self, session: &Session, context: &mut ListenerContext<'_>) {
-        context.common.client_faults.remove(&session.id);
+        context.state.client_faults.remove(&session.id);
         self.sites.remove(&session.id);
     }
 }

@@ -87,7 +87,7 @@ impl Hub {
             let text = format!("a second board at {address} is refused, because {} is alive", session.name());
             context.worker.event(AlarmKind::SiteRunsTwice, &text);
             site.on_second_board(context.now, address, holder.peer.ip());
-            let wire = &mut context.common.wire;
+            let wire = &mut context.state.wire;
             turn_away(second.connection, second.connect.version, code::CLIENT_ID_INVALID, wire);
         }
     }

@@ -21,7 +21,7 @@ impl Hub {
         sessions: &Sessions,
         context: &mut ListenerContext<'_>,
     ) -> bool {
-        if context.common.config.sites.is_none() {
+        if context.state.config.sites.is_none() {
             return false;
         }
         let parts = record.parts();
@@ -34,7 +34,7 @@ impl Hub {
         if !is_valid {
             let text = format!("dropped a record: {} has sent {}", session.name(), SiteReport::INVALID);
             context.event(AlarmKind::TopicRefused, &text);
-            context.common.status.dropped += 1;
+            context.state.status.dropped += 1;
         }
         true
     }
@@ -57,11 +57,11 @@ pub(crate) fn note_unrouted(
     if parts.retain
         || parts.topic.starts_with('$')
         || dispatcher.connectors.is_taken(&parts)
-        || dispatcher.has_receiver(parts.topic, sessions, context.common)
+        || dispatcher.has_receiver(parts.topic, sessions, context.state)
     {
         return false;
     }
-    if let Some(faults) = context.common.client_faults.get_mut(&session.id) {
+    if let Some(faults) = context.state.client_faults.get_mut(&session.id) {
         faults.unrouted_topic = Some(parts.topic.to_owned());
     }
     session.is_site()

@@ -7,7 +7,7 @@ use fogfun_core::admin::{DeclaredStatus, LeftOutSite, ListenerStatus, SitesStatu
 use super::Hub;
 use super::site::{LastReport, Site};
 use crate::listener::access::Action;
-use crate::listener::context::Common;
+use crate::listener::context::ListenerState;
 use crate::listener::declarations::DeclaredSession;
 use crate::listener::routing::dispatcher::Dispatcher;
 use crate::listener::sessions::session::Session;
@@ -20,15 +20,15 @@ impl Hub {
         status: &mut ListenerStatus,
         sessions: &Sessions,
         dispatcher: &Dispatcher,
-        common: &Common,
+        state: &ListenerState,
     ) {
-        if common.config.sessions.is_empty() && common.config.sites.is_none() {
+        if state.config.sessions.is_empty() && state.config.sites.is_none() {
             return;
         }
         let of_list = |declared: &Arc<DeclaredSession>| sessions.with_id(&declared.client_id);
-        let listed = common.config.sessions.iter().filter_map(of_list).filter(|session| !session.is_site());
+        let listed = state.config.sessions.iter().filter_map(of_list).filter(|session| !session.is_site());
         let of_sites = sessions.iter().filter(|session| session.is_site());
-        let describe = |session| self.declared_status(session, sessions, dispatcher, common);
+        let describe = |session| self.declared_status(session, sessions, dispatcher, state);
         status.declared = listed.chain(of_sites).filter_map(describe).collect();
         status.undeclared =
             sessions.iter().filter(|it| is_undeclared_site(it)).map(Session::status).collect();
@@ -39,20 +39,20 @@ impl Hub {
         &self,
         sessions: &Sessions,
         dispatcher: &Dispatcher,
-        common: &Common,
+        state: &ListenerState,
     ) -> Option<SitesStatus> {
-        let pattern = common.config.sites.as_ref()?;
+        let pattern = state.config.sites.as_ref()?;
         let away_max_ms = u64::try_from(pattern.away_max.as_millis()).unwrap_or(u64::MAX);
         let site = |(user, why): (&String, &String)| LeftOutSite { user: user.clone(), why: why.clone() };
         // Only a declared session fixes the fault. Any other subscriber may be the operator who looks for it.
-        let is_fixed = |topic: &str| dispatcher.is_collected(topic, sessions, common);
-        let unfixed = common.lost_results.iter().filter(|lost| !is_fixed(&lost.topic));
+        let is_fixed = |topic: &str| dispatcher.is_collected(topic, sessions, state);
+        let unfixed = state.lost_results.iter().filter(|lost| !is_fixed(&lost.topic));
         Some(SitesStatus {
             away_max_ms,
             left_out: self.left_out.iter().map(site).collect(),
             lost_results: unfixed.cloned().collect(),
             awaited_topic: dispatcher.missed.awaited_topic().map(str::to_owned),
-            lacks_access_list: common.config.access_file.is_none(),
+            lacks_access_list: state.config.access_file.is_none(),
         })
     }
 
@@ -61,14 +61,14 @@ impl Hub {
         session: &Session,
         sessions: &Sessions,
         dispatcher: &Dispatcher,
-        common: &Common,
+        state: &ListenerState,
     ) -> Option<DeclaredStatus> {
         let declared = session.declared.as_ref()?;
-        let faults = common.client_faults.get(&session.id)?;
-        let room = common.config.stored_bytes_max.saturating_sub(sessions.usage().stored);
-        let is_unreadable = |topic: &&String| !common.allows(session.identity(), Action::Read, topic);
-        let is_unwritable = |topic: &&String| !common.allows(session.identity(), Action::Write, topic);
-        let is_unrouted = |topic: &&String| !dispatcher.has_receiver(topic, sessions, common);
+        let faults = state.client_faults.get(&session.id)?;
+        let room = state.config.stored_bytes_max.saturating_sub(sessions.usage().stored);
+        let is_unreadable = |topic: &&String| !state.allows(session.identity(), Action::Read, topic);
+        let is_unwritable = |topic: &&String| !state.allows(session.identity(), Action::Write, topic);
+        let is_unrouted = |topic: &&String| !dispatcher.has_receiver(topic, sessions, state);
         let is_away = session.connection.is_none();
         let queued_bytes = session.queue.stored_bytes();
         let site = self.sites.get(&session.id);

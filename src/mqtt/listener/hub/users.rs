@@ -68,7 +68,7 @@ impl RecoveredDeclarations {
 
     /// Makes the recovered sessions what the module declares, and adds the listed ones that storage lacks.
     pub(crate) fn declare_all(self, owner: &mut impl SessionOwner, context: &mut ListenerContext<'_>) {
-        for declared in &Arc::clone(&context.common.config).sessions {
+        for declared in &Arc::clone(&context.state.config).sessions {
             if !self.0.contains_key(&declared.client_id) {
                 owner.declare(Arc::clone(declared), &[], context);
             }
@@ -116,9 +116,9 @@ pub(crate) fn add(
     owner: &mut impl SessionOwner,
     context: &mut ListenerContext<'_>,
 ) {
-    let config = Arc::clone(&context.common.config);
+    let config = Arc::clone(&context.state.config);
     let Some(pattern) = &config.sites else { return };
-    if context.common.is_damaged {
+    if context.state.is_damaged {
         return;
     }
     for user in users.iter().filter(|user| pattern.includes(user)) {

@@ -24,7 +24,7 @@ use super::reception::{is_received, reception_of};
 use super::roster::Roster;
 use crate::codec::cursor::code;
 use crate::listener::access::Action;
-use crate::listener::context::{Common, ListenerContext, quoted_excerpt};
+use crate::listener::context::{ListenerContext, ListenerState, quoted_excerpt};
 use crate::listener::filter_tree::{FilterTree, Options};
 use crate::listener::records::record::{Parts, Record};
 use crate::listener::records::topic_hash::{TopicHash, WaitingTopics};
@@ -123,21 +123,21 @@ impl Dispatcher {
     }
 
     /// Whether an ingress takes this topic, or a subscriber that may read it and is connected or has a queue.
-    pub(crate) fn has_receiver(&self, topic: &str, sessions: &Sessions, common: &Common) -> bool {
+    pub(crate) fn has_receiver(&self, topic: &str, sessions: &Sessions, state: &ListenerState) -> bool {
         if self.connectors.has_ingress_for(topic) {
             return true;
         }
         let mut found = Vec::new();
         self.tree.find(topic, &mut found);
-        is_received(topic, &found, sessions, common)
+        is_received(topic, &found, sessions, state)
     }
 
     /// Whether a declared session gets the records of this topic.
-    pub(crate) fn is_collected(&self, topic: &str, sessions: &Sessions, common: &Common) -> bool {
+    pub(crate) fn is_collected(&self, topic: &str, sessions: &Sessions, state: &ListenerState) -> bool {
         let mut found = Vec::new();
         self.tree.find(topic, &mut found);
         found.retain(|(number, _)| sessions.get(*number).is_some_and(|session| session.declared.is_some()));
-        is_received(topic, &found, sessions, common)
+        is_received(topic, &found, sessions, state)
     }
 
     /// Passes a client's record with QoS 0 to its subscribers. Returns whether a connector takes it too.
@@ -263,13 +263,13 @@ impl Dispatcher {
     ) -> Spread {
         let is_kept = served.is_none() && self.keep_for_return(record, parts, context);
         if parts.origin.is_none() && !is_taken {
-            let reception = reception_of(parts, &subscriptions, sessions, context.common);
+            let reception = reception_of(parts, &subscriptions, sessions, context.state);
             let is_deferred = is_kept && self.missed.defer_count(parts.topic, reception);
             if !is_deferred {
                 reception.count(parts.topic, context);
             }
         }
-        let status = &mut context.common.status;
+        let status = &mut context.state.status;
         if parts.origin.is_some() && served.is_none() && !parts.topic.starts_with('$') {
             status.without_ingress += u64::from(!is_taken);
             status.relayed += u64::from(!subscriptions.is_empty());
@@ -280,7 +280,7 @@ impl Dispatcher {
             Spread::Done(code::SUCCESS)
         } else {
             if parts.origin.is_some() {
-                context.common.count_unrouted(parts.topic);
+                context.state.count_unrouted(parts.topic);
             }
             Spread::Done(code::NO_SUBSCRIBERS)
         };
@@ -321,7 +321,7 @@ impl Dispatcher {
         context: &mut ListenerContext<'_>,
     ) -> Spread {
         let awaited = awaited_by_copies(parts, found, sessions, context);
-        let record = context.common.pool.share(record, parts);
+        let record = context.state.pool.share(record, parts);
         let mut last = None;
         let mut is_full = false;
         if !context.is_committed(awaited) {
@@ -331,7 +331,7 @@ impl Dispatcher {
             let session_number = filters[0].0;
             let Some(slot) = sessions.touch_slot(session_number) else { continue };
             let session = &mut slot.session;
-            if !context.common.allows(session.identity(), Action::Read, parts.topic) {
+            if !context.state.allows(session.identity(), Action::Read, parts.topic) {
                 continue;
             }
             let mut qos = None;
@@ -392,7 +392,7 @@ fn awaited_by_copies(
 /// Counts a record whose topic the listener does not take, and returns the reason code for its publisher.
 fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
     if parts.topic.starts_with(BRIDGE_STATE) {
-        context.common.status.discarded += 1;
+        context.state.status.discarded += 1;
         return Some(code::NO_SUBSCRIBERS);
     }
     // Subscribers disconnect at a control character.
@@ -403,7 +403,7 @@ fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8
             1,
             &format!("dropped a record: {} {why}", quoted_excerpt(parts.topic)),
         );
-        context.common.status.dropped += 1;
+        context.state.status.dropped += 1;
         return Some(code::TOPIC_INVALID);
     }
     None
@@ -418,11 +418,11 @@ fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -
     }
     if let Some(bytes) = parts.skipped_bytes {
         let topic = quoted_excerpt(parts.topic);
-        let bytes_max = context.common.config.packet_bytes_max;
+        let bytes_max = context.state.config.packet_bytes_max;
         let text =
             format!("a record of {bytes} bytes on {topic} was dropped: `packetBytesMax` is {bytes_max}");
         context.refuse(AlarmKind::PacketTooLarge, 1, &text);
-        context.common.status.dropped += 1;
+        context.state.status.dropped += 1;
         return false;
     }
     true

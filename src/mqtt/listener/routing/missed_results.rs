@@ -89,8 +89,8 @@ impl MissedResults {
     ) -> usize {
         // A result that has waited on storage would be published again after a crash before this commit.
         context.worker.commit();
-        let record = context.common.pool.share(record, parts);
-        let bytes_max = (context.common.config.memory_bytes / 16).min(BYTES_MAX);
+        let record = context.state.pool.share(record, parts);
+        let bytes_max = (context.state.config.memory_bytes / 16).min(BYTES_MAX);
         let before = self.results.len();
         if record.memory_bytes() > bytes_max / 2 {
             self.remove_topic(record.topic_hash, context);
@@ -165,7 +165,7 @@ impl MissedResults {
                 Lack::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
                 Lack::Unstored => qos == Qos::AtMostOnce,
             };
-            let is_allowed = context.common.allows(session.identity(), Action::Read, parts.topic);
+            let is_allowed = context.state.allows(session.identity(), Action::Read, parts.topic);
             if !is_lacking || !is_allowed {
                 continue;
             }

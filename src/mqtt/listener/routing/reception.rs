@@ -7,7 +7,7 @@ use fogfun_core::admin::{AlarmKind, LostResult};
 
 use crate::config::Qos;
 use crate::listener::access::Action;
-use crate::listener::context::{Common, ListenerContext, quoted_excerpt};
+use crate::listener::context::{ListenerContext, ListenerState, quoted_excerpt};
 use crate::listener::filter_tree::Options;
 use crate::listener::records::record::Parts;
 use crate::listener::sessions::session::Session;
@@ -29,10 +29,10 @@ impl Reception {
         if self == Self::Heard {
             return;
         }
-        context.common.status.unheard += 1;
-        topic.clone_into(&mut context.common.status.unheard_topic);
+        context.state.status.unheard += 1;
+        topic.clone_into(&mut context.state.status.unheard_topic);
         if self == Self::Lost {
-            let lost = &mut context.common.lost_results;
+            let lost = &mut context.state.lost_results;
             lost.retain(|earlier| earlier.topic != topic);
             lost.truncate(LOST_TOPICS_MAX - 1);
             lost.insert(0, LostResult { topic: topic.to_owned(), at_ms: context.now.as_millis() });
@@ -49,13 +49,13 @@ pub(super) fn reception_of(
     result: &Parts<'_>,
     found: &[(u64, Options)],
     sessions: &Sessions,
-    common: &Common,
+    state: &ListenerState,
 ) -> Reception {
-    let sends_to_sites = common.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
+    let sends_to_sites = state.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
     // A site that has subscribed already never asks for the retained value.
     let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
     let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
-    if must_arrive && !is_received(result.topic, found, sessions, common) {
+    if must_arrive && !is_received(result.topic, found, sessions, state) {
         Reception::Lost
     } else if result.retain || is_heard(result.qos(), found) {
         Reception::Heard
@@ -69,12 +69,12 @@ pub(crate) fn is_received(
     topic: &str,
     found: &[(u64, Options)],
     sessions: &Sessions,
-    common: &Common,
+    state: &ListenerState,
 ) -> bool {
     found.iter().any(|(session_number, options)| {
         sessions.get(*session_number).is_some_and(|session| {
             let is_there = session.connection.is_some() || session.queue.stores(options.qos());
-            is_there && common.allows(session.identity(), Action::Read, topic)
+            is_there && state.allows(session.identity(), Action::Read, topic)
         })
     })
 }

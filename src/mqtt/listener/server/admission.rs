@@ -29,7 +29,7 @@ impl Server {
     /// session's client, or if its client id is taken over again and again.
     pub(super) fn on_arrival(&mut self, mut arrival: Arrival, context: &mut ListenerContext<'_>) {
         if let Some(reason) = self.hub.check_arrival(&mut arrival, &self.sessions, context) {
-            return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.common.wire);
+            return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.state.wire);
         }
         let order = self.order_of(&arrival, context.now);
         if order == ConnectionOrder::Older {
@@ -88,7 +88,7 @@ impl Server {
         let address = arrival.peer.ip();
         let text = format!("the client {id} at {address} has given up a connection that arrives only now");
         context.event(AlarmKind::ConnectionOutdated, &text);
-        context.common.wire.push(Output::Close { connection: arrival.connection });
+        context.state.wire.push(Output::Close { connection: arrival.connection });
         if let Some(unnamed) = only_qos_0(arrival, order) {
             self.admit(unnamed, context);
         }
@@ -127,7 +127,7 @@ impl Server {
             }
         }
         let Some(session_number) = resumed.or_else(|| self.begin_session(connect, context)) else {
-            return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut context.common.wire);
+            return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut context.state.wire);
         };
         self.sessions.assign(connection, Some(session_number));
         if let Some(session) = self.sessions.touch(session_number) {
@@ -156,7 +156,7 @@ impl Server {
     fn begin_session(&mut self, connect: &Connect, context: &mut ListenerContext<'_>) -> Option<u64> {
         let is_persistent = granted_expiry_s(connect.expiry_s, context) > 0;
         let will_bytes = connect.will.as_ref().map_or(0, Will::memory_bytes);
-        let sessions_max = context.common.config.persistent_sessions_max();
+        let sessions_max = context.state.config.persistent_sessions_max();
         if is_persistent && self.sessions.persistent() >= sessions_max && !self.evict_abandoned(context) {
             let id = quoted_excerpt(&connect.client_id);
             let why = format!("{sessions_max} others are connected, or have records that wait for them");

@@ -58,7 +58,7 @@ impl SessionOwner for Server {
     }
 
     fn make_room_to_declare(&mut self, context: &mut ListenerContext<'_>) -> Result<(), String> {
-        let sessions_max = context.common.config.persistent_sessions_max();
+        let sessions_max = context.state.config.persistent_sessions_max();
         if self.sessions.persistent() >= sessions_max && !self.evict_abandoned(context) {
             return Err(format!(
                 "the listener has room for {sessions_max} sessions, so raise `connectionsMax`"

@@ -41,7 +41,7 @@ impl Server {
         } else if !is_allowed {
             code::NOT_AUTHORIZED
         } else if hub::note_unrouted(session_number, record, &self.sessions, &self.dispatcher, context) {
-            context.common.count_unrouted(record.parts().topic);
+            context.state.count_unrouted(record.parts().topic);
             code::TOPIC_INVALID
         } else {
             self.note_publisher(session_number, record, context);
@@ -78,10 +78,10 @@ impl Server {
         if self.hub.take_report(session_number, &publish.record, &self.sessions, context) {
             return;
         }
-        let is_held = self.dispatcher.holds(publish.topic) || publish.is_delayed_by(&context.common.held);
+        let is_held = self.dispatcher.holds(publish.topic) || publish.is_delayed_by(&context.state.held);
         let waits = is_held || self.pass_to_subscribers(session_number, &mut publish, context);
         let is_throttled =
-            publish.is_retained && context.common.retained.congested_until(context.now).is_some();
+            publish.is_retained && context.state.retained.congested_until(context.now).is_some();
         if (waits || is_throttled)
             && let Some(connection) = self.sessions.connection_mut(session_number)
         {
@@ -96,7 +96,7 @@ impl Server {
     pub(super) fn relay_freed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
         while let Some(connection) = self.sessions.connection_mut(session_number)
             && let Some((index, mut publish)) = connection
-                .take_freed(|it| !self.dispatcher.holds(it.topic) && !it.is_delayed_by(&context.common.held))
+                .take_freed(|it| !self.dispatcher.holds(it.topic) && !it.is_delayed_by(&context.state.held))
         {
             if self.pass_to_subscribers(session_number, &mut publish, context)
                 && let Some(connection) = self.sessions.connection_mut(session_number)
@@ -139,14 +139,14 @@ impl Server {
         if self.is_closed && !self.dispatcher.roster.is_empty() {
             return self.dispatcher.postpone(record, None, context);
         }
-        let unheard = context.common.status.unheard;
+        let unheard = context.state.status.unheard;
         self.publish(record, context);
         if purpose == Purpose::Moved {
             self.dispatcher.missed.count_last(context);
         }
-        if purpose == Purpose::Moved && context.common.status.unheard > unheard {
-            context.common.status.dropped += 1;
-            let topic = quoted_excerpt(&context.common.status.unheard_topic);
+        if purpose == Purpose::Moved && context.state.status.unheard > unheard {
+            context.state.status.dropped += 1;
+            let topic = quoted_excerpt(&context.state.status.unheard_topic);
             let text = format!(
                 "a result on {topic} found no subscriber with QoS 1 or 2, just after the move from a broker"
             );
@@ -184,23 +184,23 @@ impl Server {
         let leaves_at_once = parts.is_relayed()
             && self.dispatcher.waiting() == 0
             && !self.dispatcher.connectors.is_taken(&parts);
-        let is_late = !leaves_at_once && !context.common.is_damaged && !context.worker.has_room();
+        let is_late = !leaves_at_once && !context.state.is_damaged && !context.worker.has_room();
         if is_late {
             self.late_will_bytes += WILL_BYTES + will.bytes().len();
         }
-        if is_late && self.late_will_bytes > context.common.config.memory_bytes / 4 {
+        if is_late && self.late_will_bytes > context.state.config.memory_bytes / 4 {
             let topic = quoted_excerpt(parts.topic);
             let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
             context.event(AlarmKind::ListenerMemory, &text);
-            context.common.status.dropped += 1;
-        } else if !context.common.is_damaged {
+            context.state.status.dropped += 1;
+        } else if !context.state.is_damaged {
             self.publish(will, context);
         } else if self.dispatcher.relay(&will, &mut self.sessions, context) {
             context.event(
                 AlarmKind::Qos0Dropped,
                 "a will does not reach the functions, because storage is damaged",
             );
-            context.common.status.dropped += 1;
+            context.state.status.dropped += 1;
         }
     }
 }

@@ -28,7 +28,7 @@ impl Server {
         let mut sessions = 0;
         let mut restarted = Vec::new();
         let mut declarations = RecoveredDeclarations::default();
-        let config = Arc::clone(&context.common.config);
+        let config = Arc::clone(&context.state.config);
         let expiry_s_max = granted_expiry_s(NEVER_EXPIRES, context);
         context.scan(&listener_key(Kind::Client, &[]), &[], &mut |key, value| {
             let stored = minicbor::decode::<StoredSession<'_>>(value).ok();
@@ -74,7 +74,7 @@ impl Server {
         if sessions > 0 {
             let why = "storage was restored or has lost data";
             let text = format!("{sessions} persistent sessions have ended with {lost} queued records: {why}");
-            context.common.status.dropped += lost;
+            context.state.status.dropped += lost;
             context.event(AlarmKind::ClientSessionsEnded, &text);
         }
         for key in ended {

@@ -10,7 +10,7 @@ impl Server {
     /// Reads the roster. The stored sessions must have been read.
     pub(super) fn recover_roster(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         // The clients of the last start may all return under other ids.
-        let clients_max = context.common.config.connections_max.saturating_mul(2);
+        let clients_max = context.state.config.connections_max.saturating_mul(2);
         let clients_max = if self.dispatcher.connectors.has_egress() { clients_max } else { 0 };
         self.dispatcher.roster.recover(clients_max, context)?;
         // An older version has stored no roster, but the retained wills of its clean sessions.

@@ -136,7 +136,7 @@ impl Connection {
     pub(crate) fn release(&mut self, context: &mut ListenerContext<'_>) {
         if let Some((_, connack)) = self.connack.take_if(|(awaited, _)| context.is_committed(*awaited)) {
             if !self.is_ended {
-                context.common.wire.to(self.writer.connection).extend_from_slice(&connack);
+                context.state.wire.to(self.writer.connection).extend_from_slice(&connack);
             }
             self.excuse(context.now);
         }
@@ -157,7 +157,7 @@ impl Connection {
 
     /// Returns the first PUBLISH that waits, unless one in another connection must go on before it.
     pub(super) fn pop_waiting(&mut self, context: &mut ListenerContext<'_>) -> Option<Publish> {
-        if self.waiting.iter().next()?.is_delayed_by(&context.common.held) {
+        if self.waiting.iter().next()?.is_delayed_by(&context.state.held) {
             context.resume_soon();
             return None;
         }
@@ -243,7 +243,7 @@ impl Connection {
 
     /// Closes the socket. What it has brought is still handled.
     pub(super) fn close_socket(&mut self, context: &mut ListenerContext<'_>) {
-        context.common.wire.push(Output::Close { connection: self.writer.connection });
+        context.state.wire.push(Output::Close { connection: self.writer.connection });
         self.on_closed();
     }
 
@@ -258,13 +258,13 @@ impl Connection {
         if !self.is_ended {
             self.writer.finish(context);
         }
-        self.waiting.finish(&context.common.held);
+        self.waiting.finish(&context.state.held);
         let wanted = self.wanted_reading(bounds);
         let before = std::mem::replace(&mut self.reading, wanted);
         if (before == Reading::On) != (wanted == Reading::On) {
             let connection = self.writer.connection;
             let is_wanted = wanted == Reading::On;
-            context.common.wire.push(Output::Read { connection, is_wanted });
+            context.state.wire.push(Output::Read { connection, is_wanted });
         }
         if before == Reading::Paused {
             self.excuse(context.now);

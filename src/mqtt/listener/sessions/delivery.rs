@@ -44,7 +44,7 @@ impl Delivery {
             &SubscriberFields { flags, id, identifiers: &self.identifiers },
             context,
         );
-        context.common.status.sent += u64::from(is_sent);
+        context.state.status.sent += u64::from(is_sent);
         is_sent
     }
 }

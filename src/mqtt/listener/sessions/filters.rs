@@ -180,7 +180,7 @@ impl Filters {
             let is_unsent = |record: &Rc<SharedRecord>| !reading.sent_ahead.contains(&record.topic_hash.0);
             let mut records: Vec<_> = page.records.into_iter().filter(is_unsent).collect();
             // A value that waits for its commit would hold up those behind it.
-            records.sort_by_key(|record| context.common.retained.awaited(record));
+            records.sort_by_key(|record| context.state.retained.awaited(record));
             let filter = reading.filter.clone();
             match page.after {
                 Some(after) => {
@@ -267,13 +267,13 @@ impl Filters {
         let options = self.all.get(filter).copied().unwrap_or_default();
         let parts = record.parts();
         let is_unwanted = options.is_no_local() && parts.origin == Some(subscriber.origin);
-        if is_unwanted || !context.common.allows(subscriber.identity, Action::Read, parts.topic) {
+        if is_unwanted || !context.state.allows(subscriber.identity, Action::Read, parts.topic) {
             return;
         }
         let qos = parts.qos().min(options.qos());
         // The SUBACK of a persistent session waits for a commit, and so does its progress.
         let awaited =
-            if self.is_persistent { context.awaited() } else { context.common.retained.awaited(&record) };
+            if self.is_persistent { context.awaited() } else { context.state.retained.awaited(&record) };
         let mut identifiers = Vec::new();
         add_identifier(options, &mut identifiers);
         let delivery = Delivery { record, qos, retain: true, identifiers };

@@ -45,7 +45,7 @@ impl InterruptedRecords {
         context: &mut ListenerContext<'_>,
     ) {
         self.has_caught_up = false;
-        let count_max = FINGERPRINTS_MAX.min(2 * usize::from(context.common.config.receive_maximum));
+        let count_max = FINGERPRINTS_MAX.min(2 * usize::from(context.state.config.receive_maximum));
         let added: Vec<_> = unreleased.take(count_max).collect();
         if self.fingerprints.ends_with(&added) {
             return;

@@ -145,7 +145,7 @@ impl Queue {
         while writer.has_room() {
             // This may find that the first unsent records were dropped, so it comes before the comparison.
             let is_ready = self.is_ready(writer, context);
-            let precedes = self.unnumbered.first_precedes(context.common.committed);
+            let precedes = self.unnumbered.first_precedes(context.state.committed);
             let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
             let is_sent = if !is_unnumbered_first
                 && is_ready
@@ -153,7 +153,7 @@ impl Queue {
             {
                 self.entry_bytes -= entry.memory_bytes();
                 self.send_entry(&entry, writer, context)
-            } else if let Some(delivery) = self.unnumbered.pop(context.common.committed) {
+            } else if let Some(delivery) = self.unnumbered.pop(context.state.committed) {
                 !delivery.record.is_expired(context.now)
                     && delivery.send(None, Repeat::First, writer, context)
             } else {
@@ -499,7 +499,7 @@ impl Queue {
     /// Reads the stored records that precede the entries in memory, or a page of them.
     fn read_page(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         let end = self.entries.front().map_or(self.next, |entry| entry.number);
-        let pool = context.common.pool.clone();
+        let pool = context.state.pool.clone();
         let all_so_far = context.awaited();
         let mut page = Vec::new();
         let mut bytes = 0;

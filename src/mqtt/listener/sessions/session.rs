@@ -154,10 +154,10 @@ impl Session {
     ) {
         let expiry_s = self.granted_expiry_s(arrival.connect.expiry_s, context);
         let is_present = awaited.is_none();
-        if let Some(faults) = context.common.client_faults.get_mut(&self.id) {
+        if let Some(faults) = context.state.client_faults.get_mut(&self.id) {
             *faults = ClientFaults::default();
         }
-        let config = &context.common.config;
+        let config = &context.state.config;
         let is_site = self.is_site();
         let is_declared = self.declared.is_some();
         let welcome = Welcome {
@@ -208,9 +208,9 @@ impl Session {
         }
         // No DISCONNECT may precede the CONNACK [3.14.0-1].
         let disconnect = if connection.is_welcomed() { reason } else { None };
-        connection.writer.close(disconnect, &mut context.common.wire);
+        connection.writer.close(disconnect, &mut context.state.wire);
         self.note_unpassed(connection.waiting_at_most_once(), "its connection has ended", context);
-        if let Some(faults) = context.common.client_faults.get_mut(&self.id) {
+        if let Some(faults) = context.state.client_faults.get_mut(&self.id) {
             faults.refusal = None;
         }
         self.absent_since = context.now;
@@ -246,7 +246,7 @@ impl Session {
     pub(crate) fn discard_unstored(&mut self, context: &mut ListenerContext<'_>) {
         let queued = self.queue.records();
         self.queue.on_disconnected();
-        context.common.status.discarded += queued.saturating_sub(self.queue.records());
+        context.state.status.discarded += queued.saturating_sub(self.queue.records());
     }
 
     /// Closes the socket of a client that holds memory which others need.
@@ -371,7 +371,7 @@ impl Session {
         let will = self.will.as_deref().and_then(Will::to_stored);
         // Storage that is stuck takes no new wills, which would pile up in memory with each new client id.
         let stores_will =
-            will.is_some() && (self.is_stored || !context.common.is_damaged && context.worker.has_room());
+            will.is_some() && (self.is_stored || !context.state.is_damaged && context.worker.has_room());
         self.owes_will = will.is_some() && !self.is_persistent && !stores_will;
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(context);
@@ -417,7 +417,7 @@ impl Session {
             let text =
                 format!("records with QoS 0 of {} are dropped where they wait, because {why}", self.name());
             context.refuse(AlarmKind::Qos0Dropped, count, &text);
-            context.common.status.dropped += count;
+            context.state.status.dropped += count;
         }
     }
 
@@ -452,10 +452,10 @@ impl Session {
 
 /// Lowers the expiry that a client asks for to `sessionExpiry`, or to 0 if no session can be stored.
 pub(crate) fn granted_expiry_s(wanted_s: u32, context: &ListenerContext<'_>) -> u32 {
-    if context.common.is_damaged {
+    if context.state.is_damaged {
         return 0;
     }
-    wanted_s.min(u32::try_from(context.common.config.session_expiry.as_secs()).unwrap_or(u32::MAX))
+    wanted_s.min(u32::try_from(context.state.config.session_expiry.as_secs()).unwrap_or(u32::MAX))
 }
 
 /// The session expiry of a declared session [3.1.2.11.2].

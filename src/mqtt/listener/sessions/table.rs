@@ -171,7 +171,7 @@ impl Sessions {
     /// Takes from the clients that hold the most, until all fit into memory and storage.
     pub(crate) fn shed(&mut self, context: &mut ListenerContext<'_>) {
         self.shed_from_memory(context);
-        if self.usage.stored > context.common.config.stored_bytes_max
+        if self.usage.stored > context.state.config.stored_bytes_max
             && let Some(session) = self.touch_longest(|session| session.queue.stored_bytes())
         {
             let bytes_max = session.queue.stored_bytes() / 16 * 15;
@@ -183,7 +183,7 @@ impl Sessions {
     }
 
     pub(crate) fn shed_from_memory(&mut self, context: &mut ListenerContext<'_>) {
-        while self.memory_bytes(context.common.pool.bytes()) > context.common.config.memory_bytes
+        while self.memory_bytes(context.state.pool.bytes()) > context.state.config.memory_bytes
             && let Some(session_number) = self.shed_one(context)
         {
             self.recount(session_number);

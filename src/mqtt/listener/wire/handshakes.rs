@@ -117,7 +117,7 @@ impl Handshakes {
                 arrival.bytes.extend_from_slice(received);
                 if arrival.bytes.len() > CONNECT_BYTES_MAX && !std::mem::replace(&mut arrival.is_paused, true)
                 {
-                    context.common.wire.push(Output::Read { connection, is_wanted: false });
+                    context.state.wire.push(Output::Read { connection, is_wanted: false });
                 }
                 return;
             }
@@ -131,10 +131,10 @@ impl Handshakes {
                 self.0.remove(&connection);
                 context
                     .event(AlarmKind::ClientRefused, &format!("a client at {} has sent {text}", peer.ip()));
-                return turn_away(connection, version, code, &mut context.common.wire);
+                return turn_away(connection, version, code, &mut context.state.wire);
             }
         };
-        let config = &context.common.config;
+        let config = &context.state.config;
         // Some devices send a default login, which an open listener must not refuse.
         if config.users_file.is_none() {
             connect.login = None;
@@ -145,9 +145,9 @@ impl Handshakes {
             self.0.remove(&connection);
             let text = format!("{} at {} {lack}", client_name(&connect.client_id), peer.ip());
             context.note_refused_login(&connect.client_id, text);
-            return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.common.wire);
+            return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.state.wire);
         }
-        context.common.wire.push(Output::Admit { connection, login: connect.login.clone() });
+        context.state.wire.push(Output::Admit { connection, login: connect.login.clone() });
         let bytes = bytes[length..].to_vec();
         let arrival = Arrival {
             connection,
@@ -197,7 +197,7 @@ impl Handshakes {
         let address = arrival.peer.ip();
         let text = format!("{id} at {address} has a wrong password for {user}, or that user is unknown");
         context.note_refused_login(client_id, text);
-        turn_away(connection, *version, code::WRONG_LOGIN, &mut context.common.wire);
+        turn_away(connection, *version, code::WRONG_LOGIN, &mut context.state.wire);
         None
     }
 
@@ -238,7 +238,7 @@ impl Handshakes {
     /// Closes the oldest incomplete connections if they take too much memory, or the last free places.
     pub(crate) fn enforce_bound(&mut self, other_connections: usize, context: &mut ListenerContext<'_>) {
         while self.0.len() > INCOMPLETE_MAX {
-            let is_full = other_connections + self.0.len() >= context.common.config.connections_max;
+            let is_full = other_connections + self.0.len() >= context.state.config.connections_max;
             let counts = |stage: &Stage| matches!(stage, Stage::Incomplete { bytes, .. } if is_full || !bytes.is_empty());
             let mut counted = self.0.iter().filter(|(_, stage)| counts(stage));
             let Some((&oldest, _)) = counted.next() else { return };
@@ -277,7 +277,7 @@ impl Handshakes {
 
     pub(crate) fn close_all(&mut self, context: &mut ListenerContext<'_>) {
         for connection in std::mem::take(&mut self.0).into_keys() {
-            context.common.wire.push(Output::Close { connection });
+            context.state.wire.push(Output::Close { connection });
         }
     }
 
@@ -289,7 +289,7 @@ impl Handshakes {
                 &format!("a client at {} has sent no complete {what}", peer.ip()),
             );
         }
-        context.common.wire.push(Output::Close { connection });
+        context.state.wire.push(Output::Close { connection });
     }
 }
 

@@ -107,7 +107,7 @@ impl Writer {
     /// Sends an answer once `awaited` is committed. Only those for records wait for each other.
     pub(crate) fn answer(&mut self, awaited: Epoch, answer: Answer, context: &mut ListenerContext<'_>) {
         if context.is_committed(awaited) && (self.answers.is_empty() || !answer.is_of_record()) {
-            return self.write_answer(&answer, &mut context.common.wire);
+            return self.write_answer(&answer, &mut context.state.wire);
         }
         self.unanswered += usize::from(answer.is_of_record());
         self.answer_bytes += answer.memory_bytes();
@@ -120,7 +120,7 @@ impl Writer {
         {
             self.unanswered -= usize::from(answer.is_of_record());
             self.answer_bytes -= answer.memory_bytes();
-            self.write_answer(&answer, &mut context.common.wire);
+            self.write_answer(&answer, &mut context.state.wire);
         }
     }
 
@@ -166,7 +166,7 @@ impl Writer {
     pub(crate) fn finish(&mut self, context: &mut ListenerContext<'_>) {
         if self.unwritten >= UNWRITTEN_BYTES_MAX && self.draining.is_none() {
             self.on_congested(context.now);
-            context.common.wire.push(Output::Drain { connection: self.connection });
+            context.state.wire.push(Output::Drain { connection: self.connection });
         }
         if self.answers.is_empty() {
             self.answers.shrink_to(4);
@@ -208,7 +208,7 @@ impl Writer {
             return false;
         }
         self.unwritten += bytes;
-        let wire = &mut context.common.wire;
+        let wire = &mut context.state.wire;
         let mut shared_bytes = 0;
         layout.put_start(wire.to(self.connection));
         if is_v5 {

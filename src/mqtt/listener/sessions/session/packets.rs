@@ -33,7 +33,7 @@ impl Session {
         context: &mut ListenerContext<'_>,
     ) -> Result<Step, Refusal> {
         let Some(connection) = self.connection.as_deref_mut() else { return Ok(Step::Done) };
-        let has_quota = connection.writer.unanswered() < context.common.config.receive_maximum.into();
+        let has_quota = connection.writer.unanswered() < context.state.config.receive_maximum.into();
         if connection.has_waiting()
             && allowance.may_publish
             && has_quota
@@ -48,7 +48,7 @@ impl Session {
             return Ok(Step::Again);
         }
         if connection.is_throttled {
-            match context.common.retained.congested_until(context.now) {
+            match context.state.retained.congested_until(context.now) {
                 Some(until) => context.retry_at(until),
                 None => connection.is_throttled = false,
             }
@@ -67,11 +67,11 @@ impl Session {
                 if !publish.is_dup || !connection.has_copy_of(&publish) {
                     connection.push_waiting(context.now, publish);
                 } else {
-                    context.common.status.repeats += 1;
+                    context.state.status.repeats += 1;
                 }
             }
             // The damaged storage may hold the id, so the client must release it again after the repair.
-            Some(Packet::Ack { kind: kind::PUBREL, .. }) if context.common.is_damaged => {}
+            Some(Packet::Ack { kind: kind::PUBREL, .. }) if context.state.is_damaged => {}
             Some(Packet::Ack { kind: kind::PUBREL, id, .. }) => {
                 let held = self.unreleased.release(id, context);
                 if held.is_some() {
@@ -127,7 +127,7 @@ impl Session {
         record: &Record,
         context: &mut ListenerContext<'_>,
     ) -> bool {
-        if context.common.access.is_none() {
+        if context.state.access.is_none() {
             return true;
         }
         let parts = record.parts();
@@ -136,7 +136,7 @@ impl Session {
             return true;
         }
         let mut topics = std::iter::once(parts.topic).chain(parts.response_topic());
-        let Some(topic) = topics.find(|topic| !context.common.allows(self.identity(), Action::Write, topic))
+        let Some(topic) = topics.find(|topic| !context.state.allows(self.identity(), Action::Write, topic))
         else {
             return true;
         };
@@ -150,8 +150,8 @@ impl Session {
             quoted_excerpt(topic)
         );
         context.refuse(AlarmKind::RecordForbidden, 1, &text);
-        context.common.status.forbidden += 1;
-        if let Some(faults) = context.common.client_faults.get_mut(&self.id) {
+        context.state.status.forbidden += 1;
+        if let Some(faults) = context.state.client_faults.get_mut(&self.id) {
             faults.forbidden_topic = Some(topic.to_owned());
         }
         false
@@ -189,15 +189,15 @@ impl Session {
         self.uses_qos_2 = true;
         let fingerprint = if self.declared.is_some() { Fingerprint::of(&publish) } else { None };
         if !self.unreleased.hold(&publish, fingerprint, context) {
-            context.common.status.repeats += 1;
-            context.common.status.repeats_without_dup += u64::from(!publish.is_dup);
+            context.state.status.repeats += 1;
+            context.state.status.repeats_without_dup += u64::from(!publish.is_dup);
             self.acknowledge(&publish, code::SUCCESS, context);
             return Ok(Step::Again);
         }
         // A resumed session may bring more than it is allowed, and would return with the same for ever.
         let knows_maximum =
             self.connection.as_ref().is_some_and(|it| it.writer.version == Version::V5 && !it.is_resumed);
-        if knows_maximum && self.unreleased.count() > usize::from(context.common.config.receive_maximum) {
+        if knows_maximum && self.unreleased.count() > usize::from(context.state.config.receive_maximum) {
             self.unreleased.release(publish.id, context);
             return refuse(
                 code::RECEIVE_MAXIMUM_EXCEEDED,

@@ -42,12 +42,12 @@ impl Session {
         self.queue.push(delivery, is_in_memory.then_some(awaited), context);
         // Dropping some more makes the next drop, and its event, rare.
         let bytes_max =
-            self.declared.as_ref().map_or(context.common.config.queue_bytes_max, |it| it.queue_bytes_max);
+            self.declared.as_ref().map_or(context.state.config.queue_bytes_max, |it| it.queue_bytes_max);
         if self.queue.stored_bytes() > bytes_max {
             let dropped = self.queue.drop_from_storage(bytes_max - bytes_max / 16, context);
             self.note_dropped(dropped, "exceeds `queueBytesMax`", context);
         }
-        let bytes_max = context.common.config.queue_memory_bytes_max();
+        let bytes_max = context.state.config.queue_memory_bytes_max();
         if self.queue.entry_bytes() > bytes_max {
             let dropped = self.queue.drop_from_memory(bytes_max / 16 * 15);
             self.note_dropped(dropped, &format!("exceeds {} MiB of memory", bytes_max >> 20), context);
@@ -62,7 +62,7 @@ impl Session {
     ) {
         if dropped > 0 {
             self.dropped += dropped;
-            context.common.status.dropped += dropped;
+            context.state.status.dropped += dropped;
             let text = format!("the queue of {} {why}, so its oldest records are dropped", self.name());
             context.event(AlarmKind::ClientQueueFull, &text);
         }
@@ -100,10 +100,10 @@ impl Session {
     fn send(&mut self, context: &mut ListenerContext<'_>) {
         let Some(connection) = self.connection.as_deref_mut().filter(|it| it.is_open()) else { return };
         let skipped = self.queue.give_up_skipped(&mut connection.writer, context);
-        context.common.status.discarded += self.queue.send(&mut connection.writer, context);
+        context.state.status.discarded += self.queue.send(&mut connection.writer, context);
         if skipped > 0 {
             self.dropped += skipped;
-            context.common.status.dropped += skipped;
+            context.state.status.dropped += skipped;
             let text =
                 format!("{} has acknowledged later records but not this one, which is given up", self.name());
             context.event(AlarmKind::RecordUnacknowledged, &text);
