@@ -31,12 +31,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Starts all programs, probes their targets and renames, and stops them again. No function runs.
 pub(crate) fn try_programs(application: &Application) -> Result<(), ProgramsError> {
     with_programs(application, role_of(application), &Arc::default(), |executor, programs| {
-        let trial = async {
+        let check = async {
             programs.all_serve().await?;
             probe_targets(application, programs).await?;
             probe_renames(application, programs).await
         };
-        smol::block_on(executor.run(timeout(PATIENCE, trial))).unwrap_or_else(|| Err(hanging(programs)))
+        smol::block_on(executor.run(timeout(PATIENCE, check))).unwrap_or_else(|| Err(hanging(programs)))
     })
 }
 

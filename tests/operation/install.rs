@@ -11,7 +11,7 @@ use crate::support::scratch;
 
 const INSTALL: &str = "venv/bin/fogfun install 'mein Büro' --root root";
 /// The command that systemd would run before the first start, with the drop-in's `PATH`.
-const TRIAL: &str = r#"
+const START_CHECK: &str = r#"
     setting() { sed -n "s/^$1=//p" root/opt/fogfun/*/trial.conf | sed "s|/opt/|$PWD/root/opt/|g"; }
     env -i "$(setting Environment)" FOGFUN_BOARD=generic sh -c "$(setting ExecStartPre)""#;
 
@@ -30,7 +30,7 @@ fn an_installed_application_needs_nothing_of_its_folder() {
     assert!(!run(INSTALL).unwrap().contains("pip install"));
     run("cmp 'mein Büro/module.yaml' root/opt/fogfun/1/app/module.yaml && rm -r 'mein Büro' shared venv")
         .unwrap();
-    assert!(run(TRIAL).unwrap().contains("is serving"));
+    assert!(run(START_CHECK).unwrap().contains("is serving"));
     let start =
         "run /opt/fogfun/1/app/module.yaml --data /var/lib/fogfun --board ${FOGFUN_BOARD} $FOGFUN_OPTIONS\n";
     assert!(run("cat root/etc/systemd/system/*.d/installed.conf").unwrap().contains(start));
@@ -54,7 +54,7 @@ fn an_update_replaces_the_version_only_once_it_is_prepared() {
         !run("root/usr/local/bin/fogfun install 'mein Büro' --root root").unwrap().contains("pip install")
     );
     assert_eq!(run(versions).unwrap(), "2/app\n2\nlock\n");
-    let refusal = run(TRIAL).unwrap_err();
+    let refusal = run(START_CHECK).unwrap_err();
     assert!(refusal.contains("does not start") && refusal.contains("No module named 'missing'"), "{refusal}");
 }
 

@@ -32,9 +32,10 @@ use crate::cli::data::is_step_of_deploy;
 use crate::cli::print;
 
 pub(super) const VERSIONS_PATH: &str = "opt/fogfun";
-/// systemd applies drop-ins in the order of their names: the trial's comes later, `systemctl edit`'s last.
+/// systemd applies drop-ins in the order of their names: first this one, then [`FIRST_START_PATH`], and
+/// last that of `systemctl edit`.
 pub(super) const DROP_IN_PATH: &str = "etc/systemd/system/fogfun.service.d/installed.conf";
-const TRIAL_PATH: &str = "run/systemd/system/fogfun.service.d/installed.trial.conf";
+const FIRST_START_PATH: &str = "run/systemd/system/fogfun.service.d/installed.trial.conf";
 /// The `PATH` that systemd gives a service. A Python or Node.js of the user's own would be out of its sight.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Names an environment with StateFun's SDK and protobuf, which `deploy` brings for a board without a
@@ -185,11 +186,11 @@ impl Version<'_> {
              [Service]\nExecCondition=\nExecStart=\nExecStart={program} run /{name}/app/module.yaml --{options}\n\
              Environment=PATH=/{name}/venv/bin:{SERVICE_PATH}\n{for_node}{variables}"
         );
-        let trial = format!(
+        let first_start = format!(
             "{service}Restart=no\n\
              ExecStartPre={program} check --start /{name}/app/module.yaml --board ${{FOGFUN_BOARD}}\n"
         );
-        fs::write(self.path.join("trial.conf"), trial)?;
+        fs::write(self.path.join("trial.conf"), first_start)?;
         fs::write(self.path.join("service.conf"), service)
     }
 
@@ -214,7 +215,10 @@ impl Version<'_> {
         let log = self.path.join("switch.log");
         let output = File::create(&log)?;
         let mut command = self.script(SWITCH)?;
-        command.arg(&self.path).arg(self.root.path.join(DROP_IN_PATH)).arg(self.root.path.join(TRIAL_PATH));
+        command
+            .arg(&self.path)
+            .arg(self.root.path.join(DROP_IN_PATH))
+            .arg(self.root.path.join(FIRST_START_PATH));
         command.process_group(0).stdout(output.try_clone()?).stderr(output);
         if command.status()?.success() { Ok(None) } else { fs::read(log).map(Some) }
     }
@@ -250,21 +254,26 @@ mod tests {
         }
     "#;
 
-    /// Switches from the version `old` to one with `trial`. Returns the restarts and the committed drop-in.
-    fn switch(state: &str, trial: &str) -> (String, String) {
+    /// Switches from the version `old` to one with the drop-in `first_start`. Returns the restarts and the
+    /// committed drop-in.
+    fn switch(state: &str, first_start: &str) -> (String, String) {
         let root = tempfile::tempdir().unwrap();
         let at = |name: &str| root.path().join(name);
-        let files =
-            [(DROP_IN_PATH, "old"), ("2/service.conf", "new"), ("2/trial.conf", trial), ("state", state)];
+        let files = [
+            (DROP_IN_PATH, "old"),
+            ("2/service.conf", "new"),
+            ("2/trial.conf", first_start),
+            ("state", state),
+        ];
         for (name, text) in files {
             fs::create_dir_all(at(name).parent().unwrap()).unwrap();
             fs::write(at(name), format!("{text}\n")).unwrap();
         }
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("{SYSTEMD}{SWITCH}"), "fogfun", "./2", DROP_IN_PATH, TRIAL_PATH]);
+        command.args(["-c", &format!("{SYSTEMD}{SWITCH}"), "fogfun", "./2", DROP_IN_PATH, FIRST_START_PATH]);
         let is_done = command.current_dir(root.path()).output().unwrap().status.success();
         let read = |name| fs::read_to_string(at(name)).unwrap_or_default().trim().to_owned();
-        assert!(!at(TRIAL_PATH).exists() && is_done == (read(DROP_IN_PATH) == "new"));
+        assert!(!at(FIRST_START_PATH).exists() && is_done == (read(DROP_IN_PATH) == "new"));
         (read("calls"), read(DROP_IN_PATH))
     }
 

@@ -1,16 +1,18 @@
 #!/bin/sh
-# Switches the service to a prepared version, or leaves it as it was: switch.sh VERSION DROP_IN TRIAL
+# Switches the service to a prepared version, or leaves it as it was: switch.sh VERSION DROP_IN FIRST_START
 #
-# TRIAL is a drop-in below /run, so a power cut returns to the old version. Renaming DROP_IN is the commit.
-version=$1 drop_in=$2 trial=$3
+# FIRST_START is a drop-in below /run, so a power cut returns to the old version. Renaming DROP_IN is the
+# commit.
+version=$1 drop_in=$2 first_start=$3
 
-end_trial() {
-    rm -f "$trial"
+end_first_start() {
+    rm -f "$first_start"
     systemctl daemon-reload
 }
 
-# A drop-in adds to the files with variables. So the trial names them anew, without that of the old version.
-trial_settings() {
+# A drop-in adds to the files with variables. So the first start names them anew, without that of the old
+# version.
+first_start_settings() {
     if grep -qs ^EnvironmentFile= "$drop_in"; then
         printf '[Service]\nEnvironmentFile=\n'
         systemctl cat fogfun | grep ^EnvironmentFile= | grep -v '=/opt/fogfun/[0-9]'
@@ -19,8 +21,8 @@ trial_settings() {
 }
 
 starts() {
-    settings=$(trial_settings) && mkdir -p "${trial%/*}" "${drop_in%/*}" || return
-    printf '%s\n' "$settings" >"$trial" && systemctl daemon-reload || return
+    settings=$(first_start_settings) && mkdir -p "${first_start%/*}" "${drop_in%/*}" || return
+    printf '%s\n' "$settings" >"$first_start" && systemctl daemon-reload || return
     if ! systemctl show --property=ExecStart fogfun | grep -qF "/${version##*/}/app/module.yaml"; then
         # shellcheck disable=SC2016 # The backquotes are text.
         echo 'Another drop-in sets ExecStart. Remove it there: `systemctl cat fogfun` shows the file.'
@@ -48,10 +50,10 @@ commit() {
 before=$(systemctl is-active fogfun) is_stopped=false
 if starts && commit; then
     sync
-    end_trial
+    end_first_start
     exit 0
 fi
-end_trial
+end_first_start
 if "$is_stopped"; then
     case $before in
         inactive | failed) systemctl stop fogfun ;;

@@ -460,7 +460,7 @@ impl Simulation {
             (BoardEvent::ReadPart { to, from_key }, _) => self.read_part(board, to, from_key),
             (BoardEvent::Unanswered { asked }, _) => self.ask_again(board, asked),
             (BoardEvent::Confirmed { question }, _) => self.release_confirmed(board, question),
-            (BoardEvent::Tried { asked_ms }, _) => self.note_trial(board, asked_ms),
+            (BoardEvent::Tried { asked_ms }, _) => self.note_broker_probe(board, asked_ms),
             (BoardEvent::Probed { with_brokers }, _) => self.note_obstacles(board, with_brokers),
             (BoardEvent::Synchronised, _) => self.prove_clock(board),
             (BoardEvent::Thaw, _) => self.thaw(board),

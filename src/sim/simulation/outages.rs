@@ -96,7 +96,7 @@ impl Simulation {
     }
 
     /// Reports the result of the probe of the broker that the leader has asked for.
-    pub(super) fn note_trial(&mut self, index: BoardIndex, asked_ms: u64) {
+    pub(super) fn note_broker_probe(&mut self, index: BoardIndex, asked_ms: u64) {
         self.handle_member(index, MemberInput::Probed { asked_ms, sessions: self.sessions_reached(index) });
     }
 
