@@ -151,7 +151,7 @@ fn gap(rack: &mut Rack, failure: &str) -> String {
     match failure {
         "killed" => rack.boards[standby].start(),
         "frozen" => rack.boards[standby].thaw(),
-        _ => rack.network.all_ways(standby + 1, Network::mend),
+        _ => rack.network.all_ways(standby + 1, Network::heal),
     }
     wait_for_equal_copies(&rack.boards);
     std::thread::sleep(Duration::from_millis(1_200));

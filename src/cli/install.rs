@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn only_errors_that_no_variable_can_mend_are_certain() {
+    fn only_errors_that_no_variable_can_fix_are_certain() {
         let errors = |address: &str, key: &str| {
             let text = format!(
                 "kind: fogfun.mqtt.v1/broker\nspec:\n  address: {address}\n---\n\

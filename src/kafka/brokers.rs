@@ -279,14 +279,14 @@ impl Brokers {
     /// Takes the error code of an answer from the coordinator, which is looked for again after an error.
     pub(super) fn note_group(&mut self, now: Instant, error: i16) {
         if error == 0 {
-            return self.mend(&TopicPartition::default());
+            return self.clear_problem(&TopicPartition::default());
         }
         self.coordinator = None;
         self.pause_group(now, error);
     }
 
-    /// Shows a problem in `status` until [`mend`](Self::mend), and logs it once. One that only waits is
-    /// logged only if it lasts: a new topic or a moving leader is no news.
+    /// Shows a problem in `status` until [`clear_problem`](Self::clear_problem), and logs it once. One that
+    /// only waits is logged only if it lasts: a new topic or a moving leader is no news.
     pub(super) fn report(&mut self, now: Instant, of: &TopicPartition, kind: AlarmKind, text: String) {
         let since_ms = now.as_millis();
         let new = || (ConnectorProblem { since_ms, ..ConnectorProblem::default() }, false);
@@ -300,7 +300,7 @@ impl Brokers {
         problem.text = text;
     }
 
-    pub(super) fn mend(&mut self, of: &TopicPartition) {
+    pub(super) fn clear_problem(&mut self, of: &TopicPartition) {
         self.problems.remove(of);
     }
 
@@ -467,7 +467,7 @@ impl Brokers {
             }
             (_, Some(Response::Metadata { brokers, topics })) => self.on_metadata(now, brokers, topics),
             (_, Some(Response::ProducerId(id, epoch))) if error == 0 => {
-                self.mend(&TopicPartition::default());
+                self.clear_problem(&TopicPartition::default());
                 self.answers.push_back(Answer::ProducerId(id, epoch));
             }
             (_, Some(Response::Coordinator(id)))
@@ -519,7 +519,7 @@ impl Brokers {
             *known = metadata;
             let text = match (known.error, leaderless) {
                 (0, None) => {
-                    self.mend(&of);
+                    self.clear_problem(&of);
                     continue;
                 }
                 (0, Some(partition)) => format!("partition {partition} of `{}` has no leader", of.topic),

@@ -241,7 +241,7 @@ impl Consumer {
                 .insert(first, Partition { topic_id, missed, is_dirty: true, ..Partition::at(EARLIEST) });
             replaced.push(topic.clone());
         }
-        self.removed.iter().for_each(|of| self.brokers.mend(of));
+        self.removed.iter().for_each(|of| self.brokers.clear_problem(of));
         replaced
     }
 
@@ -328,7 +328,7 @@ impl Consumer {
                     );
                     self.brokers.report(now, &part.of, AlarmKind::KafkaTransaction, text);
                 } else if part.records.is_empty() {
-                    self.brokers.mend(&part.of);
+                    self.brokers.clear_problem(&part.of);
                 } else if self.intake != Intake::Closed
                     && self.stop_deadline.is_none()
                     && let Some(index) = self.config.topics.iter().rposition(|it| it.name == part.of.topic)
@@ -478,7 +478,7 @@ impl Consumer {
             partition.is_dirty |= before != partition.next;
             match end {
                 None => self.queue.push_front((of, fetched, index)),
-                Some(Ok(_)) => self.brokers.mend(&of),
+                Some(Ok(_)) => self.brokers.clear_problem(&of),
                 Some(Err(error)) => self.on_unreadable_batch(&of, &error, fetched.batch_end, worker),
             }
         }

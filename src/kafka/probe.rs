@@ -81,7 +81,7 @@ impl Probe {
     pub fn finish(mut self) -> Result<Usable, Unusable> {
         // A new cluster refuses the first request for a producer id or a coordinator.
         if is_retriable(self.brokers.refusal) {
-            self.brokers.mend(&TopicPartition::default());
+            self.brokers.clear_problem(&TopicPartition::default());
         }
         let brokers = self.brokers.channels.range(0..).map(|(_, channel)| channel.failure.as_ref());
         let failure = self.failure().or_else(|| brokers.clone().flatten().next());

@@ -230,7 +230,7 @@ impl Producer {
             lane.dissolve();
             // The batch's stamp must not be used for other records.
             self.producer = None;
-            self.brokers.mend(of);
+            self.brokers.clear_problem(of);
             shrunk.insert(of.topic.clone());
         }
         for topic in shrunk {
@@ -327,7 +327,7 @@ impl Producer {
         }
         delivered.iter().for_each(|record| self.finish(record));
         if self.lanes.get(of).is_some_and(|lane| lane.is_empty() || !delivered.is_empty()) {
-            self.brokers.mend(of);
+            self.brokers.clear_problem(of);
         }
     }
 
@@ -502,7 +502,7 @@ impl Connector for Producer {
             // A batch in flight stays, because its answer would be taken for that of the next one.
             if !lane.is_asked {
                 lane.dissolve();
-                self.brokers.mend(of);
+                self.brokers.clear_problem(of);
             }
             dropped.extend(std::mem::take(&mut lane.queue));
         }

@@ -61,19 +61,19 @@ fn every_record_counts_once(compute: &str) {
         std::thread::sleep(Duration::from_millis(10));
         let now = Instant::now();
         if end <= now {
-            world.mend_all();
+            world.heal_all();
             let is_late = now >= end + Duration::from_secs(60 + seconds);
             assert!(!is_late, "{} of {total} records came\n{}", subscriber.count(), world.told());
             continue;
         }
-        world.mend(now);
+        world.heal(now);
         if trouble_at <= now {
             world.fault();
             trouble_at = now + Duration::from_millis(world.seeded.within(0, 3_000));
         }
     }
     // A publisher that was never held up finishes just before `end`.
-    world.mend_all();
+    world.heal_all();
     publishing.join().unwrap();
     let records = subscriber.wait_for(total, Duration::from_secs(60), Duration::from_secs(2));
     support::say(&world.summary());
@@ -194,12 +194,12 @@ impl World {
         }
     }
 
-    fn mend_all(&mut self) {
-        self.mend(Instant::now() + Duration::from_secs(3_600));
+    fn heal_all(&mut self) {
+        self.heal(Instant::now() + Duration::from_secs(3_600));
     }
 
     /// Ends the faults that have expired by `now`.
-    fn mend(&mut self, now: Instant) {
+    fn heal(&mut self, now: Instant) {
         let (over, rest) = std::mem::take(&mut self.faults).into_iter().partition(|(until, _)| *until <= now);
         self.faults = rest;
         for (_, fault) in over {
@@ -214,7 +214,7 @@ impl World {
                     };
                     ways.iter()
                         .filter(|way| !is_cut(way))
-                        .for_each(|(from, to)| self.rack.network.mend(*from, *to));
+                        .for_each(|(from, to)| self.rack.network.heal(*from, *to));
                 }
             }
             self.tell(&format!("{fault:?} is over"));

@@ -43,8 +43,8 @@ fn a_leader_without_a_broker_hands_over() {
     support::say(&format!("nothing came out for about {:?}", begin.elapsed()));
 
     // The restored route must not cause another handoff.
-    rack.network.mend(old + 1, HERE);
-    rack.network.mend(HERE, old + 1);
+    rack.network.heal(old + 1, HERE);
+    rack.network.heal(HERE, old + 1);
     publishing.join().unwrap();
     let records = subscriber.wait_for(total, Duration::from_secs(60), Duration::from_secs(2));
     let verdict = books::check(&records, &expected);

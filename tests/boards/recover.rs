@@ -51,7 +51,7 @@ fn boards_that_served_all_the_while_go_on_and_a_recovered_one_joins_them() {
     rack.boards[alone].stop();
     rack.boards[alone].start();
     let publishing = publish(Pace::new(rack.broker.port, MESSAGES_PER_SECOND), rest);
-    to_broker.iter().chain(&cables).for_each(|(from, to)| rack.network.mend(*from, *to));
+    to_broker.iter().chain(&cables).for_each(|(from, to)| rack.network.heal(*from, *to));
     publishing.join().unwrap();
     let records = subscriber.wait_for(900, Duration::from_secs(20), Duration::from_millis(500));
     let verdict = books::check(&records, &expected);

@@ -135,7 +135,7 @@ fn the_variables_of_an_earlier_deploy_move_into_the_version() {
 }
 
 #[test]
-fn back_leads_past_a_failed_mend_to_the_version_that_has_worked() {
+fn back_leads_past_a_failed_fix_to_the_version_that_has_worked() {
     on_board(
         r#"deploy 0 attic
         (set +x; while sleep 0.2; do call note || true; done) >/dev/null 2>&1 &
@@ -164,7 +164,7 @@ fn back_leads_past_a_version_that_has_failed_only_after_its_watch() {
         deploy 0
         (set +x; while sleep 0.2; do call note || true; done) >/dev/null 2>&1 &
         until "$FOGFUN" dlq list --on attic | grep lenn; do sleep 1; done
-        echo '# A mend that misses.' >>app.py
+        echo '# A fix that misses.' >>app.py
         deploy 4
         said 'The running version has not worked' && said 'its calls fail' || exit 1
         deploy 0 --back

@@ -16,7 +16,7 @@ functions = statefun.StatefulFunctions()
 @functions.bind("home/f")
 def f(context, message):
     record = fogfun.record(message)
-    assert record.payload != "fails" or os.environ.get("MENDED")
+    assert record.payload != "fails" or os.environ.get("FIXED")
     time_ms = round(record.time.timestamp() * 1000)
     fogfun.send_egress(context, "home/out", f"{record.payload} {record.topic} {record.captures} @{time_ms}")
 fogfun.serve(functions)
@@ -52,7 +52,7 @@ fn a_record_keeps_its_origin_through_a_restart_and_the_dead_letters() {
 
     stage.node.set_module(&module.replace("format: number", "format: text"));
     stage.node.write_file("functions.py", FUNCTIONS);
-    stage.start(&[("MENDED", "1")]);
+    stage.start(&[("FIXED", "1")]);
     for filter in ["home/f", "fogfun/session"] {
         assert_eq!(stage.says(&["dlq", "retry", "--type", filter, "--yes"]), "sent again: 1");
     }

@@ -46,7 +46,7 @@ impl Network {
         }
         let network = Self(());
         let all = || 0..=3;
-        all().for_each(|from| all().filter(|to| *to != from).for_each(|to| network.mend(from, to)));
+        all().for_each(|from| all().filter(|to| *to != from).for_each(|to| network.heal(from, to)));
         Some(network)
     }
 
@@ -55,7 +55,7 @@ impl Network {
         self.send_to_card(from, to, "02:00:00:00:00:ff");
     }
 
-    pub fn mend(&self, from: usize, to: usize) {
+    pub fn heal(&self, from: usize, to: usize) {
         self.send_to_card(from, to, &card(to));
     }
 

@@ -28,15 +28,15 @@ pub(crate) fn check(payload: &[u8], no_numbers: NoNumbers) -> Result<Option<Byte
     if no_numbers == NoNumbers::Refused {
         return Err(error);
     }
-    Ok(Some(mended(json).filter(|mended| read(mended).is_ok()).ok_or(error)?.into()))
+    Ok(Some(with_nulls(json).filter(|fixed| read(fixed).is_ok()).ok_or(error)?.into()))
 }
 
 /// Replaces `nan` and `inf` outside strings by `null`. Returns `None` if there is nothing to replace.
-fn mended(json: &[u8]) -> Option<Vec<u8>> {
+fn with_nulls(json: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(json.len());
     let mut rest = json;
     let mut is_string = false;
-    let mut is_mended = false;
+    let mut is_replaced = false;
     while let Some((&byte, behind)) = rest.split_first() {
         let is_word = byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'+';
         let length = match byte {
@@ -47,11 +47,11 @@ fn mended(json: &[u8]) -> Option<Vec<u8>> {
         is_string ^= byte == b'"';
         let (word, next) = rest.split_at_checked(length).unwrap_or((rest, &behind[behind.len()..]));
         let is_none = !is_string && NO_NUMBERS.iter().any(|none| word.eq_ignore_ascii_case(none));
-        is_mended |= is_none;
+        is_replaced |= is_none;
         out.extend_from_slice(if is_none { b"null" } else { word });
         rest = next;
     }
-    is_mended.then_some(out)
+    is_replaced.then_some(out)
 }
 
 const NO_NUMBERS: [&[u8]; 8] =
@@ -63,12 +63,12 @@ mod tests {
 
     #[test]
     fn a_value_that_a_sensor_does_not_have_costs_no_other() {
-        let mend = |text: &str| mended(text.as_bytes()).map(|json| String::from_utf8(json).unwrap());
+        let fix = |text: &str| with_nulls(text.as_bytes()).map(|json| String::from_utf8(json).unwrap());
         let json = r#"{"Temperature":nan,"a\"nan":[-inf, NaN],"Humidity":-4.5e+1,"text":"nan \\"}"#;
         let expected = r#"{"Temperature":null,"a\"nan":[null, null],"Humidity":-4.5e+1,"text":"nan \\"}"#;
-        assert_eq!(mend(json).as_deref(), Some(expected));
-        assert_eq!(mend(r#"{"a":"nan","nano":1}"#), None);
-        assert_eq!(mend("{nano:1"), None);
-        assert_eq!(mend("\"\\"), None);
+        assert_eq!(fix(json).as_deref(), Some(expected));
+        assert_eq!(fix(r#"{"a":"nan","nano":1}"#), None);
+        assert_eq!(fix("{nano:1"), None);
+        assert_eq!(fix("\"\\"), None);
     }
 }

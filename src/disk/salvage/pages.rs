@@ -125,8 +125,8 @@ impl Pages {
         if leaf.is_whole {
             return leaf;
         }
-        if failed.len() <= MENDED_MAX {
-            failed.retain(|&at| !self.mend(page, at));
+        if failed.len() <= BIT_REPAIRS_MAX {
+            failed.retain(|&at| !self.repair_bit(page, at));
         }
         // The free space before the first node may hold remains of deleted entries.
         let first_node = if is_complete { page.page().first_node() } else { None };
@@ -154,8 +154,8 @@ impl Pages {
 
     /// Flips each bit of the node in turn, and keeps the flip with which the entry passes its checksum. The
     /// sum of the key group confirms the result later.
-    fn mend(&self, page: &mut Block, at: usize) -> bool {
-        for place in at..page.bytes.len().min(at + MENDED_BYTES_MAX) {
+    fn repair_bit(&self, page: &mut Block, at: usize) -> bool {
+        for place in at..page.bytes.len().min(at + BIT_REPAIR_BYTES_MAX) {
             for bit in 0..8 {
                 page.bytes[place] ^= 1 << bit;
                 // An attempt with a value in overflow pages would cost a read of the disk.
@@ -222,6 +222,6 @@ const PAGE_SIZES: [usize; 4] = [4096, 8192, 16384, 32768];
 /// A node that claims more bytes is damaged. The free list of a base of 32 GiB still fits.
 const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A page with more failed entries has worse damage than flipped bits.
-const MENDED_MAX: usize = 2;
+const BIT_REPAIRS_MAX: usize = 2;
 /// A flipped bit is sought this far into a node: the largest node of a page of 4 KiB. Costs 16,384 checksums.
-const MENDED_BYTES_MAX: usize = 2048;
+const BIT_REPAIR_BYTES_MAX: usize = 2048;

@@ -214,7 +214,7 @@ fn a_zeroed_first_sector_costs_few_entries() {
 fn a_flipped_bit_costs_at_most_one_large_value() {
     let history = History::of(3, true);
     let mut random = fastrand::Rng::with_seed(2);
-    let mut mended = 0;
+    let mut lossless = 0;
     for page in pages_of(&history.file()) {
         for range in [page.start..page.start + 20, page.start..page.start + 160, page.end - 100..page.end] {
             let mut file = history.file();
@@ -222,10 +222,10 @@ fn a_flipped_bit_costs_at_most_one_large_value() {
             file[at] ^= 1 << random.u8(..8);
             let Some(repaired) = history.repair(&file) else { continue };
             assert!(repaired.wrong <= 1, "{at}: {repaired:?}");
-            mended += usize::from(repaired.doubtful.is_empty());
+            lossless += usize::from(repaired.doubtful.is_empty());
         }
     }
-    assert!(mended > 5, "{mended}");
+    assert!(lossless > 5, "{lossless}");
 }
 
 #[test]

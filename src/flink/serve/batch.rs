@@ -113,8 +113,8 @@ impl<'a> Batch<'a> {
         let topic =
             topic.ok_or_else(|| format!("module.yaml does not send the topic `{name}` to this function"))?;
         let payload = record.value.value.as_ref().map(|value| value.to_bytes()).unwrap_or_default();
-        let argument = topic.format.check(&payload, topic.value_type.as_deref()).and_then(|mended| {
-            topic.format.decode(mended.as_ref().unwrap_or(&payload), topic.value_type.clone())
+        let argument = topic.format.check(&payload, topic.value_type.as_deref()).and_then(|fixed| {
+            topic.format.decode(fixed.as_ref().unwrap_or(&payload), topic.value_type.clone())
         });
         let mut headers = Headers::new();
         headers.push("topic", name.as_bytes());

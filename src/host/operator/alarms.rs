@@ -84,7 +84,7 @@ impl Alarms {
         true
     }
 
-    /// A program serves again, so a summary of its exits would warn of a mended mistake. If an outage goes
+    /// A program serves again, so a summary of its exits would warn of a fixed mistake. If an outage goes
     /// on, its next repeat brings the summary back.
     pub(crate) fn on_serving(&mut self) {
         self.forget_repeats(&[AlarmKind::ProgramEnded, AlarmKind::EndpointDown]);
@@ -95,7 +95,7 @@ impl Alarms {
         self.logged.iter_mut().filter(of_outage).for_each(|logged| logged.repeats = 0);
     }
 
-    /// The programs have new code. A mended mistake gets no summary, and one that remains is logged at once.
+    /// The programs have new code. A fixed mistake gets no summary, and one that remains is logged at once.
     pub(crate) fn on_reload(&mut self) {
         self.logged.retain(|logged| !OF_FAILED_FUNCTION.contains(&logged.kind));
     }
@@ -201,15 +201,15 @@ mod tests {
     }
 
     #[test]
-    fn a_mended_function_gets_no_summary_of_its_failures() {
+    fn a_fixed_function_gets_no_summary_of_its_failures() {
         let answers_again =
             |alarms: &mut Alarms| assert!(alarms.count_event(at(2), AlarmKind::EndpointUp, &plain("a/oven")));
-        for mend in [Alarms::on_reload as fn(&mut Alarms), answers_again] {
+        for fix in [Alarms::on_reload as fn(&mut Alarms), answers_again] {
             let mut alarms = Alarms::default();
             for kind in [FAILED, AlarmKind::EndpointFailing, AlarmKind::Disconnected].repeat(2) {
                 alarms.count_event(at(1), kind, &plain("why"));
             }
-            mend(&mut alarms);
+            fix(&mut alarms);
             assert_eq!(alarms.handle_timeout(at(61)), ["1 more in the last 60 s: disconnected: why"]);
         }
     }

@@ -137,8 +137,8 @@ impl Record {
     /// Reads the body as a point. A NaN becomes `null`, also in the value, which earlier versions must read.
     fn parse_point(&mut self) -> Result<Point, String> {
         Point::parse(&self.body).or_else(|error| {
-            let Ok(Some(mended)) = Format::Json.check(&self.body.to_bytes(), None) else { return Err(error) };
-            self.value = TypedValue::new(JSON_TYPENAME, mended);
+            let Ok(Some(fixed)) = Format::Json.check(&self.body.to_bytes(), None) else { return Err(error) };
+            self.value = TypedValue::new(JSON_TYPENAME, fixed);
             Point::parse(self.value.bytes())
         })
     }

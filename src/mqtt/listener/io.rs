@@ -35,7 +35,7 @@ pub enum Input {
         text: String,
     },
     /// The trouble of this kind is over.
-    Mended {
+    TroubleEnded {
         kind: AlarmKind,
     },
     /// The node's metrics that have changed, as topics and payloads. An empty payload clears a topic.

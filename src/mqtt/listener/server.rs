@@ -83,7 +83,9 @@ impl Server {
             Input::Revoked(users) => self.revoke(&users, context),
             Input::LossAccepted => hub::operator::accept_losses(&mut self.sessions, context),
             Input::Trouble { kind, text } => context.event(kind, &text),
-            Input::Mended { kind } => context.state.status.troubles.retain(|trouble| trouble.kind != kind),
+            Input::TroubleEnded { kind } => {
+                context.state.status.troubles.retain(|trouble| trouble.kind != kind)
+            }
             Input::Metrics(metrics) => {
                 for (topic, payload) in metrics {
                     self.dispatcher.relay_metric(&topic, &payload, &mut self.sessions, context);

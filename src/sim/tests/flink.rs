@@ -116,7 +116,7 @@ fn counter(context: &mut Context<'_>, message: &TypedValue) -> Result<(), Functi
         "grow" => BALLAST.append(context, "x".repeat(usize::try_from(number).unwrap())),
         "reply" => context.reply(number),
         "fail" if now_ms < number => COUNT.set(context, -1).and(Err("it is too early".into())),
-        "fail" => context.egress(&OUT, "mended".to_owned()),
+        "fail" => context.egress(&OUT, "fixed".to_owned()),
         _ => panic!("there is no such command"),
     }
 }

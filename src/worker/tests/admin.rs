@@ -12,21 +12,21 @@ use super::bench::*;
 
 const WORD: PersistedValue<String> = PersistedValue::new("word");
 
-/// `bad…` fails until `mended` is set. Any other text is stored as the address's word.
-fn bench(ear: &Ear, mended: &Ear) -> Bench {
-    bench_of(1, ear, mended)
+/// `bad…` fails until `fixed` is set. Any other text is stored as the address's word.
+fn bench(ear: &Ear, fixed: &Ear) -> Bench {
+    bench_of(1, ear, fixed)
 }
 
-fn bench_of(workers: usize, ear: &Ear, mended: &Ear) -> Bench {
+fn bench_of(workers: usize, ear: &Ear, fixed: &Ear) -> Bench {
     let ear = ear.clone();
-    let mended = mended.clone();
+    let fixed = fixed.clone();
     let mut limits = limits();
     limits.attempts_max = 1;
     Bench::new(
         workers,
         limits,
         module(move |context, text| {
-            if text.starts_with("bad") && !mended.is_told() {
+            if text.starts_with("bad") && !fixed.is_told() {
                 return Err(FunctionError::new("as asked"));
             }
             if text == "forget" {
@@ -76,8 +76,8 @@ fn retry(key: &str) -> AdminRequest {
 #[test]
 fn what_is_not_committed_is_answered_when_it_is() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench(&ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench(&ear, &fixed);
     bench.send(&address("test/a", "x"), "hello");
     bench.settle();
     assert_eq!(get(&mut bench, "x"), None);
@@ -117,8 +117,8 @@ fn a_test_message_is_confirmed_when_it_is_committed() {
 #[test]
 fn a_state_set_by_the_operator_goes_through_an_epoch_and_survives() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench(&ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench(&ear, &fixed);
     bench.send(&address("test/a", "x"), "first");
     bench.settle();
     bench.commit();
@@ -154,8 +154,8 @@ fn a_state_set_by_the_operator_goes_through_an_epoch_and_survives() {
 #[test]
 fn a_list_in_pages_shows_every_state_once() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench(&ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench(&ear, &fixed);
     for number in 0..30 {
         bench.send(&address("test/a", &format!("id{number}")), "word");
     }
@@ -184,8 +184,8 @@ fn a_list_in_pages_shows_every_state_once() {
 fn dead_letters_are_sent_again_in_the_order_in_which_they_failed() {
     for (folds, restarts) in [(false, false), (true, false), (true, true)] {
         let ear = Ear::default();
-        let mended = Ear::default();
-        let mut bench = bench(&ear, &mended);
+        let fixed = Ear::default();
+        let mut bench = bench(&ear, &fixed);
         for text in ["bad 1", "good", "bad 2", "bad 3"] {
             bench.send(&address("test/a", "x"), text);
         }
@@ -199,7 +199,7 @@ fn dead_letters_are_sent_again_in_the_order_in_which_they_failed() {
         }
         assert_eq!(ear.take(), ["x good"]);
         assert_eq!(dead(&mut bench).len(), 3);
-        mended.tell();
+        fixed.tell();
         assert!(bench.ask("x", retry("test/a/x")).is_none());
         bench.settle();
         bench.commit();
@@ -214,8 +214,8 @@ fn dead_letters_are_sent_again_in_the_order_in_which_they_failed() {
 #[test]
 fn a_dead_letter_is_shown_and_dropped_by_its_key() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench(&ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench(&ear, &fixed);
     for text in ["bad 1", "bad 2"] {
         bench.send(&address("test/a", "x"), text);
     }
@@ -237,8 +237,8 @@ fn a_dead_letter_is_shown_and_dropped_by_its_key() {
 #[test]
 fn a_retry_that_fails_again_is_a_dead_letter_again() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench(&ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench(&ear, &fixed);
     bench.send(&address("test/a", "x"), "bad");
     bench.settle();
     bench.commit();
@@ -256,8 +256,8 @@ fn a_retry_that_fails_again_is_a_dead_letter_again() {
 #[test]
 fn a_dead_letter_that_a_fold_has_shared_is_its_workers_alone() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench_of(3, &ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench_of(3, &ear, &fixed);
     for text in ["bad 1", "bad 2"] {
         bench.send(&address("test/a", "x"), text);
     }
@@ -265,7 +265,7 @@ fn a_dead_letter_that_a_fold_has_shared_is_its_workers_alone() {
     bench.commit();
     // From here on every worker finds them in the base.
     bench.fold();
-    mended.tell();
+    fixed.tell();
     assert_eq!(bench.ask_all(retry("test/a/x")), AdminReply::Done { count: 2 });
     assert_eq!(ear.take(), ["x bad 1", "x bad 2"]);
     bench.send(&address("test/a", "x"), "newer");
@@ -279,8 +279,8 @@ fn a_dead_letter_that_a_fold_has_shared_is_its_workers_alone() {
 #[test]
 fn dead_letters_are_meant_by_type_id_and_reason() {
     let ear = Ear::default();
-    let mended = Ear::default();
-    let mut bench = bench_of(2, &ear, &mended);
+    let fixed = Ear::default();
+    let mut bench = bench_of(2, &ear, &fixed);
     for (function_type, id) in [("test/a", "x"), ("test/a", "y"), ("test/b", "y"), ("test/a", "x")] {
         bench.send(&address(function_type, id), "bad");
     }
@@ -303,7 +303,7 @@ fn dead_letters_are_meant_by_type_id_and_reason() {
         let counted = bench.ask_all(AdminRequest::DeadLetterCount { letters: letters.clone() });
         assert_eq!(counted, AdminReply::Done { count }, "{letters:?}");
     }
-    mended.tell();
+    fixed.tell();
     let retried = bench.ask_all(AdminRequest::DeadLetterRetry { letters: of_type });
     assert_eq!(retried, AdminReply::Done { count: 3 });
     assert_eq!(ear.take().len(), 3);

@@ -81,7 +81,7 @@ impl Linked {
         linked
     }
 
-    /// Breaks all connections of the node, and lets no new one through until [`mend`](Self::mend).
+    /// Breaks all connections of the node, and lets no new one through until [`reconnect`](Self::reconnect).
     pub(super) fn cut(&mut self) {
         self.is_cut = true;
         for socket in self.sockets.keys().copied().collect::<Vec<_>>() {
@@ -95,7 +95,7 @@ impl Linked {
     }
 
     /// Lets connections through, and waits for longer than a session does between two attempts.
-    pub(super) fn mend(&mut self) {
+    pub(super) fn reconnect(&mut self) {
         self.uncut();
         self.wait(Duration::from_secs(40));
     }

@@ -68,7 +68,7 @@ fn a_refused_backlog_drops_no_dead_letter_and_arrives_in_order_once_it_is_allowe
     let mut site = site();
     site.cut();
     send(&mut site, "refused/a", 0..1_500);
-    site.mend();
+    site.reconnect();
     assert_eq!((site.dead_letters().len(), waiting(&mut site)), (KEPT, 1_490));
     assert!(site.bench.events_of("dead-letters-dropped").is_empty());
     site.broker.set_refusal(0);
@@ -215,7 +215,7 @@ fn the_operator_can_drop_held_results() {
     site.cut();
     send(&mut site, "allowed", 0..200);
     assert_eq!(site.bench.drop_results(&OUT), 400);
-    site.mend();
+    site.reconnect();
     assert_eq!((waiting(&mut site), stored(&mut site), site.heard.len()), (0, 0, 0));
 }
 

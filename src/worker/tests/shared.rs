@@ -143,7 +143,7 @@ fn in_an_outage_each_egress_keeps_its_results_and_the_status_has_one_problem() {
     assert_eq!(waiting, [0, 300, 200]);
     assert_eq!(problems(&mut site), ["disconnected There is no connection to the broker hub:1883: cut"]);
     assert_eq!(site.bench.drop_results(&TypeName::from_static("test/other")), 200);
-    site.mend();
+    site.reconnect();
     assert_eq!((site.heard_on("out"), site.heard_on("other/a")), (numbers(0..300), Vec::new()));
 }
 
@@ -156,7 +156,7 @@ fn s1_a_full_backlog_drains_although_the_closed_intake_holds_all_that_it_may() {
     site.bench.limits.backlog_bytes_max = 40_000;
     site.restart(1);
     site.client_ids.clear();
-    site.mend();
+    site.reconnect();
     assert_eq!((site.heard_on("out"), site.heard_on("other/b")), (numbers(0..400), numbers(0..12)));
     assert_eq!(site.client_ids.len(), 2, "the second connection brings the skipped records");
 }
@@ -216,7 +216,7 @@ fn s3_results_reach_the_session_although_its_worker_grants_no_credit() {
     send(&mut site, &id_of(placement.owner_of("test/out").0, apart()), 0..300, "");
     send(&mut site, &id_of(session, apart()), 0..300, "far");
     assert!(site.bench.status(session).intake_closed.is_some());
-    site.mend();
+    site.reconnect();
     assert_eq!(site.heard_on("out"), numbers(0..300));
 }
 
@@ -228,7 +228,7 @@ fn s4_refused_results_wait_at_their_egress_and_hold_up_no_other() {
         send(&mut site, "a", 0..200, "refused");
         send(&mut site, "a", 0..200, "");
         send(&mut site, "a", 0..200, "other");
-        site.mend();
+        site.reconnect();
         assert_eq!((site.heard_on("out"), site.heard_on("other/a")), (numbers(0..200), numbers(0..200)));
         assert_eq!((site.dead_letters().len(), site.connector("test/out").outbox_entries), (10, 190));
         site.restart(workers);
@@ -275,7 +275,7 @@ fn s6_the_results_of_a_session_that_never_connected_need_no_connection_of_their_
         site.restart(workers);
         site.live();
     }
-    site.mend();
+    site.reconnect();
     assert_eq!(site.heard_on("out"), numbers(0..100));
     assert_eq!(site.client_ids, ["north-test-in"]);
     site.bench.commit();
@@ -294,7 +294,7 @@ fn s7_a_new_card_keeps_the_queue_and_loses_no_result_to_a_stale_packet_id() {
     site.bench = Bench::of(1, small(), site_of(&yaml(ONE, "")));
     site.bench.now += embassy_time::Duration::from_secs(1);
     send(&mut site, "a", 5..10, "");
-    site.mend();
+    site.reconnect();
     assert_eq!((site.heard_on("out"), site.heard_on("other/b")), (numbers(0..10), numbers(0..5)));
 }
 
@@ -306,7 +306,7 @@ fn s7_a_new_card_starts_clean_if_the_broker_frees_no_packet_id() {
     site.cut();
     site.bench = Bench::of(1, small(), site_of(&yaml(ONE, "")));
     site.ignores_pubrel = true;
-    site.mend();
+    site.reconnect();
     site.wait(4 * MINUTE);
     site.ignores_pubrel = false;
     command(&mut site, "in/a", 5..10, "");
@@ -323,7 +323,7 @@ fn s8_a_damaged_egress_does_not_keep_the_session_from_connecting() {
     site.bench.damage(|key| matches!(key, Key::Mailbox { id: "test/out", .. }));
     site.restart(1);
     command(&mut site, "in/b", 0..5, "other");
-    site.mend();
+    site.reconnect();
     assert_eq!(site.heard_on("other/b"), numbers(0..5));
 }
 

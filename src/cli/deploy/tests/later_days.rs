@@ -289,8 +289,8 @@ fn another_mistake_of_the_same_kind_in_the_same_line_is_new() {
 fn a_version_whose_function_only_fails_after_its_watch_has_not_worked() {
     let typo = Some("NameError: name 'whh' is not defined (app.py, line 9, in pulse: whh)");
     let passed = Baseline::default();
-    let of_mend = passed.review(&node(0, typo)).unwrap();
-    assert!(matches!(verdict(&of_mend, &node(0, typo)).0, Verdict::Fails(_)));
+    let of_fix = passed.review(&node(0, typo)).unwrap();
+    assert!(matches!(verdict(&of_fix, &node(0, typo)).0, Verdict::Fails(_)));
     assert_eq!([node(0, None), node(9, typo)].map(|now| passed.review(&now)), [None, None]);
     assert_eq!(passed.excusing(&node(0, typo)).review(&node(0, typo)), None, "the user has accepted that");
 }

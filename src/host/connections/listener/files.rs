@@ -32,7 +32,7 @@ pub(super) fn version_of(path: &Path) -> Result<Version, String> {
 pub(super) fn trouble(kind: AlarmKind, error: Option<String>) -> Input {
     match error {
         Some(text) => Input::Trouble { kind, text },
-        None => Input::Mended { kind },
+        None => Input::TroubleEnded { kind },
     }
 }
 

@@ -85,5 +85,5 @@ pub(crate) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
     found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
 }
 
-/// Chosen: more than `status` names, so that the mend of one topic shows the next.
+/// Chosen: more than `status` names, so that fixing one topic shows the next.
 const LOST_TOPICS_MAX: usize = 16;

@@ -551,7 +551,7 @@ fn a_message_that_fails_on_flink_is_a_dead_letter_on_the_node_and_can_be_retried
     rig.pass(30_000);
     rig.simulation.ask(&AdminRequest::DeadLetterRetry { letters: DeadLetterFilter::default() });
     rig.pass(3_000);
-    assert!(rig.letters().is_empty() && rig.results()["0"].ends_with(&["mended".to_owned()]));
+    assert!(rig.letters().is_empty() && rig.results()["0"].ends_with(&["fixed".to_owned()]));
 }
 
 #[test]

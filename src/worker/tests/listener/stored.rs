@@ -303,7 +303,7 @@ fn an_unread_users_file_is_in_the_status() {
     let mut rig = Rig::new();
     rig.input(Input::Trouble { kind: AlarmKind::UsersUnread, text: "users: line 1".to_owned() });
     assert_eq!(rig.trouble("users-unread"), "users: line 1");
-    rig.input(Input::Mended { kind: AlarmKind::UsersUnread });
+    rig.input(Input::TroubleEnded { kind: AlarmKind::UsersUnread });
     assert_eq!(rig.status().troubles, []);
 }
 
