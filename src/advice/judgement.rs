@@ -13,10 +13,10 @@ mod backlogs;
 mod boards;
 mod brokers;
 mod damage;
-mod declared;
+mod declared_sessions;
 mod faults;
 mod flink;
-mod former;
+mod former_sessions;
 mod functions;
 mod helpers;
 pub mod intake;
@@ -165,8 +165,8 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         problems.extend(of_problems(status, &clock));
         problems.extend(status.connectors().filter_map(backlogs::of_backlog));
         problems.extend(listener::of_listener(status));
-        problems.extend(former::of_former_sessions(node));
-        problems.extend(former::of_removed_egresses(status));
+        problems.extend(former_sessions::of_former_sessions(node));
+        problems.extend(former_sessions::of_removed_egresses(status));
         let stalls = stalls::find(status, &clock);
         problems.extend(of_endpoints(status, &clock, &stalls));
         problems.extend(programs::of_stalls(node, &clock, &stalls));
@@ -186,7 +186,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     problems.extend(states::of_states(status));
     if node.serving {
         problems.extend(progress::of_progress(status, &clock, &problems));
-        problems.extend(declared::of_sites(status));
+        problems.extend(declared_sessions::of_sites(status));
         problems.extend(symptoms::of_symptoms(status, &clock, &problems));
     }
     listener::mention_qos_0(status, &mut problems);

@@ -5,8 +5,8 @@ use fogfun_core::admin::{AdminValue, questions, windows};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::epoch::utc;
-use fogfun_core::value::addressed;
 use fogfun_core::value::json::is_plain;
+use fogfun_core::value::topic_records;
 use fogfun_core::value::{Builtin, Value as _};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ pub fn shown(value: &AdminValue) -> Value {
     if let Some(words) = questions::text(&value.typename, &bytes) {
         shown["call"] = words.into();
     }
-    if let Some(words) = addressed::text(&value.typename, &bytes) {
+    if let Some(words) = topic_records::text(&value.typename, &bytes) {
         shown["call"] = words.into();
     }
     if let Some(name) = name_of_unit(value) {

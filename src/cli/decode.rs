@@ -6,7 +6,7 @@ use fogfun_core::admin::{AdminValue, questions, windows};
 use fogfun_core::function::OperationResult;
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::value::Value;
-use fogfun_core::value::addressed;
+use fogfun_core::value::topic_records;
 
 use super::span;
 
@@ -26,7 +26,7 @@ pub(super) fn show(value: &AdminValue) -> String {
         return format!("not base64: {}", value.bytes);
     };
     if let Some(words) =
-        questions::text(&value.typename, &bytes).or_else(|| addressed::text(&value.typename, &bytes))
+        questions::text(&value.typename, &bytes).or_else(|| topic_records::text(&value.typename, &bytes))
     {
         return words;
     }
@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn a_record_for_kafka_is_shown_with_topic_and_key_also_if_it_is_cut() {
         let shown = |topic: &str, key: &[u8], value: &[u8]| {
-            let record = addressed::KafkaRecord { key, value, topic }.encode();
-            show(&AdminValue::short(addressed::KAFKA_PRODUCER_RECORD, &record))
+            let record = topic_records::KafkaRecord { key, value, topic }.encode();
+            show(&AdminValue::short(topic_records::KAFKA_PRODUCER_RECORD, &record))
         };
         assert_eq!(shown("receipts", b"ada", b"{\"total\": 47}"), "topic receipts, key ada: {\"total\": 47}");
         assert_eq!(shown("", b"", &7_i32.to_be_bytes()), r"the egress's topic: \x00\x00\x00\x07");

@@ -19,8 +19,8 @@
 mod faults;
 mod io;
 mod lag;
-mod leaving;
 mod life_watch;
+mod stop_delay;
 mod takeovers;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -31,8 +31,8 @@ use fogfun_store::StoreStatus;
 
 pub use self::io::{MemberInput, MemberOutput, Notice, Refusal, Restart};
 use self::lag::Lag;
-use self::leaving::StopDelay;
 pub use self::life_watch::LifeWatch;
+use self::stop_delay::StopDelay;
 use self::takeovers::Takeovers;
 use super::broker_failover::{BrokerFailover, BrokerFailoverOutput, View};
 use super::fitness::{Fitness, FitnessOutput, fitter, obstacles_of};

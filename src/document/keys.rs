@@ -12,9 +12,9 @@ use fogfun_core::value::{TypeName, Value, suggest};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 use smol_str::SmolStr;
 
-use crate::declared::{FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields, parse_duration};
+use crate::settings::{FileUse, NamedFile};
 use crate::yaml::Yaml;
 
 pub fn format(node: &Yaml, report: &mut Report) -> Option<Format> {

@@ -7,7 +7,6 @@
 
 fogfun_core::tiny_limits_in_tests!();
 
-pub mod declared;
 mod environment;
 pub mod error;
 pub mod fields;
@@ -16,6 +15,7 @@ mod lookalikes;
 pub mod missing_feature;
 pub mod origin;
 pub mod protocol;
+pub mod settings;
 pub mod yaml;
 
 use fogfun_core::value::suggest;

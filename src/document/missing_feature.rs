@@ -7,9 +7,9 @@ use fogfun_core::admin::wording::lacks_feature;
 use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
 use fogfun_core::state::key::Key;
 
-use crate::declared::Declared;
 use crate::error::Report;
 use crate::protocol::Protocol;
+use crate::settings::Declared;
 use crate::yaml::Yaml;
 
 pub struct Missing {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
 use fogfun_core::state::key::Key;
 
-use crate::declared::Declared;
 use crate::error::Report;
+use crate::settings::Declared;
 use crate::yaml::Yaml;
 
 /// The kinds of ingress and egress of one protocol. Most protocols need only the first two methods.

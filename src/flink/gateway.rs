@@ -23,8 +23,8 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Key, SESSION_TYPE};
 use fogfun_core::state::value::{Envelope, decode_unsent};
 use fogfun_core::value::TypedValue;
-use fogfun_core::value::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use fogfun_core::value::message::Message;
+use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use fogfun_kafka::pair::{Pair, PairConfig};
 
 use super::parcel::{Parcel, key_of};

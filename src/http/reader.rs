@@ -4,9 +4,9 @@ mod egress;
 mod ports;
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_document::declared::Declared;
 use fogfun_document::error::Report;
 use fogfun_document::protocol::Protocol;
+use fogfun_document::settings::Declared;
 use fogfun_document::yaml::Yaml;
 
 const INGRESS: &str = "fogfun.http.v1/ingress";

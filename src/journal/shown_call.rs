@@ -11,8 +11,8 @@ use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{Call, EARLIER_VALUES_MAX, Effect, Entry, Outcome, Output};
 use fogfun_core::remote::method::{CALL_TYPENAME, call_text};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::value::addressed;
 use fogfun_core::value::message::METHOD;
+use fogfun_core::value::topic_records;
 use fogfun_core::value::{Builtin, TypedValue};
 
 use super::expiries::Expiry;
@@ -215,7 +215,7 @@ pub(super) fn text_of<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, str> {
         Some(Ok(value)) => value.to_string().into(),
         _ if typename == CALL_TYPENAME => call_text(bytes).unwrap_or_default().into(),
         _ => questions::text(typename, bytes)
-            .or_else(|| addressed::text(typename, bytes))
+            .or_else(|| topic_records::text(typename, bytes))
             .map_or_else(|| String::from_utf8_lossy(bytes), Cow::from),
     }
 }

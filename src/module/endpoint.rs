@@ -14,8 +14,8 @@ use fogfun_core::remote::config::EndpointConfig;
 use fogfun_core::value::credentials::Secret;
 
 use super::board::BoardProfile;
-use super::declared::{Declared, FileUse};
 use super::error::{Report, Span};
+use super::settings::{Declared, FileUse};
 
 /// An explicitly configured number and its position.
 #[derive(Clone, Copy)]

@@ -34,17 +34,17 @@ pub mod users;
 
 pub use application::{Application, BuiltIn, Module, Objects};
 pub use board::{AUTO_BOARD, BOARD_NAMES, BoardProfile};
-pub use declared::Declared;
 pub use endpoint::EndpointSecrets;
 pub use error::{LoadError, LoadErrors};
 pub use fields::parse_duration;
 use fogfun_core::value::suggest;
-use fogfun_document::{declared, error, fields, keys, origin, yaml};
+use fogfun_document::{error, fields, keys, origin, settings, yaml};
 pub use hardware::{Disk, Hardware};
 pub use kinds::*;
 pub use origin::without_origins;
 pub use renew::renew;
 pub use setback::Setback;
+pub use settings::Declared;
 pub use translate::translate;
 
 #[cfg(test)]

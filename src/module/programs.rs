@@ -6,9 +6,9 @@ use fogfun_core::remote::config::{EndpointConfig, UrlTemplate};
 use fogfun_core::remote::program::PROCESSES_MAX;
 use fogfun_http::replicas::ReplicaSettings;
 
-use super::declared::Declared;
 use super::error::Report;
 use super::kinds::{EACH_CORE, Specification};
+use super::settings::Declared;
 
 impl Specification {
     /// Gives each program with `processes: cores` that many processes.

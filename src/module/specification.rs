@@ -16,7 +16,6 @@ use fogfun_mqtt::client::metrics::status_topic;
 use fogfun_mqtt::config::{Broker, EgressConfig, Level, Role};
 
 use super::board::BoardProfile;
-use super::declared::{FileUse, NamedFile};
 use super::error::{LoadErrors, Report, Source, Span};
 use super::fields::{self, Fields};
 use super::kinds::{
@@ -24,6 +23,7 @@ use super::kinds::{
     twice,
 };
 use super::protocols::PROTOCOLS;
+use super::settings::{FileUse, NamedFile};
 use super::yaml::{self, Value, Yaml};
 use super::{endpoint, plug_in, suggest, translate};
 

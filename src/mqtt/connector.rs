@@ -1,14 +1,14 @@
 //! An MQTT ingress or egress as a [`Connector`]: a session, with the conversion of its records and the
 //! announcements for Home Assistant.
 //!
-//! A broker may also have one session for all its ingresses and egresses, which `shared` describes.
+//! A broker may also have one session for all its ingresses and egresses, which `shared_session` describes.
 
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectorStatus, SiteReport};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
-use fogfun_core::connector::shared::{News, RESULT_TYPENAME};
+use fogfun_core::connector::shared_session::{News, RESULT_TYPENAME};
 use fogfun_core::connector::{
     BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing,
     SendError, WorkerApi,
@@ -35,14 +35,14 @@ pub mod records;
 mod results;
 mod review;
 mod round;
-mod shared;
+mod shared_session;
 
 use former_sessions::CurrentSessions;
 pub use former_sessions::retire;
 use post::{Post, RECEIVED, REFUSED};
 use results::Results;
-use shared::member::Member;
-use shared::owner::Members;
+use shared_session::member::Member;
+use shared_session::owner::Members;
 
 impl ConnectorConfig for SessionConfig {
     fn name(&self) -> &TypeName {

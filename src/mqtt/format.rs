@@ -11,7 +11,7 @@ mod inbound;
 mod outbound;
 mod record_json;
 
-pub use fogfun_core::value::addressed::KAFKA_PRODUCER_RECORD;
+pub use fogfun_core::value::topic_records::KAFKA_PRODUCER_RECORD;
 pub(super) use inbound::id_of;
 pub use inbound::record_of;
 pub(super) use outbound::outbox;

@@ -46,7 +46,7 @@ pub struct MqttRecord {
 
 impl MqttRecord {
     /// The type name under which remote functions send a record.
-    pub const TYPENAME: &'static str = fogfun_core::value::addressed::MQTT_RECORD;
+    pub const TYPENAME: &'static str = fogfun_core::value::topic_records::MQTT_RECORD;
 
     /// Creates a record that uses the egress's QoS and retain flag.
     pub fn new(topic: impl Into<String>, payload: impl Into<Vec<u8>>) -> Self {

@@ -14,7 +14,7 @@ use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::object::Object;
 use crate::questions::TaskCall;
-use crate::served::ServedClass;
+use crate::served_class::ServedClass;
 use crate::shape::Tracer;
 use crate::warnings;
 use crate::wiring::{Settings, Wiring};

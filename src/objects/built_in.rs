@@ -14,7 +14,7 @@ use jiff::civil::DateTime;
 use crate::Result;
 use crate::encoding::json_value;
 use crate::fields::{State, StoredField};
-use crate::served::ServedClass;
+use crate::served_class::ServedClass;
 use crate::shape::Shape;
 
 struct BuiltInCall<'a, 'c> {

@@ -11,7 +11,7 @@ use crate::declarations::{
     Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, Language, VERSION,
 };
 use crate::fields::StoredField;
-use crate::served::ServedClass;
+use crate::served_class::ServedClass;
 use crate::shape::{Shape, Structs};
 use crate::wiring::Settings;
 

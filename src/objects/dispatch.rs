@@ -36,7 +36,7 @@ use crate::fields::{Access, Snapshot, State};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
-use crate::served::ServedClass;
+use crate::served_class::ServedClass;
 
 /// Each worker has one for each type of object.
 pub(crate) struct Dispatcher {

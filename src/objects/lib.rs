@@ -46,7 +46,7 @@ mod object;
 mod outputs;
 mod questions;
 mod rejection;
-mod served;
+mod served_class;
 mod shape;
 mod warnings;
 mod wiring;

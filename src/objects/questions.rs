@@ -17,13 +17,13 @@
 
 mod answers;
 mod asking;
-mod open;
+mod open_questions;
 mod tasks;
 mod types;
 
 pub(crate) use answers::{on_answer, on_outcome, on_timeout};
 pub(crate) use asking::{Question, ask};
-pub(crate) use open::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
+pub(crate) use open_questions::{QUESTIONS_STATE, ReplyTo, StoredQuestion};
 pub(crate) use tasks::{TASK_TYPENAME, TASKS_STATE, TaskCall};
 pub use types::{Answer, Ask};
 pub(crate) use types::{Answers, Part};

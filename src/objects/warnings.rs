@@ -1,12 +1,13 @@
 //! What `check` warns of: objects that run, but probably not as their author has meant.
 //!
-//! Each warning begins with its place. `served` finds the mistakes that keep an application from starting.
+//! Each warning begins with its place. `served_class` finds the mistakes that keep an application from
+//! starting.
 
 use fogfun_core::TypeName;
 
 use crate::class::{Class, Compiled, Input, InputKind, Method};
 use crate::egress::placeholders_in;
-use crate::served::ServedClass;
+use crate::served_class::ServedClass;
 
 /// Warns of each object of the program that the application lacks. The compiler cannot find those.
 pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {

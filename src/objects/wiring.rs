@@ -13,7 +13,7 @@ use crate::egress::{Egress, ValueKind};
 use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
 use crate::outputs::To;
-use crate::served::ServedClass;
+use crate::served_class::ServedClass;
 use crate::shape::Shape;
 
 /// Home Assistant's own range is from 1 to 100, and it refuses any other value.

@@ -20,7 +20,7 @@
 //! - Records and messages are never held. Nothing here is stored: after a crash the catch-up begins again.
 
 mod coordinator;
-mod live;
+mod live_timers;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -32,7 +32,7 @@ use fogfun_core::backoff::ticks;
 use fogfun_core::connector::io::{ClockSource, Hold, WallClock};
 use fogfun_core::connector::moving::Phase;
 use fogfun_core::value::{Address, TypeName};
-pub(super) use live::LiveTimers;
+pub(super) use live_timers::LiveTimers;
 
 use super::WorkerConfig;
 use super::channels::Channels;

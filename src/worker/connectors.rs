@@ -15,7 +15,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, QueueKind, Stopped, WorkerStatus};
 use fogfun_core::connector::moving::Phase;
-use fogfun_core::connector::shared::{News, RESULT_TYPENAME};
+use fogfun_core::connector::shared_session::{News, RESULT_TYPENAME};
 use fogfun_core::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence,
     SenderQueue, StoredEntries,

@@ -8,7 +8,7 @@ use fogfun_core::compute::message::Outcome;
 pub use fogfun_core::connector::io::ConnectorIndex;
 use fogfun_core::connector::io::{ConnectorInput, Hold, IdPage, IdQuery, Notice, Parcel, SocketRequest};
 use fogfun_core::connector::moving::{Query, Report};
-use fogfun_core::connector::shared::News;
+use fogfun_core::connector::shared_session::News;
 use fogfun_core::remote::call::{Call, CallNumber, CallOutcome, EndpointIndex};
 use fogfun_core::remote::program::ProcessIndex;
 use fogfun_core::state::epoch::Epoch;

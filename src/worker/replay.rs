@@ -20,8 +20,8 @@
 //!
 //! docs/internals/decisions/0026-journal-and-replay.md has the reasons.
 
-mod past;
 mod questions;
+mod recorded_state;
 mod renames;
 mod report;
 mod routes;
@@ -37,8 +37,8 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
-use self::past::{RecordedState, States, Timer};
 use self::questions::Questions;
+use self::recorded_state::{RecordedState, States, Timer};
 use self::report::is_same_state;
 pub use self::report::{DifferentResult, DifferentState, Listed, Report, Side};
 use self::routes::{Routes, Turn};
@@ -224,7 +224,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
 
     fn on_baseline(&mut self, now_ms: u64, Baseline { address, states, timers }: Baseline) {
         let is_loaded = self.loaded.contains(&address);
-        let Some(states) = states.map(past::index) else {
+        let Some(states) = states.map(recorded_state::index) else {
             // The states have outgrown a baseline. Those of a loaded address follow from its calls.
             if !is_loaded {
                 self.past.states.remove(&address);
@@ -241,7 +241,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     }
 
     fn change_states(&mut self, now_ms: u64, address: &Address, old_and_new: [&States; 2]) {
-        past::compare(now_ms, old_and_new, |name, subkey, [old, new]| {
+        recorded_state::compare(now_ms, old_and_new, |name, subkey, [old, new]| {
             if old != new {
                 self.sandbox.set_state(address, name, subkey, new);
             }
@@ -447,7 +447,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         let none = States::new();
         let recorded = self.past.states.get(address).unwrap_or(&none);
         let new = self.sandbox.states(address);
-        past::compare(self.sandbox.now_ms(), [recorded, &new], |name, subkey, [recorded, new]| {
+        recorded_state::compare(self.sandbox.now_ms(), [recorded, &new], |name, subkey, [recorded, new]| {
             if !is_same_state(recorded, new) {
                 self.report.states.push(DifferentState {
                     unix_ms: self.sandbox.now_ms().saturating_add_signed(self.offset_ms),

@@ -3,7 +3,7 @@
 
 use fogfun_core::admin::status::ClusterStatus;
 
-use super::{AlarmKind, Problem, Status, THIS_BOARD, because, declared};
+use super::{AlarmKind, Problem, Status, THIS_BOARD, because, declared_sessions};
 
 pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
     let Some(listener) = status.listener() else { return Vec::new() };
@@ -23,9 +23,9 @@ pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
             problems.push(Problem::new(kind, format!("At the listener, {}", trouble.text), advice));
         }
     }
-    problems.extend(declared::of_lost_results(listener, status.node.runtime_ms));
-    problems.extend(declared::of_listed(listener, status.node.runtime_ms));
-    problems.extend(declared::of_undeclared(listener));
+    problems.extend(declared_sessions::of_lost_results(listener, status.node.runtime_ms));
+    problems.extend(declared_sessions::of_listed(listener, status.node.runtime_ms));
+    problems.extend(declared_sessions::of_undeclared(listener));
     let above =
         |micros| status.node.control.as_ref().map_or(0, |control| control.commit_latency.count_from(micros));
     if above(1_000_001) >= SLOW_COMMITS_MIN && above(0) < 100 * above(1_000_001) {
@@ -173,7 +173,7 @@ mod tests {
         let undeclared = json!([{ "id": "west-shop-hub", "queued": 5 }, { "id": "west-shop-log" }]);
         let listener = json!({ "undeclared": undeclared });
         assert_eq!(headline(&listener), "Running, but one thing needs you");
-        let problem = declared::of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
+        let problem = declared_sessions::of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
         assert!(problem.text.ends_with("for `west-shop-hub` (5 queued), `west-shop-log`"), "{problem:?}");
     }
 

@@ -28,7 +28,7 @@ mod mode;
 mod node;
 mod records;
 mod sessions;
-mod watched;
+mod watched_topics;
 
 use std::path::Path;
 use std::time::Instant;

@@ -25,7 +25,7 @@ use super::console::Console;
 use super::examples;
 use super::hints::KafkaHints;
 use super::mode::Mode;
-use super::watched::WatchedTopics;
+use super::watched_topics::WatchedTopics;
 use crate::cli::load::is_this_machine;
 use crate::cli::{Failure, ask, print, print_error};
 

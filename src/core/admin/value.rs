@@ -6,9 +6,9 @@ use std::borrow::Cow;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 
-use crate::value::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::value::question::QUESTION_TYPENAME;
 use crate::value::request::{REQUEST_TYPENAME, without_secrets};
+use crate::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::value::{Builtin, TypedValue, Value};
 
 /// Bytes kept of a value, topic or reason in lists. A device's typical JSON fits.

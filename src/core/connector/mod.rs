@@ -31,7 +31,7 @@ mod message_id;
 pub mod moving;
 pub mod probe;
 pub mod queue;
-pub mod shared;
+pub mod shared_session;
 mod worker_api;
 
 use std::any::Any;
@@ -45,7 +45,7 @@ use io::{ConnectorInput, Parcel, SessionStart};
 pub use leftover::{KeptKeys, Leftover, Retired};
 pub use message_id::MessageId;
 use probe::{PeerProbe, Purpose};
-use shared::News;
+use shared_session::News;
 use smol_str::SmolStr;
 pub use worker_api::*;
 

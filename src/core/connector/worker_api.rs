@@ -11,7 +11,7 @@ use super::format::DecodeError;
 use super::id::RepeatKey;
 use super::io::{ConnectorIndex, IdQuery, Notice, Parcel, SocketRequest};
 use super::moving::Query;
-use super::shared::News;
+use super::shared_session::News;
 use crate::admin::questions::QuestionEnd;
 use crate::admin::{AlarmKind, Counter, DeadLetterKind};
 use crate::state::base::BaseError;
@@ -165,7 +165,7 @@ pub trait PostApi: WorkerApi {
     fn has_room(&self) -> bool;
 }
 
-/// For the connectors of a [shared session](super::shared).
+/// For the connectors of a [shared session](super::shared_session).
 pub trait SharedApi {
     /// Like [`PostApi::post`], but the value overtakes the messages that wait for room on the other worker.
     /// So the caller must bound what it posts.

@@ -19,7 +19,7 @@
 //! windows begin. `src/python/fogfun/_windows` follows the same rules.
 
 mod calendar;
-mod open;
+mod open_window;
 mod state;
 mod summary;
 mod weights;
@@ -31,7 +31,7 @@ use std::time::Duration;
 use calendar::{Calendar, DAY_MS};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use open::{Open, Weight};
+use open_window::{Open, Weight};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{AHEAD_MS_MAX, GRACE_MS, STEPS_MAX, State, Timer};

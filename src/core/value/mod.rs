@@ -24,13 +24,12 @@
 //! field wins.
 
 mod address;
-#[doc(hidden)]
-pub mod addressed;
 mod builtin;
 #[doc(hidden)]
 pub mod call;
 #[doc(hidden)]
 pub mod credentials;
+mod custom;
 pub(crate) mod device_json;
 mod fields;
 #[doc(hidden)]
@@ -38,7 +37,6 @@ pub mod json;
 #[doc(hidden)]
 pub mod key_group;
 pub mod message;
-mod own;
 pub mod payload;
 #[doc(hidden)]
 pub mod percent;
@@ -54,11 +52,13 @@ pub mod suggest;
 pub mod text;
 #[doc(hidden)]
 pub mod time_text;
+#[doc(hidden)]
+pub mod topic_records;
 mod typed;
 
 pub use address::{Address, NameError, TypeName};
 #[doc(hidden)]
 pub use builtin::Builtin;
-pub use own::{Cbor, CborType, Json, JsonType};
+pub use custom::{Cbor, CborType, Json, JsonType};
 pub use request::{HttpRequest, InvalidRequest};
 pub use typed::{TypedValue, UnknownFields, Value, ValueError};

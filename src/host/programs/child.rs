@@ -40,7 +40,7 @@ pub(super) struct Child {
     pub(super) process: Process,
     /// `None` unless the current process takes frames.
     pub(super) link: RefCell<Option<Link>>,
-    /// Whether this version of the program has ever [served](super::served) on the data directory.
+    /// Whether this version of the program has ever [served](super::proven_programs) on the data directory.
     pub(super) is_proven: Cell<bool>,
     /// How often a process has begun to listen.
     pub(super) listens: Cell<u64>,

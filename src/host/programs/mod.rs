@@ -19,8 +19,8 @@ pub mod interpreter;
 mod link;
 mod load;
 mod output;
+mod proven_programs;
 mod script;
-mod served;
 pub mod shim;
 
 use std::cell::{Cell, RefCell};

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_core::limits::{ENDPOINT_HEADERS_MAX, HEADER_BYTES_MAX};
-use fogfun_document::declared::{Declared, FileUse, NamedFile};
 use fogfun_document::error::Report;
 use fogfun_document::fields::{self, Fields};
 use fogfun_document::keys;
+use fogfun_document::settings::{Declared, FileUse, NamedFile};
 use fogfun_document::yaml::{Entry, Value, Yaml};
 use hyper::Method;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName};

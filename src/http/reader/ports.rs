@@ -6,10 +6,10 @@ use std::time::Duration;
 use fogfun_core::limits::{MESSAGE_IDS_REMEMBERED_MAX, PLAYGROUND_TOPICS_MAX, SizeLimits};
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
-use fogfun_document::declared::Declared;
 use fogfun_document::error::Report;
 use fogfun_document::fields::{self, Fields};
 use fogfun_document::keys;
+use fogfun_document::settings::Declared;
 use fogfun_document::yaml::Yaml;
 
 use crate::config::{

@@ -6,10 +6,10 @@ use fogfun_core::connector::format::UnfitValue;
 use fogfun_core::connector::{MessageId, Outgoing};
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::TypedValue;
-use fogfun_core::value::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord, MQTT_RECORD, NOTHING_AT};
 use fogfun_core::value::message::Headers;
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::protobuf::WireError;
+use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord, MQTT_RECORD, NOTHING_AT};
 use smol_str::SmolStr;
 
 use crate::batch::Writer;

@@ -2,10 +2,10 @@
 //! keys that FogFun has for MQTT too.
 
 use fogfun_core::value::credentials::{Secret, TlsFiles};
-use fogfun_document::declared::{FileUse, NamedFile};
 use fogfun_document::error::Report;
 use fogfun_document::fields::{self, Fields};
 use fogfun_document::keys;
+use fogfun_document::settings::{FileUse, NamedFile};
 use fogfun_document::yaml::Yaml;
 
 use super::properties::{LOGINS, Properties};

@@ -1,8 +1,8 @@
 //! Checks `storedAs` and `ignoreOffsetsOf` against the other documents.
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_document::declared::Declared;
 use fogfun_document::error::Report;
+use fogfun_document::settings::Declared;
 
 use crate::config::KafkaConfig;
 

@@ -7,7 +7,7 @@ use fogfun_core::state::key::Direction;
 use fogfun_mqtt::config::SessionConfig;
 
 use super::Application;
-use crate::declared::Declared;
+use crate::settings::Declared;
 
 impl Application {
     /// Replaces each ingress and egress, and removes the listener, the metrics and the gateway to Flink.

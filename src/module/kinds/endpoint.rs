@@ -15,11 +15,11 @@ use fogfun_core::value::credentials::Secret;
 use fogfun_http::client::is_reserved_header;
 
 use super::{program, transport};
-use crate::declared::{Declared, FileUse, NamedFile};
 use crate::endpoint::check_header_value;
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;
+use crate::settings::{Declared, FileUse, NamedFile};
 use crate::yaml::Yaml;
 
 /// The version of the endpoint kind, which determines how the transport is configured.

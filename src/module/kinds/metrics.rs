@@ -6,9 +6,9 @@ use fogfun_mqtt::client::metrics::{NODE_BYTES_MAX, is_node_name};
 use fogfun_mqtt::config::{MetricsConfig, MetricsRoot};
 
 use super::mqtt;
-use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::settings::Declared;
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<MetricsConfig>> {

@@ -21,9 +21,9 @@ use fogfun_http::replicas::ReplicaSettings;
 use fogfun_mqtt::config::{MetricsConfig, Role, SessionConfig};
 use fogfun_mqtt::listener::ListenerConfig;
 
-use super::declared::{Declared, FileUse, NamedFile};
 use super::error::{LoadError, Report, Source, Span};
 use super::protocols::PROTOCOLS;
+use super::settings::{Declared, FileUse, NamedFile};
 use super::yaml::Yaml;
 
 mod app;

@@ -9,10 +9,10 @@ use fogfun_mqtt::config::{Broker, IDENTITY, LISTENER, Protocol, Qos, Role, Sessi
 
 use crate::board::BoardProfile;
 use crate::broker_url::BrokerUrl;
-use crate::declared::NamedFile;
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;
+use crate::settings::NamedFile;
 use crate::yaml::Yaml;
 
 /// Reads the fields that both kinds share. Returns a session even if fields are invalid, so that the checks

@@ -4,10 +4,10 @@ use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_mqtt::config::{EgressConfig, Format, Role, SessionConfig};
 
 use super::{home_assistant, mqtt};
-use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;
+use crate::settings::Declared;
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {

@@ -9,10 +9,10 @@ use fogfun_mqtt::routes;
 use smol_str::SmolStr;
 
 use super::{id_template, mqtt};
-use crate::declared::Declared;
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
 use crate::keys;
+use crate::settings::Declared;
 use crate::yaml::{Value, Yaml};
 
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionConfig>> {

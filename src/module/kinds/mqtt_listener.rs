@@ -11,10 +11,10 @@ use fogfun_mqtt::listener::{AccessList, ListenerConfig, PACKET_BYTES_DEFAULT, Si
 
 use super::{Specification, WhenFull, mqtt, mqtt_sessions, mqtt_sites, mqtt_web_socket};
 use crate::board::BoardProfile;
-use crate::declared::{Declared, FileUse, NamedFile};
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;
+use crate::settings::{Declared, FileUse, NamedFile};
 use crate::users::Users;
 use crate::yaml::{Value, Yaml};
 

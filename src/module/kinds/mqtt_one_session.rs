@@ -8,9 +8,9 @@ use std::sync::Arc;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig, SharedSession};
 
 use super::{Specification, mqtt};
-use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::settings::Declared;
 use crate::yaml::{Entry, Value, Yaml};
 
 /// Checks the keys of a broker document that concern its one session.

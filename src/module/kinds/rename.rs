@@ -5,9 +5,9 @@ use fogfun_core::limits::STATE_NAME_BYTES_MAX;
 use fogfun_core::wiring::RESERVED_NAMESPACE;
 
 use super::{Specification, twice};
-use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields};
+use crate::settings::Declared;
 use crate::yaml::Yaml;
 
 pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report) {

@@ -16,9 +16,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::schedule_place;
 use super::time::{TimeSettings, has_unit, read_zone};
-use crate::declared::Declared;
 use crate::error::Report;
 use crate::fields::{self, Fields, parse_duration};
+use crate::settings::Declared;
 use crate::suggest;
 use crate::yaml::Yaml;
 

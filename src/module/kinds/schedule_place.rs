@@ -5,8 +5,8 @@ use fogfun_schedule::rule::Rule;
 use fogfun_schedule::{EARLIEST_MS, SchedulesConfig};
 use solar_positioning::Location;
 
-use crate::declared::Declared;
 use crate::error::Report;
+use crate::settings::Declared;
 
 /// Warns of a place that cannot be in the zone. Users choose UTC anywhere, so that zone fits every place.
 pub(super) fn check(config: &SchedulesConfig, declared: &Declared<dyn ConnectorConfig>, report: &mut Report) {

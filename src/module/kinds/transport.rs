@@ -11,9 +11,9 @@ use std::time::Duration;
 use fogfun_core::remote::config::Transport;
 use fogfun_core::value::credentials::TlsFiles;
 
-use crate::declared::{FileUse, NamedFile};
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
+use crate::settings::{FileUse, NamedFile};
 use crate::yaml::Yaml;
 use crate::{plug_in, suggest};
 

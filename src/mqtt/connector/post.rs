@@ -3,7 +3,7 @@
 //! A post may wait in a backlog through a change of the module, so every MQTT connector reads all of them.
 //! docs/internals/formats/keys.md has their fields.
 
-use fogfun_core::connector::shared::RESULT_TYPENAME;
+use fogfun_core::connector::shared_session::RESULT_TYPENAME;
 use fogfun_core::state::value::{Envelope, encode};
 use fogfun_core::value::TypedValue;
 use minicbor::{Decode, Encode};

@@ -3,9 +3,9 @@
 use fogfun_core::connector::MessageId;
 use fogfun_core::connector::format::UnfitValue;
 use fogfun_core::limits::{MQTT_PAYLOAD_BYTES_MAX, TOPIC_BYTES_MAX};
-use fogfun_core::value::addressed::{KAFKA_PRODUCER_RECORD, KafkaRecord, NOTHING_AT};
 use fogfun_core::value::payload::Payload;
 use fogfun_core::value::protobuf::Reader;
+use fogfun_core::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord, NOTHING_AT};
 use fogfun_core::value::{Address, TypedValue};
 use smol_str::SmolStr;
 

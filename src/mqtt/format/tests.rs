@@ -278,7 +278,7 @@ fn own_types_go_out_as_they_are_if_the_format_allows() {
 fn the_key_of_a_record_for_a_keyed_topic_is_its_last_level() {
     let config = EgressConfig { keyed_topics: vec!["bills".to_owned()], ..egress(None, Format::Raw) };
     let topic_of = |topic, key| {
-        let record = fogfun_core::value::addressed::KafkaRecord { key, value: b"v", topic }.encode();
+        let record = fogfun_core::value::topic_records::KafkaRecord { key, value: b"v", topic }.encode();
         sent(&config, TypedValue::new(KAFKA_PRODUCER_RECORD, record)).map(|record| record.topic)
     };
     assert_eq!(

@@ -5,12 +5,12 @@
 //! |---|---|
 //! | [`recovery`] | the sessions that a start finds on storage |
 //! | [`admission`] | the session that a new connection gets |
-//! | [`declared`] | the sessions that the [`hub`] declares |
+//! | [`declared_sessions`] | the sessions that the [`hub`] declares |
 //! | [`publishing`] | the way of records, results and wills to the dispatcher |
 //! | [`returning_clients`] | the results for subscribers that return after a downtime |
 
 mod admission;
-mod declared;
+mod declared_sessions;
 mod publishing;
 mod recovery;
 mod returning_clients;

@@ -7,7 +7,7 @@ use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Address, Context, FunctionError, TypedValue};
 use serde_json::Value;
 
-use super::open::OpenQuestions;
+use super::open_questions::OpenQuestions;
 use super::tasks::{self, TaskCall};
 use super::types::too_large;
 use crate::Result;

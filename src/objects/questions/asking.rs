@@ -10,7 +10,7 @@ use fogfun_core::{Context, FunctionError};
 use serde::Serialize;
 use serde_json::json;
 
-use super::open::{OpenQuestions, ReplyTo, StoredQuestion};
+use super::open_questions::{OpenQuestions, ReplyTo, StoredQuestion};
 use super::tasks::{self, TaskCall};
 use super::types::{Part, PartKind};
 use crate::Result;

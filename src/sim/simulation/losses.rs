@@ -11,7 +11,7 @@ use fogfun_store::{Entry, Store};
 use super::boards::Read;
 use super::event::BoardIndex;
 use super::members::ClusterMachines;
-use super::mistaken::MistakenRecovery;
+use super::mistaken_recovery::MistakenRecovery;
 use super::{Event, Simulation, below};
 
 /// Tracks recoveries from the loss of a majority.

@@ -16,7 +16,7 @@ use fogfun_core::admin::{AlarmKind, Counter, DeadLetterKind, EventText};
 use fogfun_core::connector::id::RepeatKey;
 use fogfun_core::connector::io::{IdQuery, Notice, Parcel, SocketRequest};
 use fogfun_core::connector::moving::Query;
-use fogfun_core::connector::shared::News;
+use fogfun_core::connector::shared_session::News;
 use fogfun_core::connector::{
     Decoded, FunctionApi, GatewayApi, KeyApi, PeerApi, PostApi, Reason, RefusedTopic, SharedApi, Taken,
     Undecodable, WorkerApi,

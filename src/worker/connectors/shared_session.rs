@@ -5,7 +5,7 @@
 //! wait for the session on the other. An egress bounds its posts by its share of the outboxes instead.
 
 use embassy_time::Instant;
-use fogfun_core::connector::shared::News;
+use fogfun_core::connector::shared_session::News;
 use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::TypedValue;

@@ -15,7 +15,7 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
-use super::past::{self, States, Timer};
+use super::recorded_state::{self, States, Timer};
 use super::{ReplayError, ReplayShell};
 use crate::admin::Search;
 use crate::channels::join;
@@ -48,7 +48,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
 
     pub(super) fn states(&self, address: &Address) -> States {
         let search = Search::new(self.now, &self.worker.storage, &self.worker.instances);
-        past::index(search.states_of(address, usize::MAX).unwrap_or_default())
+        recorded_state::index(search.states_of(address, usize::MAX).unwrap_or_default())
     }
 
     pub(super) fn set_state(

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::function::windows::calendar::DAY_MS;
-use crate::function::windows::open::Open;
+use crate::function::windows::open_window::Open;
 use crate::function::windows::weights::Recent;
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError, json};

@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::function::windows::open::Open;
+use crate::function::windows::open_window::Open;
 
 /// How many readings an id keeps, so that a delayed one finds its place. They take about 400 bytes. Chosen.
 const RECENT_MAX: usize = 16;

@@ -10,7 +10,7 @@ use fogfun_core::state::epoch::Epoch;
 use ring::digest::{SHA256, digest};
 use smol_str::SmolStr;
 
-use super::declared::begin_anew;
+use super::declared_sessions::begin_anew;
 use super::{Server, is_live};
 use crate::codec::cursor::code;
 use crate::listener::context::{ListenerContext, advance, quoted_excerpt};

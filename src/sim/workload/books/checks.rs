@@ -6,7 +6,9 @@ use fogfun_core::admin::{AdminReply, AdminRequest, DeadLetterFilter};
 use fogfun_mqtt::config::Qos;
 
 use super::arrivals::Arrivals;
-use super::{COUNTER, EGRESS, PublishedCounts, SUBSCRIBER, Scenario, count_of, state_of, status, unproven};
+use super::{
+    COUNTER, EGRESS, PublishedCounts, SUBSCRIBER, Scenario, count_of, state_of, status, unproven_releases,
+};
 use crate::counting::{OVERSIZED, check_sequences, mirror_of, mirrored, without_repeats};
 use crate::simulation::Simulation;
 
@@ -107,8 +109,11 @@ impl Scenario {
             }
         }
         let dropped = i64::try_from(simulation.dropped_by_broker()).unwrap_or(i64::MAX);
-        let logged =
-            if self.loses_sessions { unproven::lost_counts(simulation, &received).values().sum() } else { 0 };
+        let logged = if self.loses_sessions {
+            unproven_releases::lost_counts(simulation, &received).values().sum()
+        } else {
+            0
+        };
         // A dropped record may have been a duplicate. A late record was dropped the first time.
         let lost_at_most = dropped + logged;
         let is_right = if has_repeats { missing + late <= lost_at_most } else { missing == dropped };
@@ -133,7 +138,8 @@ impl Scenario {
             let records = without_repeats(&received);
             let checked = check_sequences(&records, &expected);
             if checked.is_err()
-                && !(self.loses_sessions && unproven::is_loss_logged(simulation, &records, &expected))
+                && !(self.loses_sessions
+                    && unproven_releases::is_loss_logged(simulation, &records, &expected))
             {
                 return checked;
             }

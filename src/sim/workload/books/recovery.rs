@@ -16,7 +16,7 @@ use fogfun_core::value::Value;
 use fogfun_mqtt::codec::Publish;
 use fogfun_mqtt::record::MqttRecord;
 
-use super::unproven::lost_counts;
+use super::unproven_releases::lost_counts;
 use super::{SUBSCRIBER, count_of};
 use crate::client::message_id_of;
 use crate::counting::{mirror_of, without_repeats};

@@ -1,4 +1,4 @@
-//! The sessions that module.yaml declares. The heads of the listener's `server/declared.rs`,
+//! The sessions that module.yaml declares. The heads of the listener's `server/declared_sessions.rs`,
 //! `hub/connect.rs` and `hub/publish.rs` describe these schedules.
 
 use fogfun_core::admin::DeclaredStatus;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Parcel, SocketRequest};
-use fogfun_core::connector::shared::{Amount, News, SessionView};
+use fogfun_core::connector::shared_session::{Amount, News, SessionView};
 use fogfun_core::connector::{
     Condition, Connector, MemoryUse, Opening, Outgoing, Retired, SendError, WorkerApi,
 };

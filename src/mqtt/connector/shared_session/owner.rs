@@ -9,7 +9,7 @@ use std::sync::Arc;
 use embassy_time::Instant;
 use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::io::{ConnectorIndex, SocketRequest};
-use fogfun_core::connector::shared::{News, SessionView};
+use fogfun_core::connector::shared_session::{News, SessionView};
 use fogfun_core::connector::{ConnectorConfig, WorkerApi};
 
 use super::sessions_of;
