@@ -96,8 +96,11 @@ impl PackedVersion {
             snapshots: remembered.snapshots.clone(),
             ..Application::default()
         };
+        // The boards keep the address of their Mosquitto. If they have none, it is that of this version.
+        let mut before = remembered.clone();
+        before.broker = before.broker.or(old.broker);
         let backend = settings.mode.backend();
-        backend.unpack(self, &mut application, settings, remembered, boards)?;
+        backend.unpack(self, &mut application, settings, &before, boards)?;
         backend.complete(&mut application, settings, remembered, boards);
         application.note_removed_broker(remembered);
         application.share_variables(&self.text("app/module.yaml"), settings.mode, boards);
@@ -122,20 +125,20 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
     }
     let is_running =
         |kept: &Candidate| boards.iter().all(|board| board.version.as_ref() == Some(&kept.version));
-    let all = || {
-        boards
-            .iter()
-            .flat_map(|board| board.deployed.versions.candidates().into_iter().map(move |kept| (board, kept)))
-    };
+    let mut all = Vec::new();
+    for board in boards {
+        all.extend(board.deployed.versions.candidates().into_iter().map(|kept| (board, kept)));
+    }
     let works = boards.iter().all(|board| board.deployed.unproven.is_none());
-    let candidates = all().filter(|(_, kept)| match kept.slot {
+    let candidates = all.iter().filter(|(_, kept)| match kept.slot {
         Slot::New => true,
         Slot::Previous => works || !is_running(kept),
         Slot::Back | Slot::Current => !is_running(kept),
     });
     let chosen = candidates.max_by_key(|(_, kept)| (kept.slot == Slot::New, kept.serial, kept.slot));
     let (board, kept) = chosen.ok_or(NONE)?;
-    let has_binary = |binary| all().any(|(_, other)| other.version == kept.version && other.binary == binary);
+    let has_binary =
+        |binary| all.iter().any(|(_, other)| other.version == kept.version && other.binary == binary);
     if has_binary(Binary::Other) {
         return Err(OTHER_BINARY.to_owned());
     }
@@ -152,7 +155,7 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
             board.login
         ));
     }
-    Ok((board, kept))
+    Ok((board, kept.clone()))
 }
 
 /// The node does not run the functions of an old module once their states have new names.

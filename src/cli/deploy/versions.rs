@@ -47,6 +47,7 @@ struct Version {
 }
 
 /// A version to which `--back` may lead.
+#[derive(Clone)]
 pub(crate) struct Candidate {
     pub(crate) slot: Slot,
     pub(crate) version: String,

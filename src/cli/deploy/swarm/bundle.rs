@@ -5,10 +5,8 @@ use std::{fs, io};
 
 use fogfun_host::users::random_password;
 
-use super::Swarm;
 use super::stack::{self, Stack};
 use crate::cli::Failure;
-use crate::cli::deploy::Backend;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
@@ -145,14 +143,7 @@ pub(super) fn unpack(
     if !packed.path("logins").exists() {
         return Ok(());
     }
-    let variables = Swarm.decode_variables(&packed.text("variables")).unwrap_or_default();
-    let known = before.broker.as_ref().or(variables.get("BROKER"));
-    application.use_mosquitto(broker::address(
-        settings,
-        &application.name,
-        known.map(String::as_str),
-        boards,
-    ));
+    application.use_mosquitto(broker::address(settings, &application.name, before.broker.as_deref(), boards));
     // The devices keep their password.
     let logins = packed.text("logins");
     application.logins = logins.lines().filter(|it| !it.starts_with("devices:")).map(str::to_owned).collect();
