@@ -20,7 +20,7 @@ use fogfun_host::operator::{PAGE_ADDRESS, admin};
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
-use fogfun_module::{Application, BoardProfile, BuiltIn, OwnDocuments, Specification, parse_duration};
+use fogfun_module::{Application, BoardProfile, BuiltIn, Specification, parse_duration};
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::NoThread;
 use fogfun_process::clock::wall_ms;
@@ -194,7 +194,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
             return Err(format!("{} names no Python application", file.name).into());
         }
         let wiring = file.whole_wiring(&review.wiring);
-        print(OwnDocuments::of(&file.text).documents(wiring.trim_start_matches(OBJECTS_MARK)).trim_end());
+        print(file.own_documents.documents(wiring.trim_start_matches(OBJECTS_MARK)).trim_end());
         return Ok(Exit::Done);
     }
     let (name, text) = file.with(&review.wiring);

@@ -21,6 +21,7 @@ pub(crate) struct ModuleFile {
     pub(crate) name: String,
     pub(crate) text: String,
     pub(crate) app: Option<App>,
+    pub(crate) own_documents: OwnDocuments,
     /// What the objects in Rust say about themselves.
     pub(crate) objects: Option<Review>,
 }
@@ -73,14 +74,14 @@ impl ModuleFile {
         if !self.has_wiring() {
             return (self.name.clone(), self.text.clone());
         }
-        (self.name.clone(), OwnDocuments::of(&self.text).join(&self.text, &self.whole_wiring(of_python)))
+        (self.name.clone(), self.own_documents.join(&self.text, &self.whole_wiring(of_python)))
     }
 
     /// Adds the objects to the review of the Python application, and compares both with the code that last
     /// ran on `data`.
     pub(crate) fn complete(&self, mut review: Review, data: &Path) -> Review {
         review.add(self.objects.clone().unwrap_or_default());
-        review.compare(data, &OwnDocuments::of(&self.text).renames);
+        review.compare(data, &self.own_documents.renames);
         review
     }
 
@@ -114,7 +115,13 @@ impl ModuleFile {
     }
 
     fn new(path: &Path, text: String) -> Self {
-        Self { name: path.display().to_string(), app: App::named_in(&text), text, objects: None }
+        Self {
+            name: path.display().to_string(),
+            app: App::named_in(&text),
+            own_documents: OwnDocuments::of(&text),
+            text,
+            objects: None,
+        }
     }
 }
 

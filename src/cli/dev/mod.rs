@@ -55,8 +55,8 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let board = loading::board::load(&arguments.board)?;
     let directory = arguments.module.as_deref().and_then(Path::parent).filter(|path| path.is_dir());
     let directory = directory.unwrap_or(Path::new("."));
-    let manifest = Some(directory.join("Cargo.toml"))
-        .filter(|path| module.built_in().specification.is_none() && path.exists());
+    let manifest =
+        Some(directory.join("Cargo.toml")).filter(|path| !module.embeds_specification() && path.exists());
     let read = || -> Result<(String, Specification, Review), Failure> {
         // The objects of this binary may be outdated.
         let built_in = if manifest.is_some() { cargo::built_in(directory)? } else { module.built_in() };

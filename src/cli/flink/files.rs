@@ -79,7 +79,7 @@ impl<'a> Source<'a> {
     /// Takes the module that is named, else that of a running node which has the document for Flink.
     fn find(module: &Module, arguments: &'a FlinkFiles) -> Self {
         let data = &arguments.data;
-        let default = module.built_in().specification.is_none().then(|| PathBuf::from("module.yaml"));
+        let default = if module.embeds_specification() { None } else { Some(PathBuf::from("module.yaml")) };
         let is_of_node = arguments.module.is_none() && active(data).is_ok_and(|it| it.flink().is_some());
         let node = if is_of_node { run_of_node(data) } else { None };
         let Some((launch, run)) = node else {

@@ -43,6 +43,12 @@ impl Module {
         }
     }
 
+    /// Whether the program has its `module.yaml` built in.
+    #[doc(hidden)]
+    pub fn embeds_specification(&self) -> bool {
+        self.specification.is_some()
+    }
+
     /// Appends the wiring of the objects to a module's text.
     #[doc(hidden)]
     pub fn with_wiring(&self, text: &str) -> String {

@@ -17,8 +17,8 @@ use std::path::{Component, Path, PathBuf};
 use fogfun_core::remote::config::ServedTypes;
 use fogfun_core::value::TypeName;
 use fogfun_disk::files::read_small;
+use fogfun_module::Specification;
 use fogfun_module::users::Users;
-use fogfun_module::{OwnDocuments, Specification};
 
 use self::broker::{OF_STACK, lacks_login, with_login};
 use self::difference::{Difference, Effect};
@@ -256,8 +256,7 @@ impl Application {
             return Err(format!("{file}: the stack's Mosquitto needs a login: {remedy}.").into());
         }
         // The boards ask classes and objects for their wiring, so only the default broker is written out.
-        let broker =
-            source.has_wiring().then(|| format!("\n---\n{}", OwnDocuments::of(&source.text).documents("")));
+        let broker = source.has_wiring().then(|| format!("\n---\n{}", source.own_documents.documents("")));
         let own = source.text.clone() + &broker.unwrap_or_default();
         self.module = Some(with_login(own.trim_end_matches("---\n")));
         Ok(())
