@@ -5,36 +5,33 @@
 use std::path::Path;
 
 use fogfun_advice::sites;
-use fogfun_core::admin::{AdminRequest, LISTENER_NAME};
+use fogfun_core::admin::AdminRequest;
 use fogfun_core::state::key::SESSION_TYPE;
 
 use super::arguments::{MessagesCommand, MessagesDrop};
 use super::{Exit, Failure, ask, print, status};
 
 pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
-    let MessagesCommand::Drop(MessagesDrop { function_type: name, mut id, yes, data }) = command;
+    let MessagesCommand::Drop(arguments) = command;
+    if arguments.function_type.contains('/') {
+        drop_messages(arguments)
+    } else {
+        drop_client_queue(arguments)
+    }
+}
+
+/// Drops the messages of a function, or else the results of an egress.
+fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
+    let MessagesDrop { function_type: name, mut id, yes, data } = arguments;
     let count = |function_type: &str, id: &Option<String>| {
         ask::count(
             &data,
             &AdminRequest::MessageCount { function_type: function_type.to_owned(), id: id.clone() },
         )
     };
-    let is_of_client = !name.contains('/');
-    if is_of_client && id.replace(name.clone()).is_some() {
-        return Err(Failure::usage(format!(
-            "--id needs a function type, but `{name}` is not namespace/name"
-        )));
-    }
-    let mut function_type = if is_of_client { LISTENER_NAME.to_owned() } else { name.clone() };
+    let mut function_type = name.clone();
     let mut waiting = count(&function_type, &id)?;
-    if waiting == 0 && is_of_client && !is_removed_site(&data, &name) {
-        let text = format!(
-            "no running listener has records for a site or a client id `{name}`. A function or an egress is named \
-             namespace/name"
-        );
-        return Err(Failure(Exit::NotFound, text));
-    }
-    if waiting == 0 && !is_of_client {
+    if waiting == 0 {
         let is_for_one_id = id.is_some();
         // Results wait under the address of their egress, as its dead letters do.
         function_type = SESSION_TYPE.to_string();
@@ -50,13 +47,11 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     }
     if !yes {
         let what = if function_type == SESSION_TYPE.as_str() { "results" } else { "messages" };
-        print(&format!("waiting {what}: {waiting}; --yes to drop them for good"));
+        print_waiting(what, waiting);
         return Ok(Exit::Done);
     }
     let question = AdminRequest::MessageDrop { function_type, id };
     let mut dropped = 0;
-    // The session of a removed site ends even if it has no record.
-    let waiting = waiting.max(1);
     // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
     if let Err(Failure(exit, text)) = ask::repeat(&data, &question, waiting, &mut dropped) {
         let text = if dropped == 0 { text } else { format!("{text} (dropped before: {dropped})") };
@@ -64,6 +59,35 @@ pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     }
     print(&format!("dropped: {dropped}"));
     Ok(Exit::Done)
+}
+
+/// Ends the listener's sessions of a site or a client id, with their queues.
+fn drop_client_queue(arguments: MessagesDrop) -> Result<Exit, Failure> {
+    let MessagesDrop { function_type: name, id, yes, data } = arguments;
+    if id.is_some() {
+        return Err(Failure::usage(format!(
+            "--id needs a function type, but `{name}` is not namespace/name"
+        )));
+    }
+    let waiting = ask::count(&data, &AdminRequest::ClientQueueCount { name: name.clone() })?;
+    if waiting == 0 && !is_removed_site(&data, &name) {
+        let text = format!(
+            "no running listener has records for a site or a client id `{name}`. A function or an egress is named \
+             namespace/name"
+        );
+        return Err(Failure(Exit::NotFound, text));
+    }
+    if !yes {
+        print_waiting("messages", waiting);
+        return Ok(Exit::Done);
+    }
+    let dropped = ask::count(&data, &AdminRequest::ClientQueueDrop { name })?;
+    print(&format!("dropped: {dropped}"));
+    Ok(Exit::Done)
+}
+
+fn print_waiting(what: &str, waiting: u64) {
+    print(&format!("waiting {what}: {waiting}; --yes to drop them for good"));
 }
 
 /// The sessions of such a site remain, even without records, and `status` reports its attempts to log in.

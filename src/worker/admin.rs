@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use embassy_time::Instant;
 pub(super) use find::Search;
 use find::SearchFilter;
-use fogfun_core::admin::LISTENER_NAME;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
     QueueKind, StateEntry, Stopped, WorkerStatus,
@@ -152,22 +151,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             {
                 Ok(AdminReply::Done { count: self.drop_results(now, &egress)? })
             }
-            AdminRequest::MessageCount { function_type, id: Some(client) }
-                if function_type == LISTENER_NAME =>
-            {
-                Ok(AdminReply::Done { count: self.connectors.count_queued(&client) })
-            }
-            AdminRequest::MessageDrop { function_type, id: Some(client) }
-                if function_type == LISTENER_NAME =>
-            {
-                Ok(AdminReply::Done { count: self.drop_queued(now, &client)? })
-            }
             AdminRequest::MessageCount { function_type, id } => {
                 let mailboxes = self.mailboxes(&function_type, id.as_deref())?;
                 Ok(AdminReply::Done { count: mailboxes.iter().map(|(_, count)| count).sum() })
             }
             AdminRequest::MessageDrop { function_type, id } => {
                 self.drop_messages(now, &function_type, id.as_deref())
+            }
+            AdminRequest::ClientQueueCount { name } => {
+                Ok(AdminReply::Done { count: self.connectors.count_queued(&name) })
+            }
+            AdminRequest::ClientQueueDrop { name } => {
+                Ok(AdminReply::Done { count: self.drop_queued(now, &name)? })
             }
             AdminRequest::MessageSetAside { function_type } => self.set_aside_failing(now, &function_type),
             AdminRequest::MessageSend { function_type, id, value } => {

@@ -141,6 +141,10 @@ pub enum AdminRequest {
     MessageCount { function_type: String, id: Option<String> },
     /// Deletes as many of these waiting messages as one epoch holds, per address the oldest first.
     MessageDrop { function_type: String, id: Option<String> },
+    /// Counts the records that the listener has queued for the site or the client id of this name.
+    ClientQueueCount { name: String },
+    /// Ends the listener's sessions of the site or the client id of this name, and counts their records.
+    ClientQueueDrop { name: String },
     /// Makes a dead letter of each id's first message, if a remote function has answered it with an error.
     MessageSetAside { function_type: String },
     /// Puts a message without a caller into an id's mailbox, to try its function.
@@ -186,7 +190,8 @@ impl AdminRequest {
             Self::StateSet { .. } | Self::StateDelete { .. } => false,
             Self::Migrate { migration } => migration.action == Action::Count,
             Self::MigrationProgress | Self::StoredStates { .. } => true,
-            Self::MessageCount { .. } => true,
+            Self::MessageCount { .. } | Self::ClientQueueCount { .. } => true,
+            Self::ClientQueueDrop { .. } => false,
             Self::Binds { .. } => true,
             Self::Objects { .. } | Self::ObjectDelete { .. } | Self::TimerCancel { .. } => false,
             Self::MessageSetAside { .. } | Self::RecordSend { .. } => false,

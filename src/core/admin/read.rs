@@ -219,6 +219,8 @@ mod tests {
             AdminRequest::MessageSetAside { function_type: text("a/f") },
             AdminRequest::MessageCount { function_type: text("a/b"), id: None },
             AdminRequest::MessageDrop { function_type: text("a/b"), id: Some(text("1")) },
+            AdminRequest::ClientQueueCount { name: text("north") },
+            AdminRequest::ClientQueueDrop { name: text("north") },
             AdminRequest::MessageSend {
                 function_type: text("a/b"),
                 id: text("1"),

@@ -273,11 +273,7 @@ fn a_renamed_site_or_a_copied_card_may_ask_to_end_its_old_session_and_that_keeps
 fn the_operator_can_end_the_queue_of_a_removed_site_and_of_no_other() {
     let mut rig = hub("north");
     rig.send_north("1");
-    let drop = |rig: &mut Rig| {
-        let question =
-            AdminRequest::MessageDrop { function_type: "fogfun/listener".into(), id: Some("north".into()) };
-        rig.bench.ask_all(question)
-    };
+    let drop = |rig: &mut Rig| rig.bench.ask_all(AdminRequest::ClientQueueDrop { name: "north".into() });
     assert!(matches!(drop(&mut rig), AdminReply::Error { text } if text.contains("is still a site")));
     rig.set_users("");
     assert!(matches!(drop(&mut rig), AdminReply::Done { count: 1 }));
