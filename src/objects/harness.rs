@@ -21,7 +21,7 @@ use fogfun_core::state::key::SESSION_TYPE;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::{EgressRecord, Message};
-use fogfun_core::value::question::{Question, RawAnswer};
+use fogfun_core::value::question::{Question, RawAnswer, is_refusal_status};
 use fogfun_core::{Address, Context, FunctionError, StatefulFunction, TypeName, TypedValue};
 use fogfun_module::{Application, Module, Specification};
 use fogfun_mqtt::config::Role;
@@ -414,9 +414,10 @@ impl OpenQuestion {
     }
 }
 
-/// After these statuses, a node cannot rule out that the request has had an effect.
+/// As on a node, only a refusal or a 304 rules out that a failed request has had an effect.
 fn with_response(answer: RawAnswer, response: Option<(u16, &str)>) -> RawAnswer {
-    let is_unknown = matches!(response, Some((300..=303 | 305..=399 | 408 | 409 | 425 | 500.., _)));
+    let is_unknown =
+        response.is_some_and(|(status, _)| status >= 300 && status != 304 && !is_refusal_status(status));
     let answer = answer.of_test(response);
     RawAnswer { rejected: answer.rejected && !is_unknown, ..answer }
 }

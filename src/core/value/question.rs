@@ -231,6 +231,12 @@ impl RawAnswer {
     }
 }
 
+/// Whether an HTTP status shows that the server has not carried out the request. After a 409, a proxy may
+/// have repeated a request that the server has carried out.
+pub fn is_refusal_status(status: u16) -> bool {
+    (400..=499).contains(&status) && !matches!(status, 408 | 409 | 425)
+}
+
 /// The failure of an answer whose body exceeds [`BODY_BYTES_MAX`].
 pub fn body_too_long() -> String {
     format!("the body of the answer has more than {BODY_BYTES_MAX} bytes: ask for less")

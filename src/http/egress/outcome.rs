@@ -6,6 +6,7 @@ use bytes::Bytes;
 use embassy_time::Duration;
 use fogfun_core::remote::call::{self, CallFailure};
 use fogfun_core::value::credentials::Secret;
+use fogfun_core::value::question::is_refusal_status;
 use hyper::header::{DATE, HeaderName, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Response, StatusCode};
 use jiff::fmt::rfc2822::DateTimeParser;
@@ -109,9 +110,7 @@ impl Outcome {
             (401 | 403, _) if meaning.has_own_login => (Cause::Refused, text),
             _ => (Cause::of(status), text),
         };
-        // After a 409, a proxy may have repeated a request that the server has carried out.
-        let is_refusal =
-            status.is_client_error() && !matches!(Cause::of(status), Cause::Conflict | Cause::Failing);
+        let is_refusal = is_refusal_status(status.as_u16());
         let is_listed_success = is_listed && status.is_success();
         Self::Failed(Failure {
             cause,
