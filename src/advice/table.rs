@@ -105,7 +105,8 @@ pub fn default_of(field: &Field) -> Option<AdminValue> {
 /// Binary data is written in hexadecimal digits.
 pub fn cell_of(value: &AdminValue) -> Cell {
     let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
-    let Some(text) = text_of(value).filter(|_| value.typename != BYTES_TYPENAME) else {
+    let text = if value.typename == BYTES_TYPENAME { None } else { text_of(value) };
+    let Some(text) = text else {
         return Cell { text: hex::encode(bytes), is_json: false };
     };
     let is_text = matches!(Builtin::decode(&value.typename, &bytes), Some(Ok(Builtin::Text(_))));

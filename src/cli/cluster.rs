@@ -133,9 +133,12 @@ fn print_backups(reports: &[BackupStatus]) {
 /// The warning before `recover`.
 fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
     let away = boards.iter().filter(|board| board.away_ms.is_some()).map(|board| &board.name);
+    let mut away: Vec<&str> = away.map(String::as_str).collect();
     // A board that brings its own state knows no members yet.
-    let away = away.chain(links.not_reached.keys().filter(|_| boards.is_empty()));
-    let away = away.map(String::as_str).collect::<Vec<_>>().join(", ");
+    if boards.is_empty() {
+        away.extend(links.not_reached.keys().map(String::as_str));
+    }
+    let away = away.join(", ");
     let starts = recently_lost(boards).map(|board| {
         let away = duration(board.away_ms.unwrap_or(0));
         format!("{} may only be starting: it has been unreachable for {away}.\n", board.name)

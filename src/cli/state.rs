@@ -73,7 +73,9 @@ fn list(list: StateList) -> Result<Exit, Failure> {
             break;
         }
     }
-    if let Some(function_type) = states.function_type.as_ref().filter(|_| found.is_empty()) {
+    if found.is_empty()
+        && let Some(function_type) = &states.function_type
+    {
         addresses::warn_of_unknown_type(&data, function_type);
     }
     let has_more = after.is_some();

@@ -46,7 +46,9 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     let mut lacks = ask::Lacks::default();
     let Page { now_ms, timers, next } =
         read(&data, function_type.as_deref(), id.as_deref(), after, max, &mut lacks)?;
-    if let Some(function_type) = function_type.as_ref().filter(|_| timers.is_empty() && schedules.is_empty())
+    if timers.is_empty()
+        && schedules.is_empty()
+        && let Some(function_type) = &function_type
     {
         addresses::warn_of_unknown_type(&data, function_type);
     }

@@ -45,10 +45,11 @@ impl Shape {
                 items.iter().for_each(|item| self.add(&format!("{path}/*"), item));
                 "list"
             }
+            Value::Object(_) if KEYED_BY_DATA.contains(&path) => "object",
             Value::Object(fields) => {
-                let fields = fields.iter().filter(|_| !KEYED_BY_DATA.contains(&path));
                 // These are present only for a moment after a start, which a test may miss.
-                let fields = fields.filter(|(name, _)| *name != "timers_wait_for" && *name != "timers_held");
+                let fields =
+                    fields.iter().filter(|(name, _)| *name != "timers_wait_for" && *name != "timers_held");
                 fields.for_each(|(name, value)| self.add(&format!("{path}/{name}"), value));
                 "object"
             }

@@ -113,10 +113,12 @@ impl Comparison {
     }
 
     fn session_of(&self, field: &Field) -> Option<&Declared<SessionConfig>> {
+        if field.has_broker {
+            return None;
+        }
         let template = field.topic_of("{caller.id}")?;
         let has_topic = |egress: &EgressConfig| egress.topic.as_ref().is_some_and(|it| it.text == template);
-        let mut sessions = self.application.at_brokers.iter().filter(|_| !field.has_broker);
-        sessions.find(|session| egress_of_entities(session).is_some_and(has_topic))
+        self.application.at_brokers.iter().find(|session| egress_of_entities(session).is_some_and(has_topic))
     }
 
     async fn refresh(

@@ -644,7 +644,7 @@ impl Shell {
             SocketRequest::Read { is_wanted } => self.network.read(connector, is_wanted),
             SocketRequest::Close { connection } => self.network.close(connector, connection),
             SocketRequest::Reached { is_reached } => {
-                if let Some(refresh) = self.refresh.as_ref().filter(|_| is_reached) {
+                if is_reached && let Some(refresh) = &self.refresh {
                     refresh.on_connected(connector);
                 }
                 // A session in a damaged key group reports this too, and makes no attempt to connect.

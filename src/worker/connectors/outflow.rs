@@ -57,7 +57,7 @@ impl Outflow {
     pub(super) fn status(&self, now: Instant, queue: (QueueKind, &str), since_oldest: u64) -> QueueStatus {
         let waiting = self.last.waiting();
         let number = self.arrivals.count().saturating_sub(waiting.max(since_oldest + self.last.in_backlog));
-        let oldest = self.arrivals.time_of(number).filter(|_| waiting > 0);
+        let oldest = if waiting > 0 { self.arrivals.time_of(number) } else { None };
         self.trend.status(now, queue, waiting, oldest)
     }
 

@@ -304,7 +304,9 @@ impl<B: BaseRead, N: Notes> FunctionApi for LentWorker<'_, B, N> {
 
     fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd) {
         let slot = &mut self.worker.connectors.slots[self.index];
-        if let Some(reason) = answer.failure.as_ref().filter(|_| end != QuestionEnd::Ordinary) {
+        if end != QuestionEnd::Ordinary
+            && let Some(reason) = &answer.failure
+        {
             slot.outcomes.refuse(self.now, 1, reason);
         }
         let home = slot.home();

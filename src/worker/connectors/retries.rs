@@ -33,7 +33,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let refused = &slot.backlog.refused;
         let hash = topic.map_or(TopicHash::UNORDERED, |topic| refused.hash_for(topic.name));
         refused.age_of_refused(now, hash).write(&mut letter);
-        let ordered = topic.filter(|_| hash != TopicHash::UNORDERED);
+        let ordered = if hash == TopicHash::UNORDERED { None } else { topic };
         let arrival = ordered.and_then(|topic| slot.ids.arrival_of(topic.message_id));
         let arrival = arrival.unwrap_or_else(|| self.stored_arrival(group));
         let text = match letter.topic() {
@@ -81,10 +81,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut end = page.end;
         for (topic, record) in page.records {
             let slot = &mut self.connectors.slots[index];
-            let Some(envelope) = record.envelope.as_ref().filter(|_| slot.backlog.refused.is_due(topic))
-            else {
+            let Some(envelope) = &record.envelope else { continue };
+            if !slot.backlog.refused.is_due(topic) {
                 continue;
-            };
+            }
             // The look at its age may make the egress wait for a clock.
             if !slot.has_expired(now, envelope) && slot.current_condition().is_closed {
                 end = Some(record.arrival);

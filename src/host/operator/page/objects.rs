@@ -33,7 +33,7 @@ impl Shared {
         let Some(field) = field else { return self.set_directly(place, change, stored).await };
 
         // The value may change between the two requests.
-        let expected = held.filter(|_| change.was.is_some()).map(|value| value.bytes);
+        let expected = if change.was.is_some() { held.map(|value| value.bytes) } else { None };
         let request =
             ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };
         let answer = self.ask_object(&place.function_type, &place.id, request).await?;
