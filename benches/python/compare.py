@@ -20,7 +20,7 @@ from load import Load
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path.append(str(ROOT / "tests/trials"))
+sys.path.append(str(ROOT / "tests/trials/support"))
 from processes import Bed, until  # noqa: E402
 
 PEERS = {

@@ -17,7 +17,7 @@ from pathlib import Path
 from load import Load
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "tests/trials"))
+sys.path.append(str(ROOT / "tests/trials/support"))
 from processes import Bed, Node, cluster_options, serving, until  # noqa: E402
 
 APP = """import time

@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "tests/trials"))
+sys.path.append(str(ROOT / "tests/trials/support"))
 from processes import Bed, Node, until  # noqa: E402
 
 APP = """from __future__ import annotations

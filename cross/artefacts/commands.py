@@ -71,7 +71,7 @@ def _write_artefacts(binaries: list[Binary], directory: Path) -> None:
     sbom.write(image.write(binaries, directory), binaries, image.bundled(binaries))
     sbom.write(image.write_with_python(binaries, directory), binaries, image.bundled_with_python(binaries))
     sbom.write(_write_addon(binaries[0], directory), binaries, [sdk.COMPONENT])
-    # The crate's Cargo.lock is its bill of materials. tests/trials/crate compiles it.
+    # The crate's Cargo.lock is its bill of materials. tests/trials/builds/crate compiles it.
     run("cargo", "package", "--workspace", "--quiet", "--locked", "--no-verify")
     for crate in TARGET.glob(f"package/fogfun*-{VERSION}.crate"):
         shutil.copy(crate, directory)

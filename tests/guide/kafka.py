@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 TRIALS = Path(__file__).resolve().parents[1] / "trials"
-sys.path += [str(TRIALS), str(TRIALS / "kafka")]
+sys.path += [str(TRIALS / "support"), str(TRIALS / "kafka")]
 
 from bed import Kafka  # noqa: E402
 from processes import Bed  # noqa: E402

@@ -1,6 +1,7 @@
 //! Promise: `fogfun install FOLDER` prepares a version that runs without the folder and its environment.
 //!
-//! These tests install below a directory, with `--root`. `tests/trials/service` does so with a real systemd.
+//! These tests install below a directory, with `--root`. `tests/trials/install/service` does so with a
+//! real systemd.
 
 use std::fs;
 use std::path::Path;

@@ -23,7 +23,7 @@ jars broker -DincludeScope=runtime org.apache.kafka:kafka_2.13:4.3.1 org.slf4j:s
 [ -x "$tools/python/bin/pip" ] || python3 -m venv "$tools/python"
 pip confluent-kafka==2.16.2
 
-export FOGFUN_KAFKA_TOOLS=$tools PYTHONPATH=$PWD/tests/trials PYTHONDONTWRITEBYTECODE=1
+export FOGFUN_KAFKA_TOOLS=$tools PYTHONPATH=$PWD/tests/trials/support PYTHONDONTWRITEBYTECODE=1
 
 # Adds Flink and StateFun. Maven has no flink-dist, so that comes with PyFlink's libraries.
 fetch_flink() {

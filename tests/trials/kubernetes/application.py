@@ -10,7 +10,7 @@ from typing import Any
 from engines import run, until
 from machines import PATIENCE_SECONDS, Cluster
 from pages import Command, block, commands
-from swarm import ROOT
+from stack import ROOT
 
 GUIDE = "kubernetes.md"
 REFERENCE = "../reference/kubernetes.md"

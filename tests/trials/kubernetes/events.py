@@ -7,9 +7,9 @@ from typing import Any
 from application import GUIDE, REFERENCE, is_ready
 from engines import until
 from greeter import Greeter, ServiceGuests
+from listener import ListenerEvents
 from machines import PATIENCE_SECONDS
 from pages import commands
-from swarm_listener import ListenerEvents
 
 REPLACE_AFTER_SECONDS = 30
 

@@ -6,9 +6,9 @@ import time
 
 from application import Application
 from engines import ENVIRONMENT, run
+from listener import RoamingGuests
 from machines import Cluster
-from swarm import ROOT
-from swarm_listener import RoamingGuests
+from stack import ROOT
 
 SERVER = (ROOT / "examples/greeter/functions.py").read_text("utf-8")
 PROGRAM = SERVER.partition("handler = ")[0] + "import fogfun\nfogfun.serve(functions)\n"
@@ -24,7 +24,7 @@ class Greeter(Application):
         self.write("functions.py", PROGRAM)
         self.edit("kustomization.yaml", "app.py", "functions.py")
         self.write("module.yaml", (ROOT / "tests/trials/kubernetes/module.yaml").read_text("utf-8"))
-        run(ROOT / "tests/trials/certify", self.folder, name, *cluster.addresses)
+        run(ROOT / "tests/trials/support/certify", self.folder, name, *cluster.addresses)
 
     def start(self) -> None:
         self.edit("kustomization.yaml", "[users]", "[users, server.pem, server.key]")

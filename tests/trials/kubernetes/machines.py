@@ -129,7 +129,7 @@ class Cluster:
         until("the machines are ready", lambda: self.ask(*ready), seconds=PATIENCE_SECONDS)
 
     def write_settings(self) -> None:
-        run(Path(__file__).parents[1] / "certify", self.directory, "kubernetes", SWITCH)
+        run(Path(__file__).parents[1] / "support/certify", self.directory, "kubernetes", SWITCH)
         token = secrets.token_hex(16)
         server = {"server": f"https://{SWITCH}:6443", "certificate-authority": f"{self.directory}/ca.pem"}
         kubeconfig = {

@@ -24,7 +24,7 @@ from events import Events
 from greeter import PROGRAM, SERVER, Greeter, ServiceGuests
 from machines import PATIENCE_SECONDS, SWITCH, Cluster
 from pages import Command, block, commands
-from swarm import ROOT, Guests
+from stack import ROOT, Guests
 
 BEGIN = time.monotonic()
 PROGRAMS = ("containerd", "runc", "/usr/lib/cni/ptp", "nft", "ip", "openssl", "curl", "strip", "mosquitto")

@@ -1,0 +1,228 @@
+"""Tests questions on three boards on loopback, while leaders are killed and frozen.
+
+    tests/trials/http/run questions FOGFUN [EARLIER]
+
+FOGFUN is the path of the binary. EARLIER is that of a release without named placeholders, which then runs on
+one board. PYTHON names a Python that has StateFun's SDK.
+"""
+
+import json
+import os
+import pathlib
+import sys
+import urllib.error
+
+from egress import PYTHON_MODULE
+from processes import Bed, Node, claim, cluster_options, serving, until
+from web_servers import KeyedService, Relay, fetch
+
+CUSTOMERS = ["ada", "bob", "eve"]
+ORDERS_PER_ROUND = 5
+
+MODULE = """
+kind: fogfun.python.v1/app
+spec: {file: FILE}
+---
+kind: fogfun.http.v1/ingress
+spec: {id: shop/http, port: "${PORT}"}
+"""
+
+APP = """
+from __future__ import annotations
+from fogfun import App, Failed, Function, Output, Reject, on_request
+
+app = App("shop")
+
+class Stock(Function, app=app):
+    taken: int = 0
+
+    def take(self, number: int) -> int:
+        self.taken += 1
+        if number < 0:
+            raise Reject("no such article")
+        return number
+
+class Customer(Function, app=app):
+    ends: list[str] = []
+    bank = Output("${BANK}/{id}", dict, answer=str)
+    signed = Output("${BANK}/{id}", dict, answer=str, headers={"Authorization": "Bearer {token}"})
+    closed = Output("${CLOSED}", method="GET", answer=str)
+
+    @on_request
+    def order(self, *, number: int):
+        self.ask_all([Stock.of(id).take for id in "ab"], number, timeout=600).then(self.taken, number)
+        self.ask(Stock.of("a").take, -1, timeout=600).then(self.ended, "refused", number)
+        self.ask(self.closed, timeout=2).then(self.silent, number)
+
+    def taken(self, answers: list[int | Failed], number: int):
+        assert answers == [number, number], answers
+        self.ask(self.bank, {"fields": {"number": number}}, timeout=600).then(self.ended, "paid", number)
+
+    def ended(self, answer: str | int | Failed, kind: str, number: int):
+        self.ends.append(f"{kind} {number} {answer.rejected if isinstance(answer, Failed) else 'answered'}")
+
+    def silent(self, answer: str | Failed, number: int):
+        # It is `rejected` unless a takeover has come between.
+        self.ends.append(f"silent {number} {'failed' if isinstance(answer, Failed) else 'answered'}")
+
+    @on_request
+    def books(self):
+        return self.ends
+
+    @on_request
+    def pay(self):
+        return self.ask(self.bank, {}, timeout=60).then(self.paid)
+
+    @on_request
+    def pay_signed(self):
+        return self.ask(self.signed, {}, token="topsecret", timeout=60).then(self.paid)
+
+    def paid(self, answer: str | Failed):
+        return answer.reason if isinstance(answer, Failed) else "paid"
+"""
+
+EARLIER_APP = """
+from fogfun import App, Function, Output, on_request
+
+app = App("shop")
+
+class Customer(Function, app=app):
+    bank = Output("http://127.0.0.1:${BANK_PORT}/{id}", dict)
+
+    @on_request
+    def books(self):
+        return []
+"""
+
+
+class Shop:
+    """Three boards, a bank behind a relay, and a service that never answers."""
+
+    def __init__(self, bed: Bed, programs: list[tuple[pathlib.Path, str]]) -> None:
+        self.bank = KeyedService()
+        self.relay = Relay(self.bank.port)
+        self.orders = 0
+        self.nodes: list[Node] = []
+        os.environ.update(BANK=f"http://127.0.0.1:{self.relay.port}", CLOSED=f"http://127.0.0.1:{bed.port()}")
+        os.environ.update(BANK_PORT=str(self.relay.port), PYTHONPATH=str(PYTHON_MODULE))
+        os.environ["PATH"] = f"{pathlib.Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+        for name, source in [("app", APP), ("earlier", EARLIER_APP)]:
+            bed.write(f"{name}.py", source)
+            bed.write(f"{name}.yaml", MODULE.replace("FILE", f"{name}.py"))
+        for number, options in enumerate(cluster_options(bed, programs[0][0], len(programs))):
+            program, module = programs[number]
+            self.nodes.append(Node(bed, program, f"node{number}", module, *options, ports=["PORT"]))
+
+    def leader(self, other_than: Node | None = None) -> Node:
+        return serving(self.nodes, other_than=other_than)
+
+    def post(self, path: str, body: object, headers: dict[str, str]) -> str:
+        headers = {"content-type": "application/json", **headers}
+        while True:
+            try:
+                port = self.leader().ports["PORT"]
+                return fetch(port, f"/shop/customer/{path}", json.dumps(body).encode(), headers)
+            except (ConnectionError, urllib.error.URLError) as error:
+                if getattr(error, "code", 503) != 503:
+                    raise
+
+    def reply(self, path: str) -> str:
+        return self.post(path, {}, {"prefer": "wait=60"})
+
+    def order(self) -> None:
+        for _ in range(ORDERS_PER_ROUND):
+            self.orders += 1
+            for customer in CUSTOMERS:
+                self.post(f"{customer}/order", {"number": self.orders}, {"idempotency-key": str(self.orders)})
+
+    def crash_leader(self) -> None:
+        leader = self.leader()
+        leader.kill()
+        self.leader(other_than=leader)
+        leader.start()
+
+    def freeze_leader(self) -> None:
+        leader = self.leader()
+        leader.freeze()
+        self.leader(other_than=leader)
+        leader.thaw()
+        until("the former leader follows", lambda: not leader.sessions())
+
+    def crash_all(self) -> None:
+        for node in self.nodes:
+            node.kill()
+        for node in self.nodes:
+            node.start()
+
+    def check_books(self) -> None:
+        numbers = list(range(1, self.orders + 1))
+        kinds = [("paid", "answered"), ("refused", True), ("silent", "failed")]
+        expected = sorted(f"{kind} {number} {outcome}" for kind, outcome in kinds for number in numbers)
+        until("no question is open", lambda: "shop/" not in self.leader().ask("timers"), pause=0.5)
+        for customer in CUSTOMERS:
+            ends = sorted(json.loads(self.reply(f"{customer}/books")))
+            assert ends == expected, f"{customer}: {ends}"
+            assert sorted(self.bank.numbers()[customer]) == numbers, self.bank.numbers()
+        taken = self.leader().ask("state", "get", "shop/stock", "a", "taken").split()
+        assert str(self.orders * len(CUSTOMERS)) in taken, taken
+        assert "shop/" not in self.leader().ask("dlq", "list")
+
+
+def try_faults(bed: Bed, program: pathlib.Path) -> None:
+    shop = Shop(bed, [(program, "app.yaml")] * 3)
+    for fault in [shop.crash_leader, shop.freeze_leader, shop.crash_all] * 2:
+        shop.order()
+        with shop.relay.losing_answers():
+            shop.order()
+            until("the bank has answered", lambda: shop.relay.withheld, pause=0.01)
+            fault()
+    shop.check_books()
+    assert len(shop.bank.repeats) >= 6, f"only {len(shop.bank.repeats)} requests were repeated"
+    count = 4 * shop.orders * len(CUSTOMERS)
+    claim(f"each of {count} questions is continued once, through 4 takeovers and 2 kills of all boards")
+    claim(f"the bank has charged each order once, and has seen {len(shop.bank.repeats)} repeats")
+    check_commands(shop)
+
+
+def check_commands(shop: Shop) -> None:
+    leader = shop.leader()
+    with shop.relay.losing_answers():
+        shop.post("zoe/pay", {}, {})
+        until("the bank has answered", lambda: shop.relay.withheld, pause=0.01)
+        assert "the timeout of shop/bank {}, then paid()" in leader.ask("timers")
+        assert "paid() waits for an answer" in leader.ask("state", "get", "shop/customer", "zoe")
+    until("`why` has the answer", lambda: "answers {} with 204" in leader.ask("why", "shop/customer", "zoe"))
+    claim("`timers` and `state` show an open question, and `why` shows its answer")
+
+
+def try_earlier_board(bed: Bed, program: pathlib.Path, earlier: pathlib.Path) -> None:
+    shop = Shop(bed, [(program, "app.yaml"), (program, "app.yaml"), (earlier, "earlier.yaml")])
+    *_, old = shop.nodes
+    while shop.leader() is old:
+        shop.crash_leader()
+    reason = shop.reply("ada/pay_signed")
+    assert "older FogFun" in reason and not shop.bank.counted, reason
+    claim(f"with an earlier board a question with a token fails: {reason}")
+    claim(f"one without a token gets: {shop.reply('ada/pay')}")
+    old.kill()
+    changes = {earlier: program, "earlier.yaml": "app.yaml"}
+    old.program = program
+    old.command = [changes.get(word, word) for word in old.command]
+    old.start()
+    until("a question is answered", lambda: shop.reply("ada/pay_signed") == "paid", pause=0.5)
+    claim("after that board's upgrade it is answered")
+
+
+def main(arguments: list[str]) -> None:
+    if len(arguments) not in (1, 2):
+        sys.exit(__doc__)
+    program, *earlier = (pathlib.Path(argument).resolve(strict=True) for argument in arguments)
+    with Bed() as bed:
+        try_faults(bed, program)
+    if earlier:
+        with Bed() as bed:
+            try_earlier_board(bed, program, *earlier)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
