@@ -60,7 +60,7 @@ impl Gaps {
         {
             gap.until_unix_ms = last.until_unix_ms;
             gap.is_clock_step = false;
-            "there are many gaps in this time".clone_into(&mut gap.cause);
+            "there are many gaps in this period".clone_into(&mut gap.cause);
         }
         self.found.push(gap);
     }

@@ -29,11 +29,11 @@ pub struct Recording {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecordingError {
-    #[error("this is no stretch of a journal; `fogfun replay --save FILE` writes one")]
+    #[error("this file is not a saved part of a journal; create one with `fogfun replay --save FILE`")]
     Foreign,
     #[error("the file has version {0}, and this FogFun reads version {VERSION}; use a newer FogFun")]
     Version(u8),
-    #[error("the file is damaged or cut short; copy it again as a binary file")]
+    #[error("the file is damaged or truncated; copy it again as a binary file")]
     Damaged,
 }
 

@@ -216,7 +216,7 @@ pub fn fixed_header(stream: &[u8]) -> Result<Option<(usize, usize)>, CodecError>
 /// Decodes a Variable Byte Integer into (encoded size, value). Returns `None` if it is incomplete.
 fn variable_length(bytes: &[u8]) -> Result<Option<(usize, usize)>, CodecError> {
     let read =
-        read_variable(bytes).map_err(|OverlongNumber| malformed("a length of more than four bytes"))?;
+        read_variable(bytes).map_err(|OverlongNumber| malformed("a length field of more than four bytes"))?;
     Ok(read.map(|(size, length)| (size, length as usize)))
 }
 
@@ -250,7 +250,7 @@ fn connect(frame: &[u8], start: usize, protocol: Protocol) -> Result<Packet, Cod
     let mut version = version_of(protocol);
     let fields = ConnectFields::read(frame, start, &mut version)?;
     if version != version_of(protocol) {
-        return Err(malformed("a CONNECT of another version of MQTT"));
+        return Err(malformed("a CONNECT for another MQTT version"));
     }
     let ConnectFields { properties, user, .. } = fields;
     let password = str::from_utf8(fields.password).map_err(malformed)?;

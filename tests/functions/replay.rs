@@ -67,7 +67,7 @@ fn a_saved_stretch_keeps_working() {
     let Some(stage) = stage() else { return };
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/meter.replay");
     assert_replay(&stage, &[file], 0, "3 records replayed. 3 results are the same");
-    assert_replay(&stage, &["functions.py"], 1, "functions.py: this is no stretch");
+    assert_replay(&stage, &["functions.py"], 1, "functions.py: this file is not a saved part");
 }
 
 #[test]

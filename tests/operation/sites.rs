@@ -90,7 +90,7 @@ fn a_restored_site_counts_the_results_that_it_repeats_until_that_is_accepted() {
     });
     hub.stop();
     send(&site, port, 3);
-    restore_and_accept(&mut site, "sends 3 results", "is restored, and sends 3 results again");
+    restore_and_accept(&mut site, "sends 3 results", "was restored, and sends 3 results again");
 }
 
 #[test]

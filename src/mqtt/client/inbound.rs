@@ -562,7 +562,7 @@ impl Inbound {
 fn log_redelivery(publish: &Publish, wire: &mut Wire) {
     let topic = String::from_utf8_lossy(&publish.topic);
     if publish.dup {
-        let text = "the broker resent a finished record, probably after a crash; the duplicate was ignored";
+        let text = "the broker resent a completed record, probably after a crash; the duplicate was ignored";
         wire.event(AlarmKind::GivenAgain, format!("{topic}: {text}"));
     } else {
         let text = "ignored a record with the same packet id and content as an earlier one. The broker \

@@ -412,7 +412,7 @@ impl Outbound {
         let record = self.window.entry(number).and_then(|entry| entry.of.record.as_ref());
         let (topic, id) = record.map_or(("", ""), |record| (&record.topic, record.message_id.as_str()));
         let id = if id.is_empty() { "without an id" } else { id };
-        let text = "delivery is unconfirmed; it is lost only if the broker lost the session meanwhile";
+        let text = "delivery is unconfirmed; the message is lost only if the broker lost the session";
         wire.event(AlarmKind::ReleaseUnproven, format!("{topic}: message {id}: {text}"));
     }
 
@@ -596,8 +596,8 @@ fn report_refused(record: OutboxRecord, reason: String, scope: RefusalScope, wir
     wire.outputs.push_back(SessionOutput::Refused { record, reason, scope });
 }
 
-const QOS_2_UNANSWERED: &str = "the broker answers pings, but no record with QoS 2. If it lacks that QoS, write \
-                                `qos: 1` in each egress. If it has a limit, set `rate`";
+const QOS_2_UNANSWERED: &str = "the broker answers pings, but does not acknowledge QoS 2 records. If it does \
+    not support QoS 2, write `qos: 1` in each egress. If it has a rate limit, set `rate`";
 /// EMQX's answer to a PUBLISH whose packet id is in use.
 const PACKET_ID_IN_USE: u8 = 0x91;
 /// The number of packet ids for records. The remaining id is reserved for SUBSCRIBE and UNSUBSCRIBE.

@@ -18,7 +18,7 @@ pub fn describe_connack(protocol: Protocol, reason: u8) -> String {
         }
         (Protocol::V311, 0x01) => "this broker does not speak MQTT 3.1.1: leave out `protocol`".to_owned(),
         _ if may_be_in_use(reason) => {
-            describe_reason(reason) + ". A hub says that while another board runs as this site"
+            describe_reason(reason) + ". A hub sends this code while another board runs as this site"
         }
         _ => describe_reason(reason),
     }
@@ -32,7 +32,8 @@ pub fn may_be_in_use(reason: u8) -> bool {
 /// Adds the consequence and the remedy to a sign that the broker limits its clients.
 pub(super) fn describe_throttling(sign: &str) -> String {
     format!(
-        "{sign}; the results wait and are sent again. If the broker has a limit, set `rate` in the egress"
+        "{sign}; the results wait and are sent again. If the broker has a rate limit, set `rate` in the \
+         egress"
     )
 }
 

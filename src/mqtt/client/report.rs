@@ -80,8 +80,8 @@ fn burst_for(sent: &SiteReport, new: &SiteReport) -> Option<u32> {
     (!is_same).then_some(BURST / 2)
 }
 
-const DECLINED: &str = "the broker takes no reports from this client. A hub does if its listener's `sites` \
-                        include this user and client id";
+const DECLINED: &str = "the broker does not accept status reports from this client. A hub accepts them if \
+    its listener's `sites` include this user and client id";
 const REPEAT_AFTER: Duration = Duration::from_secs(86_400);
 /// Chosen: a flapping alarm causes 144 reports a day, and an ordinary bad hour loses none.
 const PAUSE: Duration = Duration::from_secs(600);

@@ -235,7 +235,7 @@ impl Session {
             }
             ConnectorInput::TimedOut { connection } => {
                 if self.connection() == Some(connection) && self.is_ready() {
-                    self.wire.error(AlarmKind::Disconnected, "the broker or the link stopped taking bytes");
+                    self.wire.error(AlarmKind::Disconnected, "sending to the broker stalled and timed out");
                     self.lose_connection(now);
                 }
             }

@@ -139,7 +139,7 @@ impl Subscriptions {
             && self.are_optional
         {
             let filters = filters.into_iter().map(|filter| filter.filter);
-            filters.for_each(|filter| self.do_without(now, filter, "the connection ended", wire));
+            filters.for_each(|filter| self.do_without(now, filter, "the connection closed", wire));
         }
         self.qos_max = ack.qos_max;
         self.has_identifiers = ack.subscription_ids_available;
@@ -158,8 +158,8 @@ impl Subscriptions {
     fn report_overlap(&self, wire: &mut Wire) {
         if let Some(wanted) = self.wanted.iter().find(|wanted| wanted.identifier.is_some()) {
             let text = format!(
-                "{}: the broker has no subscription identifiers, so a record that matches another filter \
-                 too may count twice; add a topic that contains both filters",
+                "{}: the broker does not support subscription identifiers, so a record that also matches \
+                 another filter may count twice; add a topic filter that covers both",
                 wanted.filter.filter
             );
             wire.error(AlarmKind::QosGrantedLower, text);
@@ -299,8 +299,8 @@ impl Subscriptions {
             let asked = wanted.filter.qos as u8;
             if reason < asked && wanted.is_confirmed && !self.are_optional {
                 let text = format!(
-                    "{}: the broker granted QoS {reason} instead of {asked}, so records are not exactly \
-                     once; check its maximum QoS",
+                    "{}: the broker granted QoS {reason} instead of {asked}, so records may be lost or count \
+                     twice; check its maximum QoS",
                     filter.filter
                 );
                 wire.error(AlarmKind::QosGrantedLower, text);
@@ -333,7 +333,7 @@ impl Subscriptions {
     fn do_without(&mut self, now: Instant, filter: String, cause: &str, wire: &mut Wire) {
         let text = format!(
             "cannot subscribe to {filter} ({cause}), so entities that are deleted in Home Assistant may not \
-             return; let the node read that topic"
+             reappear; give the node read access to that topic"
         );
         wire.event(AlarmKind::HomeAssistantUnheard, text);
         self.refused.push((filter, now + OPTIONAL_PAUSE));

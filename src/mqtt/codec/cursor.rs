@@ -89,10 +89,10 @@ impl<'a> Cursor<'a> {
         let (size, number) = match read_variable(self.0) {
             Ok(Some(read)) => read,
             Ok(None) => return Err(TRUNCATED),
-            Err(OverlongNumber) => return refuse(code::MALFORMED, "a length of more than four bytes"),
+            Err(OverlongNumber) => return refuse(code::MALFORMED, "a length field of more than four bytes"),
         };
         if matches!(self.take(size)?, [_, .., 0]) && version == Version::V5 {
-            return refuse(code::MALFORMED, "a length with needless bytes");
+            return refuse(code::MALFORMED, "a length field that is longer than necessary");
         }
         Ok(number)
     }
@@ -111,12 +111,12 @@ impl<'a> Cursor<'a> {
     pub(crate) fn text(&mut self) -> Result<&'a str, Refusal> {
         match str::from_utf8(self.binary()?) {
             Ok(text) if !text.as_bytes().contains(&0) => Ok(text),
-            _ => refuse(code::MALFORMED, "a text that is not UTF-8, or has U+0000"),
+            _ => refuse(code::MALFORMED, "a string that is not UTF-8, or contains U+0000"),
         }
     }
 
     pub(crate) fn end(&self) -> Result<(), Refusal> {
-        if self.0.is_empty() { Ok(()) } else { refuse(code::MALFORMED, "a packet with surplus bytes") }
+        if self.0.is_empty() { Ok(()) } else { refuse(code::MALFORMED, "a packet with trailing bytes") }
     }
 
     /// Visits a packet's properties, if its version has any. User properties are always `allowed`.
@@ -136,7 +136,7 @@ impl<'a> Cursor<'a> {
             let one = all.property()?;
             if one.id != property::USER {
                 if !allowed.contains(&one.id) {
-                    return refuse(code::MALFORMED, "a property that its packet must not have");
+                    return refuse(code::MALFORMED, "a property that is not allowed in its packet type");
                 } else if seen >> one.id & 1 == 1 {
                     return refuse(code::PROTOCOL_ERROR, "a property twice");
                 }
@@ -218,4 +218,4 @@ impl Header {
     }
 }
 
-pub(crate) const TRUNCATED: Refusal = Refusal { code: code::MALFORMED, text: "a packet that ends too early" };
+pub(crate) const TRUNCATED: Refusal = Refusal { code: code::MALFORMED, text: "a truncated packet" };

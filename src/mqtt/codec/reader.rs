@@ -85,7 +85,7 @@ impl<'a> ConnectFields<'a> {
                 }
                 return refuse(code::UNSUPPORTED_VERSION, "an unknown version of MQTT");
             }
-            _ => return refuse(code::MALFORMED, "another protocol's name"),
+            _ => return refuse(code::MALFORMED, "a protocol name other than MQTT"),
         };
         // Only the version tells which forms of the packet's length are allowed.
         Header::read(packet, *version)?;
@@ -188,7 +188,7 @@ pub(crate) fn read_filters<'a>(
     let allowed: &[u8] = if has_options { &[property::SUBSCRIPTION_ID] } else { &[] };
     body.properties(version, allowed, &mut |one| identifier = one.number.max(identifier))?;
     if body.0.is_empty() {
-        return refuse(code::PROTOCOL_ERROR, "a packet without filters");
+        return refuse(code::PROTOCOL_ERROR, "a packet without topic filters");
     }
     while !body.0.is_empty() {
         let filter = body.text()?;

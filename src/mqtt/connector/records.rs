@@ -65,7 +65,7 @@ pub(super) fn accept_posted(
     worker: &mut dyn WorkerApi,
 ) {
     let Some((record, purpose)) = Record::of_message(posted) else {
-        unreachable!("its type is a posted one")
+        unreachable!("the caller checked that the message holds a posted record")
     };
     let parts = record.parts();
     let mut publish = record.received(&parts, purpose);
@@ -77,7 +77,7 @@ pub(super) fn accept_posted(
             let topic = parts.topic.escape_debug();
             worker.drop_record(
                 AlarmKind::ClientLettersDropped,
-                &format!("dropped an invalid record on `{topic}`: its client has sent too many"),
+                &format!("dropped an invalid record on `{topic}`: its client sent too many of them"),
             );
         }
         is_allowed

@@ -53,13 +53,13 @@ pub(super) struct Identity<'a> {
 /// Why a file is no access list.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
-    #[error("it is not UTF-8: save it as that")]
+    #[error("the file is not UTF-8: save it in that encoding")]
     Encoding,
     #[error("line {line} must begin with `user`, `topic` or `pattern`, or with `#` for a comment")]
     Keyword { line: usize },
     #[error("line {line} must name a user or a topic after its first word")]
     Incomplete { line: usize },
-    #[error("line {line} must have `read`, `write`, `readwrite` or `deny` before a topic with a blank")]
+    #[error("line {line} must have `read`, `write`, `readwrite` or `deny` before a topic with a space")]
     Right { line: usize },
     #[error("line {line} has an invalid topic: `+` and `#` must each be a whole level, and `#` the last")]
     Filter { line: usize },

@@ -177,7 +177,7 @@ impl Connector for ListenerConnector {
     }
 
     fn handle_parcel(&mut self, parcel: &Parcel, _: &mut dyn WorkerApi) {
-        let Some(inputs) = parcel.get::<Vec<Input>>() else { unreachable!("the server sends only this") };
+        let Some(inputs) = parcel.get::<Vec<Input>>() else { unreachable!("the driver sends only inputs") };
         for input in inputs {
             match (input, &mut self.phase) {
                 (Input::OlderBoards(names), Phase::Unread { older_boards, .. }) => {
@@ -233,7 +233,7 @@ impl Connector for ListenerConnector {
 
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
         let Some((record, purpose)) = Record::of_message(posted) else {
-            unreachable!("its type is a posted one")
+            unreachable!("the caller checked that the message holds a posted record")
         };
         let mut context = ListenerContext { now, worker: worker.posts(), state: &mut self.state };
         self.server.take_result(record, purpose, &mut context);

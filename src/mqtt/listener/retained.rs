@@ -243,7 +243,7 @@ fn fits_base(growth: u64, parts: &Parts<'_>, context: &mut ListenerContext<'_>) 
     let fits = context.state.status.retained_bytes + growth <= context.state.config.stored_bytes_max;
     if !fits {
         let topic = quoted_excerpt(parts.topic);
-        let text = format!("retained values fill their part of the base; {topic} is not retained");
+        let text = format!("retained values have reached their storage limit; {topic} is not retained");
         context.event(AlarmKind::RetainedFull, &text);
     }
     fits
@@ -253,7 +253,8 @@ fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext
     let fits = context.state.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
     if !fits {
         let topic = quoted_excerpt(parts.topic);
-        let text = format!("storage takes no retained values, and memory is full; {topic} is not retained");
+        let text = format!("cannot store retained values, and memory is full; {topic} is not \
+            retained");
         context.event(AlarmKind::RetainedUnwritten, &text);
     }
     fits

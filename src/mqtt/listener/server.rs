@@ -100,8 +100,10 @@ impl Server {
                 advance(&mut self.sweep_at, context.now + CONNECT_TIME_MAX);
             }
             Input::TurnedAway { peer, connections_max } => {
-                let text =
-                    format!("a client at {} is turned away: {connections_max} are connected", peer.ip());
+                let text = format!(
+                    "a client at {} is refused: {connections_max} are connected, which is the limit",
+                    peer.ip()
+                );
                 context.refuse(AlarmKind::ListenerFull, 1, &text);
             }
             Input::Received { connection, bytes } => self.on_received(connection, &bytes, context),
@@ -295,10 +297,10 @@ impl Server {
             |session: &&Session| session.connection.as_ref().is_some_and(|it| it.has_paused(now));
         while self.sessions.usage().large > bytes_max {
             let Some(paused) = self.sessions.iter().find(has_paused).map(|it| it.session_number) else {
-                let text = "a large packet while those of other clients fill the memory";
+                let text = "a large packet while other clients' large packets fill the memory";
                 return Err(Refusal { code: code::QUOTA_EXCEEDED, text });
             };
-            let text = "a part of a large packet and then nothing, while other clients need the memory";
+            let text = "part of a large packet and then stalled, while other clients need the memory";
             self.expel(paused, Refusal { code: code::KEEP_ALIVE_TIMEOUT, text }, context);
             self.sessions.recount(paused);
         }
@@ -339,7 +341,7 @@ impl Server {
         context: &mut ListenerContext<'_>,
     ) {
         let text = format!(
-            "{} has sent {text}",
+            "{} sent {text}",
             self.sessions.get(session_number).map(Session::name).unwrap_or_default()
         );
         match code {
@@ -424,7 +426,7 @@ impl Server {
                 if session.is_persistent {
                     let records = session.queue.records();
                     let text =
-                        format!("the session of {} has expired, with {records} records", session.name());
+                        format!("the session of {} expired with {records} records queued", session.name());
                     context.event(AlarmKind::ClientExpired, &text);
                     hub::on_expired(session, &text, context);
                 }

@@ -150,7 +150,7 @@ impl Decoder {
             8 => Opcode::Close,
             9 => Opcode::Ping,
             10 => Opcode::Pong,
-            _ => return Err("an unknown kind of frame"),
+            _ => return Err("an unknown frame type"),
         };
         if (second & MASKED != 0) != (self.writer == Side::Client) {
             return Err("a frame that is wrongly masked");
@@ -160,7 +160,7 @@ impl Decoder {
         }
         if matches!(opcode, Opcode::Binary | Opcode::Continuation) {
             if self.is_in_message != (opcode == Opcode::Continuation) {
-                return Err("frames in a wrong order");
+                return Err("frames in the wrong order");
             }
             self.is_in_message = !is_last;
         } else if !is_last || length > CONTROL_BYTES_MAX {

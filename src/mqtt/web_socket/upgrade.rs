@@ -33,17 +33,17 @@ impl Request {
         };
         let headers = &*request.headers;
         if request.method != Some("GET") || !lists(headers, "upgrade", "websocket") {
-            return Err("an HTTP request that asks for no WebSocket");
+            return Err("an HTTP request that is not a WebSocket upgrade");
         }
         if !lists(headers, "sec-websocket-version", "13") {
             return Err("an unknown version of WebSocket");
         }
-        let key = joined(headers, "sec-websocket-key").ok_or("a request for WebSocket without a key")?;
+        let key = joined(headers, "sec-websocket-key").ok_or("a WebSocket request without a key")?;
         // A client that offers no subprotocol must get none.
         let protocol = match PROTOCOLS.iter().find(|name| lists(headers, PROTOCOL_HEADER, name)) {
             Some(name) => format!("Sec-WebSocket-Protocol: {name}\r\n"),
             None if joined(headers, PROTOCOL_HEADER).is_none() => String::new(),
-            None => return Err("a request for another subprotocol of WebSocket than `mqtt`"),
+            None => return Err("a request for a WebSocket subprotocol other than `mqtt`"),
         };
         let proof = proof_of(&key);
         let answer = format!(
@@ -55,7 +55,7 @@ impl Request {
 
 /// The answer to any other request. A person may have typed the listener's address into a browser.
 pub(super) const REFUSAL: &str = "HTTP/1.1 400 Bad Request\r\nSec-WebSocket-Version: 13\r\n\
-    Connection: close\r\nContent-Type: text/plain\r\n\r\nThis port takes only MQTT, also over WebSocket.\n";
+    Connection: close\r\nContent-Type: text/plain\r\n\r\nThis port accepts only MQTT, also over WebSocket.\n";
 
 /// A client's side of the handshake.
 #[derive(Debug)]
@@ -67,11 +67,11 @@ pub struct Offer {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeError {
     #[error(
-        "the request for WebSocket was answered with HTTP status {0}; check the path in `address`, and that \
-         a proxy passes `Upgrade` on to a running broker"
+        "the WebSocket request was answered with HTTP status {0}; check the path in `address`, and that a \
+         proxy passes `Upgrade` on to a running broker"
     )]
     Status(u16),
-    #[error("the answer is not that of a WebSocket; check the scheme and the port in `address`")]
+    #[error("the response is not a WebSocket handshake; check the scheme and the port in `address`")]
     Malformed,
 }
 

@@ -80,7 +80,7 @@ impl Session {
             self.clean_start = false;
             if self.config.broker.protocol == Protocol::V311 {
                 // A 3.1.1 clean session ends with its connection, so reconnect with a persistent one.
-                self.wire.event(AlarmKind::CleanStart, "the broker's old session is discarded");
+                self.wire.event(AlarmKind::CleanStart, "discarded the old session at the broker");
                 self.disconnect(0);
                 self.connect(now);
                 return;

@@ -144,7 +144,7 @@ impl Identity {
     /// What `status` says of a restore, until the operator accepts it.
     pub(super) fn problem(&self) -> Option<ConnectorProblem> {
         let results = count(self.value.repeated?, "result");
-        let text = format!("the site {} is restored, and sends {results} again", self.location.client_id);
+        let text = format!("the site {} was restored, and sends {results} again", self.location.client_id);
         Some(ConnectorProblem { kind: AlarmKind::Restored.into(), text, since_ms: 0 })
     }
 

@@ -126,7 +126,7 @@ impl Session {
         if dropped > 0 {
             self.wire.event(
                 AlarmKind::Qos0Dropped,
-                format!("dropped {dropped} QoS 0 records that were still waiting when the connection ended"),
+                format!("dropped {dropped} QoS 0 records that were still waiting when the connection closed"),
             );
         }
     }

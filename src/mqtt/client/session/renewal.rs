@@ -24,10 +24,11 @@ impl Session {
         let effect = match (cause, is_ingress, unfinished) {
             (Cause::Outdated, true, _) => "queued records are kept, but some may count twice",
             (Cause::Reconfigured, true, _) => {
-                "any records that were queued for the old session are lost, unless a hub declares it"
+                "any records that were queued for the old session are lost, unless it is a declared session \
+                 at a hub"
             }
             (_, true, _) => "any records that were queued for the old session are lost",
-            (_, false, 0) => "no record was under way",
+            (_, false, 0) => "no record was in flight",
             (_, false, _) => &resent,
         };
         let effect = if is_ingress && unfinished > 0 { &format!("{effect}; {resent}") } else { effect };

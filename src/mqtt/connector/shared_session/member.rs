@@ -359,7 +359,8 @@ impl Connector for Member {
             let id = &former.config.client_id;
             status.last_error = status.last_error.map(|error| {
                 format!(
-                    "{error}. Admit the former client id `{id}` until its results have left, or drop them"
+                    "{error}. Allow the former client id `{id}` at the broker until its results are sent, or \
+                     drop those results"
                 )
             });
             return Some(status);

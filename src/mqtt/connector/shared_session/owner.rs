@@ -229,5 +229,5 @@ fn birth_subscription(topic: &str) -> Option<Subscription> {
     })
 }
 
-const OLDER_BOARD: &str = "`oneSession` waits for a board of the cluster that runs an older FogFun, or has not been \
-                           heard since its upgrade: upgrade or remove that board";
+const OLDER_BOARD: &str = "`oneSession` is not active yet, because a board of the cluster runs an older \
+    FogFun or has not connected since its upgrade: upgrade or remove that board";

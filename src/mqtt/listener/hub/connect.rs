@@ -49,7 +49,7 @@ impl Hub {
             Succession::Unknown => {}
             Succession::ReturnsAfter(other) => {
                 let name = session.name();
-                let text = format!("a second board at {other} has had the session of {name} at {address}");
+                let text = format!("a second board at {other} has used the session of {name} at {address}");
                 context.worker.event(AlarmKind::SiteRunsTwice, &text);
             }
         }
@@ -77,7 +77,7 @@ impl Hub {
         if user != declared.user.as_deref() {
             let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted_excerpt);
             let text = refused(&format!(
-                "the listener declares its session for another user: {} instead of {}",
+                "its session is declared for another user: {} instead of {}",
                 name(declared.user.as_deref()),
                 name(user)
             ));
@@ -85,7 +85,7 @@ impl Hub {
             return Some(code::NOT_AUTHORIZED);
         }
         if context.state.is_damaged {
-            let text = refused("its declared session is in damaged storage");
+            let text = refused("the storage that holds its declared session is damaged");
             context.event(AlarmKind::ListenerUnread, &text);
             return Some(code::UNAVAILABLE);
         }

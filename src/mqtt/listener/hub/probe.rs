@@ -84,7 +84,8 @@ impl Hub {
         let Some(holder) = &session.connection else { return };
         while let Some(second) = handshakes.take_held(&session.id) {
             let address = second.peer.ip();
-            let text = format!("a second board at {address} is refused, because {} is alive", session.name());
+            let text =
+                format!("a second board at {address} is refused: {} is still connected", session.name());
             context.worker.event(AlarmKind::SiteRunsTwice, &text);
             site.on_second_board(context.now, address, holder.peer.ip());
             let wire = &mut context.state.wire;
@@ -108,7 +109,7 @@ impl Hub {
         let ReplacedConnection { client_id, address, successor, .. } = replaced;
         let id = client_name(client_id);
         let text = format!(
-            "a second board at {successor} has taken the session, although {id} at {address} is alive"
+            "a second board at {successor} took over the session, although {id} at {address} is still running"
         );
         context.worker.event(AlarmKind::SiteRunsTwice, &text);
         if let Some(site) = self.sites.get_mut(client_id) {

@@ -32,7 +32,7 @@ impl Hub {
         let Some(site) = self.sites.get_mut(&session.id) else { return false };
         let is_valid = site.on_report(context.now, parts.payload);
         if !is_valid {
-            let text = format!("dropped a record: {} has sent {}", session.name(), SiteReport::INVALID);
+            let text = format!("dropped a record: {} sent {}", session.name(), SiteReport::INVALID);
             context.event(AlarmKind::TopicRefused, &text);
             context.state.status.dropped += 1;
         }

@@ -304,8 +304,8 @@ impl Dispatcher {
         }
         let given_up = self.missed.push(record, parts, context);
         if given_up > 0 && self.roster.expected() > 0 {
-            let text = format!("clients that have not returned yet may miss {given_up} results");
-            context.event(AlarmKind::ResultsNotKept, &format!("{text}, which exceed the memory for them"));
+            let text = format!("clients that have not reconnected yet may miss {given_up} results");
+            context.event(AlarmKind::ResultsNotKept, &format!("{text}: their buffer is full"));
         }
         true
     }
@@ -397,11 +397,11 @@ fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8
     }
     // Subscribers disconnect at a control character.
     if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
-        let why = "begins with `$`, has a control character or too many levels";
+        let why = "begins with `$`, contains a control character or has too many levels";
         context.refuse(
             AlarmKind::TopicRefused,
             1,
-            &format!("dropped a record: {} {why}", quoted_excerpt(parts.topic)),
+            &format!("dropped a record: the topic {} {why}", quoted_excerpt(parts.topic)),
         );
         context.state.status.dropped += 1;
         return Some(code::TOPIC_INVALID);

@@ -45,7 +45,8 @@ impl Server {
         if let Some(rival) = rival {
             let name = rival.name();
             let address = arrival.peer.ip();
-            let text = format!("{name} and one at {address} keep taking over each other's session");
+            let text =
+                format!("{name} and another client at {address} keep taking over each other's session");
             context.event(AlarmKind::ClientIdShared, &text);
             self.handshakes.brake(context.now, arrival);
             advance(&mut self.sweep_at, context.now + BRAKE);
@@ -86,7 +87,7 @@ impl Server {
     fn dismiss(&mut self, arrival: Arrival, order: ConnectionOrder, context: &mut ListenerContext<'_>) {
         let id = quoted_excerpt(&arrival.connect.client_id);
         let address = arrival.peer.ip();
-        let text = format!("the client {id} at {address} has given up a connection that arrives only now");
+        let text = format!("closed a delayed connection that the client {id} at {address} had abandoned");
         context.event(AlarmKind::ConnectionOutdated, &text);
         context.state.wire.push(Output::Close { connection: arrival.connection });
         if let Some(unnamed) = only_qos_0(arrival, order) {
@@ -159,7 +160,7 @@ impl Server {
         let sessions_max = context.state.config.persistent_sessions_max();
         if is_persistent && self.sessions.persistent() >= sessions_max && !self.evict_abandoned(context) {
             let id = quoted_excerpt(&connect.client_id);
-            let why = format!("{sessions_max} others are connected, or have records that wait for them");
+            let why = format!("all {sessions_max} persistent sessions are connected or have queued records");
             context.event(
                 AlarmKind::ListenerSessionsFull,
                 &format!("the client {id} gets no persistent session: {why}"),
@@ -204,8 +205,7 @@ impl Server {
         let Some(session) = self.sessions.longest_abandoned() else {
             return false;
         };
-        let text =
-            format!("the empty session of {}, which is absent, has made room for another", session.name());
+        let text = format!("deleted the empty, offline session of {} to make room", session.name());
         context.event(AlarmKind::ClientSessionEvicted, &text);
         self.end(session.session_number, context);
         true
@@ -214,7 +214,7 @@ impl Server {
     fn report_replaced(&self, session_number: u64, how: &str, context: &mut ListenerContext<'_>) {
         if let Some(old) = self.sessions.get(session_number).filter(|old| old.queue.records() > 0) {
             let text = format!(
-                "{} has connected {how}, and lost {} queued records",
+                "{} connected {how}, and lost {} queued records",
                 old.name(),
                 old.queue.records()
             );

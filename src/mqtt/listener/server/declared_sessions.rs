@@ -95,7 +95,7 @@ impl Server {
         }
         if let records @ 1.. = session.queue.records() {
             let text =
-                format!("{} is declared with another user, and loses {records} records", session.name());
+                format!("{} is now declared for another user, and loses {records} records", session.name());
             context.event(AlarmKind::ClientSessionReplaced, &text);
         }
         session.discard_held_will(context);

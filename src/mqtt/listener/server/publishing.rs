@@ -148,7 +148,8 @@ impl Server {
             context.state.status.dropped += 1;
             let topic = quoted_excerpt(&context.state.status.unheard_topic);
             let text = format!(
-                "a result on {topic} found no subscriber with QoS 1 or 2, just after the move from a broker"
+                "a result on {topic} found no subscriber with QoS 1 or 2, just after the switch from a \
+                 broker to the listener"
             );
             context.event(AlarmKind::ResultsUnheard, &text);
         }
@@ -190,7 +191,7 @@ impl Server {
         }
         if is_late && self.late_will_bytes > context.state.config.memory_bytes / 4 {
             let topic = quoted_excerpt(parts.topic);
-            let text = format!("a will on {topic} is dropped: storage is stuck, and others fill the memory");
+            let text = format!("a will on {topic} is dropped: storage is stuck, and wills fill the memory");
             context.event(AlarmKind::ListenerMemory, &text);
             context.state.status.dropped += 1;
         } else if !context.state.is_damaged {

@@ -73,7 +73,7 @@ impl Server {
         }
         if sessions > 0 {
             let why = "storage was restored or has lost data";
-            let text = format!("{sessions} persistent sessions have ended with {lost} queued records: {why}");
+            let text = format!("deleted {sessions} persistent sessions with {lost} queued records: {why}");
             context.state.status.dropped += lost;
             context.event(AlarmKind::ClientSessionsEnded, &text);
         }

@@ -291,7 +291,7 @@ impl Connection {
         {
             return Ok(());
         }
-        Err(Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive" })
+        Err(Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive interval" })
     }
 
     /// Whether the client has paused within a large packet for so long that others may have its memory.

@@ -209,7 +209,7 @@ impl Session {
         // No DISCONNECT may precede the CONNACK [3.14.0-1].
         let disconnect = if connection.is_welcomed() { reason } else { None };
         connection.writer.close(disconnect, &mut context.state.wire);
-        self.note_unpassed(connection.waiting_at_most_once(), "its connection has ended", context);
+        self.note_unpassed(connection.waiting_at_most_once(), "its connection closed", context);
         if let Some(faults) = context.state.client_faults.get_mut(&self.id) {
             faults.refusal = None;
         }
@@ -415,7 +415,7 @@ impl Session {
     pub(super) fn note_unpassed(&self, count: u64, why: &str, context: &mut ListenerContext<'_>) {
         if count > 0 {
             let text =
-                format!("records with QoS 0 of {} are dropped where they wait, because {why}", self.name());
+                format!("dropped waiting QoS 0 records from {}, because {why}", self.name());
             context.refuse(AlarmKind::Qos0Dropped, count, &text);
             context.state.status.dropped += count;
         }

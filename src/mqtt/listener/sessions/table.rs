@@ -177,7 +177,7 @@ impl Sessions {
             let bytes_max = session.queue.stored_bytes() / 16 * 15;
             let session_number = session.session_number;
             let dropped = session.queue.drop_from_storage(bytes_max, context);
-            session.note_dropped(dropped, "is the longest, and queues fill their part of the base", context);
+            session.note_dropped(dropped, "is the longest, and the storage for queues is full", context);
             self.recount(session_number);
         }
     }

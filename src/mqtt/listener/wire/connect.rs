@@ -42,7 +42,7 @@ impl Connect {
             return refuse(code::PROTOCOL_ERROR, "an HTTP request; for WebSocket, set `webSocket: true`");
         }
         if bytes.first().is_some_and(|first| first & 0xF0 != kind::CONNECT || *first == TLS_HANDSHAKE) {
-            return refuse(code::PROTOCOL_ERROR, "bytes that are no CONNECT, as of TLS");
+            return refuse(code::PROTOCOL_ERROR, "something other than CONNECT, perhaps a TLS handshake");
         }
         let Some(header) = Header::read(bytes, *version)? else { return Ok(None) };
         if header.end > CONNECT_BYTES_MAX {
@@ -72,7 +72,7 @@ impl Connect {
         if client_id.len() > CLIENT_ID_BYTES_MAX {
             return refuse(code::CLIENT_ID_INVALID, "a client id of more than 255 bytes");
         } else if client_id.is_empty() && !is_v5 && !is_clean_start {
-            return refuse(code::CLIENT_ID_INVALID, "no client id, and asks for a persistent session");
+            return refuse(code::CLIENT_ID_INVALID, "a request for a persistent session without a client id");
         } else if connack_bytes_max(client_id, expiry_s) > (packet_bytes_max as usize) {
             return refuse(code::TOO_LARGE, "a Maximum Packet Size that is too small for CONNACK");
         }

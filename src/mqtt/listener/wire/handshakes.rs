@@ -130,7 +130,7 @@ impl Handshakes {
             Err(Refusal { code, text }) => {
                 self.0.remove(&connection);
                 context
-                    .event(AlarmKind::ClientRefused, &format!("a client at {} has sent {text}", peer.ip()));
+                    .event(AlarmKind::ClientRefused, &format!("a client at {} sent {text}", peer.ip()));
                 return turn_away(connection, version, code, &mut context.state.wire);
             }
         };
@@ -174,7 +174,7 @@ impl Handshakes {
             }
             let id = client_name(&arrival.connect.client_id);
             let address = arrival.peer.ip();
-            let text = format!("{id} at {address} has not waited for CONNACK: its packets are dropped");
+            let text = format!("{id} at {address} disconnected before CONNACK: its packets are dropped");
             context.event(AlarmKind::LoginRefused, &text);
         }
         self.0.remove(&connection);
@@ -195,7 +195,7 @@ impl Handshakes {
         let id = client_name(client_id);
         let user = quoted_excerpt(login.as_ref().map_or("", |login| &login.user));
         let address = arrival.peer.ip();
-        let text = format!("{id} at {address} has a wrong password for {user}, or that user is unknown");
+        let text = format!("{id} at {address} sent a wrong password for {user}, or that user is unknown");
         context.note_refused_login(client_id, text);
         turn_away(connection, *version, code::WRONG_LOGIN, &mut context.state.wire);
         None
@@ -286,7 +286,7 @@ impl Handshakes {
             let what = if is_encrypted { "TLS handshake and CONNECT" } else { "CONNECT" };
             context.event(
                 AlarmKind::ConnectLate,
-                &format!("a client at {} has sent no complete {what}", peer.ip()),
+                &format!("a client at {} did not send a complete {what}", peer.ip()),
             );
         }
         context.state.wire.push(Output::Close { connection });
@@ -296,16 +296,16 @@ impl Handshakes {
 /// Says why a client without a checked login is refused; `None` if it gets in.
 fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> Option<String> {
     if config.users_file.is_some() && !config.is_login_optional {
-        return Some("has no login".to_owned());
+        return Some("sent no user name".to_owned());
     }
     let origin = foreign_origin?;
     // A page that was opened as a file has the origin `null`, and any other page can have it too.
     let remedy = if origin.contains("://") {
         "if that is your own page or client, list it under `origins` in the listener's `webSocket`"
     } else {
-        "if that is your own page, let it log in as a user of `usersFile`, or load it from a web server"
+        "if that is your own page, make it log in as a user from `usersFile`, or load it from a web server"
     };
-    Some(format!("has the origin {origin} and no checked login; {remedy}"))
+    Some(format!("has the origin {origin} and is not authenticated; {remedy}"))
 }
 
 /// The client in words, for the log.

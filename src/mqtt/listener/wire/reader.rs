@@ -262,7 +262,7 @@ impl Reader {
             let reason =
                 if version == Version::V5 { body.byte().unwrap_or(code::SUCCESS) } else { code::SUCCESS };
             if !is_reason_of(first, reason) {
-                return refuse(code::PROTOCOL_ERROR, "a reason code that its packet must not have");
+                return refuse(code::PROTOCOL_ERROR, "a reason code that is not allowed in its packet type");
             } else if !body.0.is_empty() {
                 body.properties(version, allowed, &mut |one| {
                     expiry_s = expiry_s.or((one.id == SESSION_EXPIRY).then_some(one.number));
@@ -286,7 +286,7 @@ impl Reader {
                 Packet::Disconnect { reason, expiry_s }
             }
             kind::CONNECT | kind::CONNACK | kind::SUBACK | kind::UNSUBACK | kind::PINGRESP | AUTH => {
-                return refuse(code::PROTOCOL_ERROR, "a kind of packet that it must not send");
+                return refuse(code::PROTOCOL_ERROR, "a packet type that it must not send");
             }
             _ => return refuse(code::MALFORMED, "a packet with forbidden flags"),
         };

@@ -55,7 +55,7 @@ fn a_forbidden_record_is_refused_in_its_turn_and_reaches_nothing() {
     assert_eq!(rig.hears(lamp), ["PUBACK 1", "PUBACK 2 0x87", "PUBREC 3 0x87"]);
     assert_eq!(rig.heard(home), ["in/lamp allowed", "out/lamp allowed"]);
     assert_eq!((rig.status().forbidden, rig.status().retained, rig.ear.take().len()), (3, 0, 1));
-    assert!(rig.trouble("record-forbidden").contains("the user `lamp`, may not write `in/door`"));
+    assert!(rig.trouble("record-forbidden").contains("the user `lamp`, may not publish to `in/door`"));
 }
 
 #[test]

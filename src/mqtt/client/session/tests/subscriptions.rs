@@ -191,8 +191,8 @@ fn a_subscribe_has_at_most_8_filters_and_the_qos_that_connack_allows() {
             grant(&mut bench, vec![1; count]);
         }
     }
-    let text = "in/19: the broker granted QoS 1 instead of 2, so records are not exactly once; check its \
-                maximum QoS";
+    let text = "in/19: the broker granted QoS 1 instead of 2, so records may be lost or count twice; \
+                check its maximum QoS";
     assert_eq!(bench.session.status().last_error.as_deref(), Some(text));
 }
 

@@ -44,7 +44,7 @@ impl Session {
         }
         let dropped = connection.unblock(allowance.waiting, context);
         if dropped > 0 {
-            self.note_unpassed(dropped, "the node accepts no records", context);
+            self.note_unpassed(dropped, "the node is not accepting records", context);
             return Ok(Step::Again);
         }
         if connection.is_throttled {
@@ -107,7 +107,7 @@ impl Session {
             }
             Some(Packet::Disconnect { reason, expiry_s }) => {
                 if self.expiry_s == 0 && expiry_s.is_some_and(|seconds| seconds > 0) {
-                    return refuse(code::PROTOCOL_ERROR, "a session expiry at the end of a clean session");
+                    return refuse(code::PROTOCOL_ERROR, "a session expiry in a clean session's DISCONNECT");
                 }
                 self.expiry_s =
                     expiry_s.map_or(self.expiry_s, |seconds| self.granted_expiry_s(seconds, context));
@@ -145,7 +145,7 @@ impl Session {
             .as_deref()
             .map_or_else(|| "no login".to_owned(), |user| format!("the user {}", quoted_excerpt(user)));
         let text = format!(
-            "{}, with {login}, may not write {}, so its record is dropped",
+            "{}, with {login}, may not publish to {}, so its record is dropped",
             self.name(),
             quoted_excerpt(topic)
         );
@@ -201,7 +201,7 @@ impl Session {
             self.unreleased.release(publish.id, context);
             return refuse(
                 code::RECEIVE_MAXIMUM_EXCEEDED,
-                "more unreleased records than the Receive Maximum",
+                "more unfinished QoS 2 records than the Receive Maximum allows",
             );
         }
         Ok(Step::Publish(publish))
@@ -238,7 +238,7 @@ impl Session {
                         context.event(AlarmKind::ListenerMemory, &format!("{text}: memory is full"))
                     }
                     _ => context
-                        .event(AlarmKind::FilterRefused, &format!("{text}, which is invalid or shared")),
+                        .event(AlarmKind::FilterRefused, &format!("{text}: the filter is invalid or shared")),
                 }
             }
             reasons.push(reason);

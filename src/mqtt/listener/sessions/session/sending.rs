@@ -105,7 +105,7 @@ impl Session {
             self.dropped += skipped;
             context.state.status.dropped += skipped;
             let text =
-                format!("{} has acknowledged later records but not this one, which is given up", self.name());
+                format!("dropped a record that {} skipped: it acknowledged only later ones", self.name());
             context.event(AlarmKind::RecordUnacknowledged, &text);
         }
     }
