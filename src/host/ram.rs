@@ -10,8 +10,8 @@ use rustix::fs::{statfs, statvfs};
 
 use super::hardware;
 
-pub const REMEDY: &str = "put the data directory on a disk; under the overlay of Raspberry Pi OS, \
-                                 that also needs `overlayroot=tmpfs:recurse=0` in cmdline.txt";
+pub const REMEDY: &str = "put the data directory on a disk; if Raspberry Pi OS uses its overlay file system, \
+    also set `overlayroot=tmpfs:recurse=0` in cmdline.txt";
 
 /// Returns a sentence for the operator if `data` is in RAM.
 pub fn warning(data: &Path) -> Option<String> {

@@ -45,7 +45,7 @@ pub fn arm() {
         let text = std::env::var("FOGFUN_FAILPOINT").ok()?;
         let (name, passings) = text.split_once(':').unwrap_or((text.as_str(), "1"));
         let Some(point) = named(name) else {
-            log::error!("FOGFUN_FAILPOINT names no point: {name}");
+            log::error!("FOGFUN_FAILPOINT is not a known failpoint: {name}");
             return None;
         };
         let passings_left = AtomicU64::new(passings.parse().unwrap_or(1));

@@ -32,7 +32,7 @@ pub fn check_room() -> io::Result<()> {
         return Ok(());
     }
     let remedy = "raise `LimitNOFILE` or `ulimit -Hn`";
-    Err(io::Error::other(format!("the limit of {limit} open files admits no further connection; {remedy}")))
+    Err(io::Error::other(format!("the limit of {limit} open files allows no more connections; {remedy}")))
 }
 
 /// Linux's default of `fs.nr_open`. Some containers allow a billion, and the programs that the node starts

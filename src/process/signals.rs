@@ -57,8 +57,9 @@ async fn check_files(supervisor: &Supervisor, reload: Option<Reload>) {
     for line in &words {
         log::warn!("reload: {line}");
     }
-    let unchanged = "files as at the start; certificates are read again at each connection";
-    log::info!("reload: {}", if words.is_empty() { unchanged } else { "what runs has not changed" });
+    let unchanged = "no file has changed since the start; certificates are reloaded for each connection";
+    log::info!("reload: {}", if words.is_empty() { unchanged } else { "the running application was \
+        not changed" });
     supervisor.status(words.first().map_or("serving", String::as_str));
     supervisor.ready();
 }

@@ -290,7 +290,7 @@ impl Replicas {
     fn on_up(&mut self, now: Instant, at: usize, outputs: &mut Outputs) {
         let replica = &mut self.all[at];
         if let Availability::Down { .. } = std::mem::replace(&mut replica.availability, Availability::Up) {
-            log::info!("the replica {} serves", replica.peer.url);
+            log::info!("the replica {} is serving", replica.peer.url);
             self.owes_notice = true;
         }
         if replica.is_usable(now) && std::mem::take(&mut self.owes_notice) {

@@ -163,7 +163,7 @@ fn a_probe_keeps_the_leaders_session_if_the_broker_takes_the_user_name_as_the_cl
     let before = incarnations(&boards[leader]);
 
     // A board probes when it starts.
-    let warnings = |board: &Node| board.log().matches("by the user name").count();
+    let warnings = |board: &Node| board.log().matches("with the user name").count();
     let earlier = warnings(&boards[standby]);
     boards[standby].start();
     wait_until("the standby notices both logins", PATIENCE, || earlier + 2 <= warnings(&boards[standby]));

@@ -53,7 +53,7 @@ fn an_ingress_that_gets_its_old_name_back_counts_nothing_twice() {
         let before = clean_starts(&broker);
         start(&mut node, &broker, &named("a/new"));
         wait_until("the old session is ended", PATIENCE, || {
-            node.log().contains("its MQTT session there is ended")
+            node.log().contains("deleted its MQTT session there")
         });
         assert!(before < clean_starts(&broker), "{}", broker.log());
         send(port, "in/x", "2", false);

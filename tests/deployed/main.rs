@@ -437,7 +437,7 @@ fn a_share_may_belong_to_the_user_of_another_board() {
         deploy 0 --snapshots /run/share
         test "$(stat -c %u /run/share/home)" = 4001
         until [ "$("$FOGFUN" snapshot list --on attic | grep -c '\.snapshot')" -gt 1 ]; do
-            ! grep 'no snapshot' /run/log || exit 1
+            ! grep 'cannot create a snapshot' /run/log || exit 1
             sleep 1
         done"#,
     );

@@ -90,7 +90,7 @@ fn the_last_whole_snapshot_outlives_any_number_of_others() {
     let other = (0..IDS).find(|number| key(*number)[1] != key(7)[1]).unwrap();
     wait_until("three further snapshots", PATIENCE, || {
         worn.visit([other], 10);
-        worn.node.log().matches("is not whole").count() >= 3
+        worn.node.log().matches("is incomplete").count() >= 3
     });
     let files = || std::fs::read_dir(place).unwrap().count();
     wait_until("the others are removed", PATIENCE, || files() == 2);

@@ -171,7 +171,7 @@ fn a_snapshot_at_rest_is_restored_into_an_empty_directory_only() {
     let snapshot = create(&node, directory.path());
     let file = snapshot.to_str().unwrap();
     let refused = node.command(&["snapshot", "restore", file]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("has a state already"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("already contains state"));
     let mut other = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &[]);
     assert!(other.command(&["snapshot", "restore", file]).status.success());
     assert_eq!(other.ask(&["state", "list"]), node.ask(&["state", "list"]));
@@ -261,7 +261,7 @@ fn a_restore_says_which_disk_is_full() {
     let Some(_disk) = SmallDisk::mount(&other.data(), "256k") else { return };
     let restored = other.command(&["snapshot", "restore", snapshot.to_str().unwrap()]);
     let said = String::from_utf8(restored.stderr).unwrap();
-    assert!(said.starts_with(other.data().to_str().unwrap()) && said.ends_with("is there room?\n"), "{said}");
+    assert!(said.starts_with(other.data().to_str().unwrap()) && said.ends_with("is the disk full?\n"), "{said}");
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub fn settle(data: &Path) -> io::Result<()> {
     sync_directory(&aside)?;
     sync_directory(data)?;
     std::fs::rename(aside.join(GIVES_WAY), aside.join(LEFT_BEHIND))?;
-    log::warn!("{why}; moved its data to {}, and joining as a new board", aside.display());
+    log::warn!("{why}; this board moved its data to {}, and joins as a new board", aside.display());
     Ok(())
 }
 

@@ -78,7 +78,7 @@ impl Peer {
     /// The name as shown in a list of missing boards.
     pub(super) fn describe(&self) -> String {
         let name = self.short_name();
-        if self.is_not_found() { format!("{name} (no such name)") } else { name }
+        if self.is_not_found() { format!("{name} (host name not found)") } else { name }
     }
 
     /// Whether an attempt has ended, successfully or not.
@@ -178,7 +178,7 @@ mod tests {
         let mut peer = Peer::parse("kitchn", Instant::now()).unwrap();
         assert_eq!(peer.describe(), "kitchn", "it was not looked for yet");
         peer.failure = Some(LinkFailure::Other("the server of names does not know it".to_owned()));
-        assert_eq!(peer.describe(), "kitchn (no such name)");
+        assert_eq!(peer.describe(), "kitchn (host name not found)");
         peer.is_found = true;
         assert_eq!(peer.describe(), "kitchn", "a server of names may forget who is off");
     }

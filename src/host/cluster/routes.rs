@@ -61,7 +61,7 @@ impl HttpRoute {
         let Some((term, leader)) = leader else { return Self::NoLeader };
         let Some(&(_, listen)) = leader.http_ports.into_iter().flatten().find(|(other, _)| other == name)
         else {
-            return Self::Closed("the active board has an older version of FogFun, or another module");
+            return Self::Closed("the active board runs an older version of FogFun or a different module");
         };
         if listen.ip().is_loopback() && !leader.is_on_this_machine() {
             return Self::Closed("the active board listens only on loopback; set `address: 0.0.0.0`");

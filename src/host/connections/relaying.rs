@@ -98,7 +98,8 @@ async fn copy(
             && ready_since.elapsed() > time_max
             && time_since_last_receive(from.get_ref()) > time_max
         {
-            return Err(io::Error::other(format!("its bytes had waited for more than {time_max:?}")));
+            return Err(io::Error::other(format!("the client's data was not read for more than \
+                {time_max:?}")));
         }
         chunk = next;
     }
@@ -115,7 +116,7 @@ async fn write(mut to: &Async<TcpStream>, chunk: Vec<u8>, time_max: Option<Durat
     let written = async { Ok(to.write_all(&chunk).await.is_ok()) };
     let late = async {
         time_max.map_or_else(Timer::never, Timer::after).await;
-        Err(io::Error::other("it does not read its answers"))
+        Err(io::Error::other("the client does not read the responses"))
     };
     or(written, late).await
 }

@@ -95,8 +95,8 @@ impl SessionCleanup {
                 let broker = former.broker.place();
                 match outcome {
                     Outcome::Ended => log::info!(
-                        "`{name}` no longer uses the broker {broker}: its MQTT session there is ended, and any \
-                         queued records are discarded, unless a hub declares that session"
+                        "`{name}` no longer uses the broker {broker}: deleted its MQTT session there, with \
+                         any queued records, unless a hub declares that session"
                     ),
                     Outcome::InUse => {
                         log::info!("keeping the MQTT session of `{name}` at {broker}: it is still in use")
@@ -104,7 +104,8 @@ impl SessionCleanup {
                     Outcome::Replaced => {}
                     Outcome::GivenUp => {
                         let text = format!(
-                            "{broker} still has the MQTT session of `{name}`, which no longer uses that broker; the next start of the node tries again to end it"
+                            "{broker} still has the MQTT session of `{name}`, which no longer uses that \
+                             broker; the node tries again to delete the session at its next start"
                         );
                         inbox.push(Event::Alarm { kind: AlarmKind::SessionNotEnded, text: text.into() });
                         return;

@@ -102,7 +102,7 @@ fn print(line: &str) {
 
 /// An HTTP ingress or egress gets no port for the dry run.
 #[derive(Debug, thiserror::Error)]
-#[error("`{name}` finds no free port: {source}")]
+#[error("cannot find a free port for `{name}`: {source}")]
 pub struct NoFreePort {
     name: String,
     source: std::io::Error,

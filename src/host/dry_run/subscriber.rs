@@ -49,7 +49,8 @@ impl Subscriber {
             let error = with_remedy(&error);
             if self.reported.as_ref() != Some(&error) {
                 let place = self.session.broker.place();
-                log::warn!("`{}` gets only typed records: {place}: {error}", self.session.name);
+                log::warn!("`{}` receives only the records that you type, none from its broker: \
+                    {place}: {error}", self.session.name);
                 self.reported = Some(error);
             }
             self.post(Parcel::new(Connection::Failed));
@@ -122,7 +123,7 @@ fn subscribe(widest: &WidestFilter<'_>, id: u16, ack: &ConnAck) -> Packet {
 fn with_remedy(error: &ClientError) -> String {
     match error {
         ClientError::Refused(_, answer) if LOGIN_REFUSALS.contains(&answer.reason) => {
-            format!("{error}; give the ingress a `user` and `passwordFile` that are valid there")
+            format!("{error}; give the ingress a `user` and `passwordFile` that this broker accepts")
         }
         _ => error.to_string(),
     }

@@ -235,7 +235,7 @@ impl HttpServer {
         let help = if error.is_parse_too_large() {
             "send fewer headers or fields"
         } else {
-            "the client must use `http://` instead of `https://`, and write a blank in a URL as `%20`"
+            "the client must use `http://` instead of `https://`, and write a space in a URL as `%20`"
         };
         self.report(port, &format!("a request cannot be read ({error}); {help}"));
     }

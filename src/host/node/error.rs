@@ -31,12 +31,12 @@ pub enum RunError {
     Store { data: PathBuf, source: OpenError },
     #[error(transparent)]
     Log(OpenError),
-    #[error("{data}: the log cannot be written: {why}; make room on its disk")]
+    #[error("{data}: the log cannot be written: {why}; free up space on its disk")]
     DiskFull { data: PathBuf, why: String },
     #[error(
-        "the disk hangs, so the end of the log is not recorded. The next start is like one after a power cut, \
-         and cannot notice if the disk loses the last records. Check the machine's kernel log{}, and replace \
-         the disk if this happens again",
+        "the disk hangs, so the end of the log was not recorded. The next start will recover as after a \
+         power cut, and cannot detect whether the disk lost the last records. Check the machine's kernel \
+         log{}, and replace the disk if this happens again",
         platform().unless_contained(" (`journalctl -k`)")
     )]
     DiskHangs,

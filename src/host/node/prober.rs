@@ -138,8 +138,9 @@ impl Login {
             client.disconnect().await;
             self.replaces_id.store(true, Ordering::Relaxed);
             log::warn!(
-                "the broker {} replaces the client id of `{}` by the user name, so a login disconnects the \
-                 active board. This board now only checks that it reaches the broker, and not its password",
+                "the broker {} replaces the client id of `{}` with the user name, so a test login \
+                 disconnects the active board. This board now checks only that the broker is reachable, not \
+                 that the password works",
                 session.broker.place(),
                 session.name
             );

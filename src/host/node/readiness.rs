@@ -143,11 +143,11 @@ pub(super) fn watch_modules(
 /// A version without a gateway cannot load the module, so a board with this module understands a move.
 fn lagging_boards(cluster: &ClusterStatus) -> LaggingBoards {
     let silent = cluster.boards.iter().filter(|board| board.away_ms.is_some() || board.version.is_none());
-    let away = silent.map(|board| format!("the board {} is away", board.name));
+    let away = silent.map(|board| format!("the board {} is unreachable", board.name));
     let other = cluster
         .other_module
         .iter()
-        .map(|name| format!("the board {name} has another module or an older FogFun"));
+        .map(|name| format!("the board {name} runs a different module or an older FogFun"));
     LaggingBoards(away.chain(other).collect())
 }
 

@@ -169,7 +169,7 @@ impl Comparison {
             Some(AdminAnswer::Reply(AdminReply::Error { text })) => Err(text),
             Some(AdminAnswer::Reply(AdminReply::Damaged { rest: Some(rest), .. })) => Ok(*rest),
             Some(AdminAnswer::Reply(reply)) => Ok(reply),
-            _ => Err("the node does not commit".to_owned()),
+            _ => Err("the node is not committing changes".to_owned()),
         }
     }
 }

@@ -332,14 +332,15 @@ impl Shell {
         let data = data.to_owned();
         let start =
             PageStart { address, application, data, clock: &self.clock, inbox: &self.paths.main, commits };
-        page::listen(start, &self.executor).unwrap_or_else(|why| log::warn!("there is no page: {why}"));
+        page::listen(start, &self.executor).unwrap_or_else(|why| log::warn!("cannot serve the live \
+            page: {why}"));
         committed
     }
 
     /// Every start asks for the page unless it says `--page off`, so this is no warning.
     #[cfg(not(feature = "page"))]
     fn serve_page(&self, _: std::net::SocketAddr, _: &Path) -> Sender<()> {
-        log::info!("there is no page: {}", fogfun_core::admin::wording::lacks_feature("page"));
+        log::info!("cannot serve the live page: {}", fogfun_core::admin::wording::lacks_feature("page"));
         self.page_commits.clone()
     }
 

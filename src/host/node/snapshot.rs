@@ -307,7 +307,7 @@ pub enum ReadError {
     Damaged,
     #[error("it is damaged: a block claims to have {0} bytes")]
     BlockTooLong(u64),
-    #[error("the snapshot lacks entries")]
+    #[error("entries are missing from the snapshot")]
     LacksEntries,
     #[error("the snapshot is truncated")]
     Truncated,

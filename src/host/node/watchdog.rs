@@ -109,7 +109,8 @@ impl Watchdog {
                 if now - seen.1 >= bound {
                     let function = notes.function_of(worker).unwrap_or_default();
                     log::error!(
-                        "an invocation of `{function}` took longer than {invocation_max:?}: ending the process"
+                        "an invocation of `{function}` took longer than {invocation_max:?}: aborting \
+                         the process"
                     );
                     std::process::abort();
                 }

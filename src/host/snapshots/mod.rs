@@ -86,7 +86,7 @@ impl SnapshotTask {
         let body = move || {
             loop {
                 if let Err(error) = self.take_turn(&mut progress, &kept) {
-                    log::warn!("no snapshot: {error}");
+                    log::warn!("cannot create a snapshot: {error}");
                     kept.note(Err(error));
                     std::thread::sleep(self.every.min(RETRY_AFTER));
                 }
@@ -166,7 +166,7 @@ impl SnapshotTask {
         own.retain(|name| *name != made.name);
         let mut old = own[..(own.len() + 1).saturating_sub(self.keep.max(1))].to_vec();
         if let Some(lacks) = &made.lacks {
-            log::warn!("{} is not whole: {lacks}", self.place.show(&made.name));
+            log::warn!("{} is incomplete: {lacks}", self.place.show(&made.name));
             self.spare_last_whole(&own, &mut old);
         }
         old.iter().try_for_each(|name| self.place.remove(name))?;
@@ -260,7 +260,7 @@ fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), Resto
     }
     let remedy = match platform().is_contained() {
         true => "stop the node, and restore into an empty volume",
-        false => "move its `base` and `log` away, or name another --data",
+        false => "move its `base` and `log` away, or choose another --data",
     };
     Err(RestoreError::HasState { data: data.to_owned(), remedy })
 }
@@ -319,7 +319,7 @@ pub enum RequestError {
 pub enum RestoreError {
     #[error("{file}: {source}")]
     Read { file: String, source: ReadError },
-    #[error("{data} has a state already: {remedy}")]
+    #[error("{data} already contains state: {remedy}")]
     HasState { data: PathBuf, remedy: &'static str },
     #[error(transparent)]
     Directory(#[from] PathError),
@@ -328,7 +328,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Log(#[from] DirectoryError),
     /// LMDB may report a full disk as an I/O error.
-    #[error("{directory}: {source}; is there room?")]
+    #[error("{directory}: {source}; is the disk full?")]
     Base { directory: PathBuf, source: io::Error },
     #[error(transparent)]
     Entropy(io::Error),

@@ -30,7 +30,7 @@ pub(super) fn delay_in(cluster: &ClusterStatus) -> Result<Option<Duration>, Stri
         (Some(_), _) => Ok(Some(BOARD_STAGGER * boards_before(cluster))),
         (None, Some(_)) => Err("this board is not in the cluster".to_owned()),
         (None, None) if cluster.starting => Ok(None),
-        (None, None) => Err("this board knows no active board".to_owned()),
+        (None, None) => Err("this board has not found an active board".to_owned()),
     }
 }
 

@@ -666,7 +666,7 @@ def boards():
     kill(standby.process)
     await_boards(away=1)
     text, code = move(find_active().name)
-    assert code == 1 and "is away" in text
+    assert code == 1 and "is unreachable" in text
     claim("no move begins while a board is away")
     standby.start()
     nodes.append(standby)

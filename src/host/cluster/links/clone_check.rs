@@ -160,7 +160,7 @@ impl Links {
             }
         }
         let name = self.name_at(at);
-        let text = format!("{name} has the same identity as another board, and is shut out");
+        let text = format!("{name} is refused: it has the same identity as another board");
         self.events.push_back(LinkEvent::Alarm { kind: AlarmKind::BoardTwice, text });
     }
 

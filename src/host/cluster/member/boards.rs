@@ -52,7 +52,8 @@ pub(super) fn check_for_life(
     watch.check(member).map_err(|refusal| View::new(member, links, known).explain(&refusal))?;
     match links.stalled_peer() {
         Some(name) => Err(format!(
-            "{name} accepts connections but does not answer, so it may only be stalling: restart it, or switch it off"
+            "{name} accepts connections but does not answer, so it may be hung and not lost: restart it, or \
+             switch it off"
         )),
         None => Ok(()),
     }
@@ -105,12 +106,14 @@ impl View<'_> {
             Refusal::NoNewBoards => match &self.outsiders()[..] {
                 [] => "start two new boards first, with empty data directories".to_owned(),
                 names => format!(
-                    "start two new boards first, with empty data directories. A board cannot join with its old data, as on {}",
+                    "start two new boards first, with empty data directories. A board cannot join with its \
+                     old data, which is still on {}",
                     names.join(", ")
                 ),
             },
             Refusal::EvenNumber => {
-                "remove two boards: an even number tolerates no more failures than one fewer".to_owned()
+                "remove two boards: an even number of boards tolerates no more failures than the odd \
+                 number below it".to_owned()
             }
             Refusal::HasLeader => format!("no recovery is needed: {state}"),
             Refusal::MajorityMayRun => {

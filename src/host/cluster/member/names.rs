@@ -48,7 +48,8 @@ impl Names {
         let save = move || {
             let texts = unwritten.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(Err(error)) = texts.try_iter().last().map(|text| std::fs::write(&file, text)) {
-                log::warn!("{}: {error}; after a restart absent boards have no names", file.display());
+                log::warn!("{}: {error}; after a restart, the names of offline boards \
+                    will be unknown", file.display());
             }
         };
         detach(save);

@@ -69,7 +69,7 @@ pub fn fetch_base(
             }
         }
     }
-    Err("the other board has stopped sending its copy".to_owned())
+    Err("the other board stopped sending its copy".to_owned())
 }
 
 /// Listens to member lists and gossip until a sound board has folded far enough.
@@ -104,7 +104,8 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
             continue;
         }
         let source =
-            source_for_lost_base(&table, &members).ok_or("no sound board of the cluster is reachable")?;
+            source_for_lost_base(&table, &members).ok_or("no board of the cluster with intact data \
+                is reachable")?;
         if table.of(source).is_some_and(|row| row.folded >= needed) {
             return Ok(source.0);
         }

@@ -43,7 +43,7 @@ impl<'m> View<'m> {
     pub(super) fn state(&self) -> String {
         let member = match self.membership.stage() {
             Stage::Founding(Newcomer { founding, .. }) => {
-                let here = if founding.may_join() { "this board waits" } else { "no board is active" };
+                let here = if founding.may_join() { "this board is waiting" } else { "no board is active" };
                 return format!(
                     "{here}: {}{}",
                     founding.waits_for(self.admission().as_ref()),
@@ -51,7 +51,7 @@ impl<'m> View<'m> {
                 );
             }
             Stage::Member(member) => member.status(),
-            Stage::Waiting(waiting) => return format!("this board waits: {}", waiting.why),
+            Stage::Waiting(waiting) => return format!("this board is waiting: {}", waiting.why),
             Stage::LeftBehind { why } => return format!("this board is not in the cluster: {why}"),
         };
         let serves = match member.leader {
@@ -64,12 +64,13 @@ impl<'m> View<'m> {
             },
         };
         let refused =
-            self.refused().iter().map(|name| format!("; {name} has a state of its own")).collect::<String>();
+            self.refused().iter().map(|name| format!("; {name} has separate state and \
+                cannot join")).collect::<String>();
         let away = self.away(&member.members);
         let not_found = self.links.not_found().join(", ");
         let not_found = match not_found.is_empty() || !away.is_empty() {
             true => String::new(),
-            false => format!("; no such name: {not_found}"),
+            false => format!("; host name not found: {not_found}"),
         };
         serves + &unreachable_suffix(&away) + &not_found + &refused
     }

@@ -61,7 +61,7 @@ impl Admissions {
                 }
             }
             Input::TurnedAway { connections_max, .. } => {
-                self.on_refused(now, format!("it has room for {connections_max} connections"));
+                self.on_refused(now, format!("the limit of {connections_max} connections is reached"));
             }
             _ => {}
         }

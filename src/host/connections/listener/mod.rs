@@ -140,7 +140,8 @@ impl ConnectorDriver for ListenerSockets {
     fn start(&mut self) -> Result<(), String> {
         let ports = self.ports.take().map_or_else(|| Ports::bind(&self.config), Ok)?;
         let epoll = epoll::create(CreateFlags::CLOEXEC).map_err(io::Error::from).and_then(Async::new);
-        self.epoll = Some(Rc::new(epoll.map_err(|error| format!("the listener has no epoll: {error}"))?));
+        self.epoll = Some(Rc::new(epoll.map_err(|error| format!("the listener cannot create an epoll \
+            instance: {error}"))?));
         self.watch_users()?;
         self.watch_access_list()?;
         self.watch_certificate()?;
@@ -156,7 +157,7 @@ impl ConnectorDriver for ListenerSockets {
         let with_web_socket = match self.config.web_socket.as_ref().map(|it| it.port) {
             None => String::new(),
             Some(None) => ", also over WebSocket".to_owned(),
-            Some(Some(port)) => format!(", also over WebSocket, and on port {port}"),
+            Some(Some(port)) => format!(", also over WebSocket there and on port {port}"),
         };
         log::info!("listening for MQTT clients on {}{with_tls}{with_web_socket}", self.config.addresses()[0]);
         self.ports = Some(ports);
@@ -443,11 +444,11 @@ impl ListenerSockets {
             }
             Some(_) => (
                 AlarmKind::ListenerMemory,
-                format!("{connections_max} others have TLS, and more need a higher `memory_bytes`"),
+                format!("{connections_max} clients already use TLS; raise `memory_bytes` to allow more"),
             ),
             None => (AlarmKind::TlsFailed, "this board's module has no `tls`".to_owned()),
         };
-        let text = format!("a client at {} is turned away: {why}", socket.peer.ip());
+        let text = format!("refused a client at {}: {why}", socket.peer.ip());
         self.inputs.push(Input::Trouble { kind, text });
         self.remove(connection);
     }
@@ -459,7 +460,7 @@ impl ListenerSockets {
             End::Closed => socket.is_handshaking().then_some(HUNG_UP),
         };
         if let Some(why) = failure {
-            let text = format!("TLS with a client at {} has failed: {why}", socket.peer.ip());
+            let text = format!("TLS with a client at {} failed: {why}", socket.peer.ip());
             self.inputs.push(Input::Trouble { kind: AlarmKind::TlsFailed, text });
         }
         self.hang_up(connection);
@@ -485,7 +486,8 @@ impl ListenerSockets {
         });
         let Some((connection, address)) = oldest else { return false };
         let text =
-            format!("a client at {address} has sent no complete CONNECT, and a new one needs its place");
+            format!("disconnected a client at {address} that had not completed its CONNECT, to make room for \
+                a new client");
         self.inputs.push(Input::Trouble { kind: AlarmKind::ConnectLate, text });
         self.remove(connection);
         true

@@ -120,7 +120,10 @@ pub fn remedy(port: u16, error: &io::Error) -> String {
     let how = platform().unless_contained(STOP_MOSQUITTO);
     match error.kind() {
         ErrorKind::AddrInUse => format!(
-            "if a broker such as Mosquitto has the port, stop that broker for good{how}; or use that broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in such a document"
+            "if a broker such as Mosquitto is using the port, stop and disable that broker{how}; or use that \
+             broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the \
+             document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in \
+             such a document"
         ),
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses".to_owned(),
         _ => "choose another `address` or `port`".to_owned(),
@@ -140,7 +143,7 @@ pub fn remedy_for_web_socket(port: u16, error: &io::Error) -> String {
 fn remedy_in(key: &str, port: u16, error: &io::Error) -> String {
     if error.kind() == ErrorKind::AddrInUse {
         let how = platform().unless_contained(STOP_MOSQUITTO);
-        format!("stop the program that has the port{how}, or choose another `port` in `{key}`")
+        format!("stop the program that is using the port{how}, or choose another `port` in `{key}`")
     } else {
         remedy(port, error)
     }
@@ -160,7 +163,7 @@ pub fn lack_of_files(config: &ListenerConfig) -> Option<String> {
     let room = room_for(config.connections_max);
     let needed = files_needed(config);
     (wanted > room).then(|| {
-        format!("the limit of open files admits {room} of {wanted} clients; {needed} files are needed")
+        format!("the open-file limit allows only {room} of {wanted} clients; it must be at least {needed}")
     })
 }
 

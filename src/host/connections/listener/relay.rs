@@ -164,7 +164,8 @@ impl Relay {
                     if self.passed.load(Ordering::Relaxed) >= connections_max as u64
                         && let Some((closed, _)) = silent.pop_front()
                     {
-                        let text = format!("this standby has {connections_max} clients, and closed {closed}");
+                        let text = format!("this standby is at its limit of {connections_max} clients, and \
+                            disconnected {closed}");
                         self.report(AlarmKind::ListenerFull, text);
                     }
                     if !displaced.is_closed() {
@@ -212,7 +213,8 @@ impl Slot {
         let address = accepted.peer.ip();
         if let Err(error) = pass(accepted, route, displaced).await {
             self.0
-                .report(AlarmKind::RelayFailed, format!("a client at {address} was not passed on: {error}"));
+                .report(AlarmKind::RelayFailed, format!("cannot forward a client at {address} to the active \
+                    board: {error}"));
         }
     }
 }
@@ -259,7 +261,7 @@ async fn pass(
     let Some(Some(first)) = timeout(time_max, or(displaced, read(&client))).await else { return Ok(()) };
     // No packet that a client may send first begins with this letter.
     if first.first() == PROXY.as_bytes().first() {
-        return Err(io::Error::other("another board takes this standby for the active one"));
+        return Err(io::Error::other("another board mistakes this standby for the active board"));
     }
     let leader = dial(route, DIAL_TIME_MAX).await;
     let leader = leader.map_err(|error| io::Error::other(format!("{}: {error}", route.to)))?;

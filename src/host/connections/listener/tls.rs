@@ -201,21 +201,23 @@ fn describe_failure(error: &rustls::Error) -> String {
     use AlertDescription::{BadCertificate, CertificateExpired, CertificateUnknown, UnknownCA};
     match error {
         rustls::Error::InvalidMessage(_) => {
-            "it does not speak TLS; switch that on in the client, or use a port without TLS".to_owned()
+            "it does not speak TLS; enable TLS in the client, or use a port without TLS".to_owned()
         }
         rustls::Error::AlertReceived(UnknownCA) => {
-            "it does not trust the certificate; give it the certificate of the authority".to_owned()
+            "it does not trust the certificate; install the CA certificate on the client".to_owned()
         }
         rustls::Error::AlertReceived(CertificateExpired) => {
-            "by its clock, the certificate has expired".to_owned()
+            "the certificate has expired according to the client's clock".to_owned()
         }
         rustls::Error::AlertReceived(BadCertificate | CertificateUnknown) => {
-            "it refuses the certificate; check that this has the host name which the client uses".to_owned()
+            "it refuses the certificate; check that the certificate contains the host name that the \
+             client uses".to_owned()
         }
         rustls::Error::PeerIncompatible(_) => {
             let error = describe(error);
             format!(
-                "{error}; the client needs TLS 1.2 or 1.3 with ECDHE, AES-GCM or ChaCha20, and support for the certificate's kind of key"
+                "{error}; the client needs TLS 1.2 or 1.3 with ECDHE, AES-GCM or ChaCha20, and support for \
+                 the certificate's key type"
             )
         }
         _ => describe(error),
@@ -223,7 +225,8 @@ fn describe_failure(error: &rustls::Error) -> String {
 }
 
 /// Why TLS has failed if a client leaves during the handshake. Many devices send no alert.
-pub(super) const HUNG_UP: &str = "it has hung up during the handshake; check that it trusts the certificate, has the right time, and has a buffer for the whole certificate";
+pub(super) const HUNG_UP: &str = "it hung up during the handshake; check that it trusts the certificate, \
+    that its clock is right, and that its buffer is large enough for the certificate";
 /// The most bytes of MQTT in one record, because a device may have a small buffer without asking for a limit
 /// (chosen: the buffer of Tasmota on an ESP8266).
 const DATA_BYTES_MAX: usize = 1_024;

@@ -24,7 +24,7 @@ impl ListenerSockets {
             self.inputs.push(Input::Received { connection, bytes: mqtt.into() });
         }
         if let Some(End::Invalid(what)) = end {
-            let text = format!("a client at {} has sent {what}", socket.peer.ip());
+            let text = format!("a client at {} sent {what}", socket.peer.ip());
             self.inputs.push(Input::Trouble { kind: AlarmKind::ClientRefused, text });
         }
         if end.is_some() {

@@ -151,7 +151,7 @@ async fn take(
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
             // The reason quotes the program's code, and the port has no password.
-            let text = "the request has failed, and is a dead letter: `fogfun dlq list` says why";
+            let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why";
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
         }
         Answer::Replied(value) if value.typename == REFUSAL_TYPENAME => {
@@ -224,8 +224,8 @@ async fn outcome(
             Some(answer) => return answer,
             None if is_accepted => return Answer::Taken(Taken::Accepted),
             None => {
-                let text = "the record was not stored in time, but may still be: send it again with the same \
-                            `idempotency-key`";
+                let text = "the record was not stored in time, but may still be stored: send it again with \
+                    the same `idempotency-key`";
                 return Answer::Taken(Taken::Refused(text.to_owned()));
             }
         }

@@ -257,7 +257,7 @@ impl Port {
             return Err("the active board has changed".to_owned());
         }
         if time_since_last_receive(client.get_ref()) > WAIT_MAX {
-            return Err(format!("the request has waited at this standby for more than {WAIT_MAX:?}"));
+            return Err(format!("the request waited at this standby for more than {WAIT_MAX:?}"));
         }
         self.account.passed.set(self.account.passed.get() + 1);
         let ended = async {
@@ -266,7 +266,7 @@ impl Port {
         };
         let waits = Waits { read_max: Some(WAIT_MAX), write_max: Some(Times::default().write) };
         if let Err(error) = or(ended, carry(first, client, &leader, waits)).await {
-            self.report(&format!("this standby has closed a client's connection: {error}"));
+            self.report(&format!("this standby closed a client's connection: {error}"));
         }
         Ok(())
     }

@@ -183,7 +183,8 @@ impl Follower {
                 return jobs.push(StoreJob::AcceptDegraded { answer });
             }
             let text =
-                "there is nothing to accept: this board gets a copy from another one by itself".to_owned();
+                "there is nothing to accept: this board copies the state from another board \
+                 automatically".to_owned();
             admin::replier(answer)(AdminReply::Error { text });
         };
         self.orders.push(Order::Status(Box::new(asked)));

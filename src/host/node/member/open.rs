@@ -66,7 +66,7 @@ pub(super) fn open(
         MemberStart::new(&recovered, store.shared_log(), entropy()?).ok_or(RunError::NewerMembers)?;
     if found.raft.lost_end.is_some() {
         log::warn!(
-            "log-damaged: this board's log has lost entries, and gets them again from the active board"
+            "log-damaged: this board lost log entries, and fetches them again from the active board"
         );
     }
     // A board that stays out gossips under its random id, and leaves the row of its own id to its twin.

@@ -129,7 +129,7 @@ impl Routes {
             "/metrics" => self.metrics().await,
             "/healthz" => of_probe(probes::health(&self.observe(HEALTH_TIME_MAX).await, self.invocation_max)),
             "/readyz" => of_probe(probes::readiness(&self.observe(READINESS_TIME_MAX).await)),
-            _ => line(StatusCode::NOT_FOUND, "this port has /metrics, /healthz and /readyz"),
+            _ => line(StatusCode::NOT_FOUND, "this port serves only /metrics, /healthz and /readyz"),
         }
     }
 
@@ -224,7 +224,7 @@ mod tests {
         assert_answer(&port, "GET /metrics?x=1 HTTP/1.0", "200", "\nfogfun_serving 0\n");
         assert_answer(&port, "GET /healthz HTTP/1.1", "200", "the node is stopping\n");
         assert_answer(&port, "GET /readyz HTTP/1.1", "503", "the node is stopping\n");
-        assert_answer(&port, "GET /metricsx HTTP/1.1", "404", "has /metrics, /healthz and /readyz\n");
+        assert_answer(&port, "GET /metricsx HTTP/1.1", "404", "serves only /metrics, /healthz and /readyz\n");
         assert_answer(&port, "POST /metrics HTTP/1.1", "405", "only GET\n");
         assert_answer(&port, "nonsense", "400", "");
     }

@@ -60,7 +60,7 @@ impl Shared {
     ) -> Result<Answer, Refusal> {
         let Some(typename) = change.typename.or_else(|| Some(stored.as_ref()?.typename.clone())) else {
             return Err(bad(format!(
-                "there is no `{}` yet: give the `type` that its function reads",
+                "`{}` does not exist yet: to create it, give the `type` that its function reads",
                 place.name
             )));
         };

@@ -53,12 +53,13 @@ fn describe_files(files: &TlsConfig, error: &rustls::Error) -> String {
         rustls::Error::InconsistentKeys(_) => {
             format!("the key in {key} does not belong to the first certificate in {certificate}")
         }
-        rustls::Error::NoCertificatesPresented => format!("{certificate} has no certificate"),
+        rustls::Error::NoCertificatesPresented => format!("{certificate} contains no certificate"),
         rustls::Error::InvalidCertificate(_) => {
             format!("{certificate}: {words}; issue the certificate again")
         }
         _ => format!(
-            "{key}: {words}; use a key for RSA with at least 2,048 bits, ECDSA P-256 or P-384, or Ed25519"
+            "{key}: {words}; use one of these key types: RSA with at least 2,048 bits, ECDSA P-256 or \
+             P-384, or Ed25519"
         ),
     }
 }

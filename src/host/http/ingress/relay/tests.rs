@@ -142,7 +142,7 @@ fn requests_that_have_waited_at_a_frozen_follower_are_not_passed() {
         let new = rig.client();
         // This time is what the test measures. The relay runs on this thread.
         std::thread::sleep(WAIT_MAX + Duration::from_millis(100));
-        assert_refused(new, "has waited at this standby").await;
+        assert_refused(new, "waited at this standby").await;
         assert_eq!(rest(kept).await, "");
         assert_eq!(rest(passed).await, "");
         assert_eq!(rest(rig.leader.accept().await.unwrap().0).await, "");
