@@ -440,7 +440,7 @@ impl EpochCoordinator {
                 if let Some(text) = damage {
                     self.event(
                         AlarmKind::LogDamaged,
-                        format!("{text}; nothing is lost: the base gets it from memory"),
+                        format!("{text}; nothing is lost: the database gets this data from memory"),
                     );
                 }
                 self.note_log(log);
@@ -482,7 +482,7 @@ impl EpochCoordinator {
             if is_full {
                 self.event(
                     AlarmKind::LogFilled,
-                    "no records are accepted until a fold has compacted the log".to_owned(),
+                    "the node is not accepting messages until it has compacted its full log".to_owned(),
                 );
             }
         }

@@ -15,7 +15,9 @@ pub struct CertificateStatus {
 }
 
 impl CertificateStatus {
-    pub const ADVICE: &str = "Renew the certificate and replace the file, on every board. No connection can be made with an expired one. If the file has several, remove an old one that nothing uses.";
+    pub const ADVICE: &str = "Renew the certificate and replace the file on every board. Connections fail \
+        with an expired certificate. If the file contains several certificates, remove an old one that is no \
+        longer used.";
 
     /// Returns a warning from 14 days before the end, or in the last fifth of a shorter life.
     pub fn warning(&self, wall_ms: u64) -> Option<String> {

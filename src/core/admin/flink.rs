@@ -81,9 +81,9 @@ impl FlinkStatus {
     pub fn words(&self) -> String {
         let Self { messages, states, timers, awaited, unanswered, .. } = self;
         match (&self.step, self.round_trip_ms) {
-            _ if self.is_outdated => "moved, and held".to_owned(),
-            _ if self.has_restarted => "moved, and its results are held".to_owned(),
-            _ if self.awaits_start => "moved, and waits for its job to start".to_owned(),
+            _ if self.is_outdated => "moved, paused: the node's data is outdated".to_owned(),
+            _ if self.has_restarted => "moved, Flink's results are held back".to_owned(),
+            _ if self.awaits_start => "moved, waiting for Flink's job to start".to_owned(),
             (FlinkStep::Here, _) if !self.lagging_boards.is_empty() => {
                 format!("not moved, and cannot move while {}", self.lagging_boards.join(", "))
             }
@@ -103,7 +103,7 @@ impl FlinkStatus {
             }
             (_, Some(ms)) => format!("moved, round trip {}.{} s", ms / 1000, ms % 1000 / 100),
             (_, None) if *unanswered > 0 => {
-                format!("moved, no answer; messages that wait: at least {unanswered}")
+                format!("moved, no answer; messages waiting: at least {unanswered}")
             }
             (_, None) => "moved, no answer".to_owned(),
         }
@@ -118,20 +118,20 @@ impl Status {
 }
 
 const WENT_BACK: &str =
-    "Flink's job has started from an older checkpoint or from none, so its results are held back";
-const AFTER_GOING_BACK: &str = "They repeat old ones, and if Kafka has deleted the records since that checkpoint, \
-    state is lost too. Stop the job, run `fogfun flink move --discard`, and start the job from its last checkpoint \
-    before this restart; `start.sh --from` lists the checkpoints. Or deliver the repeats with \
-    `fogfun flink move --yes`. See docs/reference/flink.md.";
+    "Flink's job started from an older checkpoint or without one, so the node holds its results back";
+const AFTER_GOING_BACK: &str = "These results repeat earlier ones. If Kafka has deleted the records since \
+    that checkpoint, state is lost too. Stop the job, run `fogfun flink move --discard`, and start the job \
+    from its last checkpoint before this restart; `start.sh --from` lists the checkpoints. Or deliver the \
+    repeated results with `fogfun flink move --yes`. See docs/reference/flink.md.";
 const STATE_LOST: &str =
-    "Flink's job has started without its checkpoint and has lost its state, so its results are held back";
-const AFTER_LOSS: &str = "They are wrong, because Kafka no longer has the records that would rebuild state and \
-    timers. Stop the job, run `fogfun flink move --discard`, and start the job from its last checkpoint before \
-    this restart; `start.sh --from` lists the checkpoints. Only if no checkpoint is left, go on without the \
-    state: `fogfun flink move --yes`. See docs/reference/flink.md.";
+    "Flink's job started without its checkpoint and has lost its state, so the node holds its results back";
+const AFTER_LOSS: &str = "These results are wrong, because Kafka no longer has the records that would \
+    rebuild state and timers. Stop the job, run `fogfun flink move --discard`, and start the job from its \
+    last checkpoint before this restart; `start.sh --from` lists the checkpoints. Only if no checkpoint is \
+    left, continue without the state: `fogfun flink move --yes`. See docs/reference/flink.md.";
 const NOT_RETURNED: &str =
-    "Flink's job has not computed the discarded results again, so its new results are held back";
-const AFTER_NOT_RETURNING: &str = "Most likely the wrong job was continued, as start.sh does without `--from`. \
-    Stop the job, run `fogfun flink move --discard` again, and start the job from its last checkpoint before the \
-    first wrong start; `start.sh --from` lists the checkpoints. Or go on without the discarded results: \
-    `fogfun flink move --yes`. See docs/reference/flink.md.";
+    "Flink's job did not recompute the discarded results, so the node holds its new results back";
+const AFTER_NOT_RETURNING: &str = "Most likely the wrong job was resumed, which start.sh does without \
+    `--from`. Stop the job, run `fogfun flink move --discard` again, and start the job from its last \
+    checkpoint before the first wrong start; `start.sh --from` lists the checkpoints. Or continue without \
+    the discarded results: `fogfun flink move --yes`. See docs/reference/flink.md.";

@@ -10,31 +10,34 @@ pub const CLOSED_GRACE_MS: u64 = 5_000;
 pub fn words(why: &IntakeLimit) -> (&'static str, &'static str) {
     match why {
         IntakeLimit::Log => (
-            "The node accepts no messages, because the log is full",
+            "The node is not accepting messages, because the log is full",
             "The node resumes when storage has caught up.",
         ),
         IntakeLimit::DeadLetters => (
-            "The node accepts no messages, because there is no room for more messages that failed",
-            "Fix the cause, then retry or drop them.",
+            "The node is not accepting messages, because there is no room for more dead letters",
+            "Fix the cause, then retry or drop the dead letters.",
         ),
         IntakeLimit::Records => (
-            "The node accepts no messages, because messages that wait for a broker or a server fill the memory",
-            "Restore the connection to it, or raise `memory_bytes` in the board file and restart.",
+            "The node is not accepting messages, because its memory is full of results that wait for a \
+             broker or a server",
+            "Restore that connection, or raise `memory_bytes` in the board file and restart.",
         ),
         IntakeLimit::Messages => (
-            "The node accepts no messages, because too many messages wait for functions",
-            "Fix the functions that fail or do not answer, and the node resumes.",
+            "The node is not accepting messages, because too many messages are waiting for functions",
+            "Fix the functions that fail or do not answer. The node then resumes.",
         ),
         IntakeLimit::Backlog => (
-            "The node accepts no messages, because too many records wait on storage for a broker or a server",
-            "Check that it is connected and keeps up, and repair any damage. For longer outages, raise `base_bytes` in the board file.",
+            "The node is not accepting messages, because too many stored results are waiting for a broker or \
+             a server",
+            "Check that the broker or server is connected and keeps up, and repair any damaged storage. For \
+             longer outages, raise `base_bytes` in the board file.",
         ),
         IntakeLimit::Timers => (
-            "The node accepts no messages, because timers fill the memory",
-            "Raise `memory_bytes` in the board file and restart, or have functions cancel some.",
+            "The node is not accepting messages, because its memory is full of timers",
+            "Raise `memory_bytes` in the board file and restart, or cancel timers in your functions.",
         ),
         IntakeLimit::States | IntakeLimit::Unknown(_) => (
-            "The node accepts no messages, because states in use fill the memory",
+            "The node is not accepting messages, because its memory is full of states that are in use",
             "Raise `memory_bytes` in the board file and restart.",
         ),
     }

@@ -688,7 +688,7 @@ pub const LISTENER_NAME: &str = "fogfun/listener";
 impl ConnectorProblem {
     /// The problem of an egress under whose id one of another kind has stored `count` results, if any.
     pub fn of_other_kind(count: u64, since_ms: u64) -> Option<Self> {
-        let text = format!("{count} results under its id were stored by an egress of another kind");
+        let text = format!("an egress of another kind stored {count} results under the same id");
         (count > 0).then(|| Self { kind: AlarmKind::OtherKind.into(), text, since_ms })
     }
 }

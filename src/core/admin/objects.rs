@@ -124,7 +124,7 @@ impl Class {
         match topics.find(|topic| topic.contains("{id}")) {
             _ if id.is_empty() => Err("the id is empty".to_owned()),
             Some(topic) if id.contains(['+', '#']) => {
-                Err(format!("`{id}` has a wildcard, so it cannot fill {topic}"))
+                Err(format!("`{id}` contains a wildcard, which is not allowed in the topic {topic}"))
             }
             _ => Ok(()),
         }
@@ -132,7 +132,8 @@ impl Class {
 
     /// Says what a direct removal has left undone. `why` is the reason that the object was not asked.
     pub fn uncleared(&self, why: &str) -> Option<String> {
-        (!self.own_topics.is_empty()).then(|| format!("the retained topics and entities stay, because {why}"))
+        (!self.own_topics.is_empty())
+            .then(|| format!("the retained topics and entities were not cleared, because {why}"))
     }
 }
 

@@ -44,10 +44,11 @@ impl Platform {
         match self {
             Self::Pod => format!("{SET_FS_GROUP}, which lets that group read the mounted files"),
             Self::Container => {
-                format!("let {IMAGE_USER} read it: change its owner on the host, or the secret's `uid`")
+                format!("give {IMAGE_USER} read access: change the owner on the host, or the secret's `uid`")
             }
             Self::Machine | Self::Unknown(_) => format!(
-                "run this as the node's user, or give the file to that user, for the service with `sudo chown fogfun {}`",
+                "run this as the node's user, or make that user the file's owner; for the systemd service: \
+                 `sudo chown fogfun {}`",
                 shell_quoted(&file.to_string_lossy())
             ),
         }
@@ -58,10 +59,11 @@ impl Platform {
         match self {
             Self::Pod => format!("{SET_FS_GROUP}, which lets that group write to the volume"),
             Self::Container => format!(
-                "give the volume to {IMAGE_USER}, or start the container with `--user` and the volume's owner"
+                "make {IMAGE_USER} the volume's owner, or start the container with `--user` set to the \
+                 volume's owner"
             ),
             Self::Machine | Self::Unknown(_) => {
-                "run this as the node's user, who must be able to write there, or name another --data"
+                "run this as the node's user, who needs write access there, or choose another --data"
                     .to_owned()
             }
         }

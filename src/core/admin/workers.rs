@@ -117,7 +117,7 @@ impl Lacks {
     /// The warning for the operator; `None` if the replies are committed.
     pub fn commit_warning(&self) -> Option<String> {
         let why = self.commit_failure.as_ref()?;
-        Some(format!("commits fail ({why}), so what is shown may not be committed; see `fogfun status`"))
+        Some(format!("commits are failing ({why}), so this data may not be committed; see `fogfun status`"))
     }
 }
 

@@ -140,12 +140,12 @@ pub const OPERATION: &str = "fogfun.types/operation";
 /// The type of a message by which an address stores a dead letter on the node. The bytes are as on storage.
 pub const FAILED: &str = "fogfun.types/failed";
 
-const MOVED: &str = "the application has moved to Flink, which has its state and timers now";
+const MOVED: &str = "the application has moved to Flink, which now stores its state and timers";
 const MOVING: &str = "the application is moving to Flink: wait, or run `fogfun flink move --cancel`";
 /// Why a worker does not migrate states.
 pub const IS_MOVING: &str = "the application is moving to Flink";
 /// The beginning of the reason why a node does not start with a module that Flink cannot run.
 pub const HAS_MOVED: &str = "this application has moved to Flink";
 /// Why a node does not start.
-pub const NO_GATEWAY: &str = "this application has moved to Flink, or is moving, but module.yaml has no document \
-                              of kind `fogfun.flink.v1/cluster`: put it back";
+pub const NO_GATEWAY: &str = "this application has moved to Flink, or is moving, but module.yaml has no \
+    document of kind `fogfun.flink.v1/cluster`: restore that document";
