@@ -165,8 +165,9 @@ impl LmdbBase {
         if is_missing || file.is_ok_and(|file| file.len() == 0) {
             let what = if is_missing { "missing" } else { "empty" };
             return Err(BaseError::Failed(format!(
-                "base/{DATA} in the data directory is {what}; restore a snapshot, or keep what the log has with \
-                 `fogfun doctor --accept`; a board of a cluster gets a copy when it starts"
+                "base/{DATA} in the data directory is {what}; restore a snapshot, or keep the data in the \
+                 log with `fogfun doctor --accept`; a board of a cluster copies the data from another board \
+                 when it starts"
             )));
         }
         // Without a lock file: it would have to be made and written.
@@ -407,7 +408,7 @@ fn set_length(directory: &Path, length: u64) -> Result<(), BaseError> {
 
 fn truncated(length: u64, full_length: u64) -> BaseError {
     BaseError::Failed(format!(
-        "{DATA} was cut off: it has {length} bytes instead of {full_length}; restore a snapshot, or keep what \
+        "{DATA} was cut off: it is {length} bytes instead of {full_length}; restore a snapshot, or keep what \
          is left with `fogfun doctor --accept`"
     ))
 }
@@ -458,8 +459,9 @@ fn is_of_other_word_size(directory: &Path) -> bool {
 fn of_other_word_size() -> BaseError {
     let (other, own) = if size_of::<usize>() == 8 { (32, 64) } else { (64, 32) };
     BaseError::Failed(format!(
-        "a {other}-bit fogfun wrote {DATA}, and this fogfun has {own} bits. A snapshot moves the data: make one with the {other}-bit \
-         fogfun (`fogfun snapshot create`), and restore it with this one into an empty directory (`fogfun snapshot restore`)"
+        "a {other}-bit fogfun wrote {DATA}, and this {own}-bit fogfun cannot read it. To move the data, run \
+         `fogfun snapshot create` with the {other}-bit fogfun. Then restore the snapshot into an empty \
+         directory with this fogfun (`fogfun snapshot restore`)"
     ))
 }
 
@@ -641,7 +643,8 @@ fn damaged(key: &[u8]) -> BaseError {
 }
 
 fn full() -> BaseError {
-    let text = "`base_bytes` are used up. Raise them in the board file and start again, or delete state: `fogfun state delete`";
+    let text = "the limit `base_bytes` is reached. Raise it in the board file and restart the node, or \
+                delete state: `fogfun state delete`";
     let limit = if usize::BITS <= 32 { ". A 32-bit system maps about 1 GiB at most" } else { "" };
     BaseError::Full(format!("{text}{limit}"))
 }

@@ -93,7 +93,7 @@ pub fn read_small(path: &Path) -> io::Result<Vec<u8>> {
     file.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > MODULE_BYTES_MAX {
         let text =
-            format!("the file has more than {MODULE_BYTES_MAX} bytes; check that it is the right file");
+            format!("the file is larger than {MODULE_BYTES_MAX} bytes; check that it is the right file");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
     Ok(bytes)
@@ -117,7 +117,7 @@ fn unwritable(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::PermissionDenied => with_remedy(&error, &platform().remedy_to_write()),
         io::ErrorKind::ReadOnlyFilesystem if platform().is_contained() => {
-            with_remedy(&error, "mount a writable volume, and name it with --data")
+            with_remedy(&error, "mount a writable volume, and pass its path with --data")
         }
         _ => error,
     }
@@ -191,7 +191,7 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
         }
         if !std::mem::replace(&mut is_logged, true) {
             let limit = wait_max.as_secs();
-            log::info!("{}: waiting for it, {limit} s at most if it is a node", in_use(path, lock));
+            log::info!("{}: waiting for it, at most {limit} s if a node is using it", in_use(path, lock));
         }
         std::thread::sleep(LOCK_POLL_INTERVAL);
         if is_held_by_command(lock) {

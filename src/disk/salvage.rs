@@ -48,11 +48,11 @@ pub enum SalvageError {
     Log(#[from] OpenError),
     #[error(transparent)]
     Base(#[from] BaseError),
-    #[error("the storage returns other bytes at each read: copy the data directory to another disk first")]
+    #[error("the storage returns different data on each read: copy the data directory to another disk first")]
     Unsteady,
     #[error(
-        "a fogfun with another word size (32 or 64 bits) wrote the base: make a snapshot with that one, and \
-         restore it with this one"
+        "a fogfun with another word size (32 or 64 bits) wrote the base: create a snapshot with that \
+         fogfun, and restore it with this fogfun"
     )]
     OtherWordSize,
 }

@@ -95,9 +95,9 @@ impl StoreLimits {
 }
 
 /// What to do about a data directory without a log.
-pub const WITHOUT_LOG: &str = "if this board belongs to a cluster, start it while the other boards run, and it \
-    gets a copy by itself; on a single board, restore a snapshot, or keep what the base has with \
-    `fogfun doctor --accept`";
+pub const WITHOUT_LOG: &str = "if this board belongs to a cluster, start it while the other boards run, and \
+    it copies their data automatically; on a single board, restore a snapshot, or keep the data in the base \
+    with `fogfun doctor --accept`";
 
 /// Why a data directory cannot be opened. The directory is unchanged, or as after an interrupted start.
 #[derive(Debug, thiserror::Error)]
@@ -117,12 +117,13 @@ pub enum OpenError {
     #[error("a restore into the data directory was interrupted: restore the snapshot again")]
     RestoreUnfinished,
     #[error(
-        "the data directory has lost its base: the log begins after entry {log_follows}, the base ends at \
-         {base_entry}; restore it, or keep what is left with `fogfun doctor --accept`"
+        "the data directory has lost its base: the log begins after entry {log_follows}, but the base \
+         ends at {base_entry}; restore a snapshot, or keep what is left with `fogfun doctor --accept`"
     )]
     BaseLost { base_entry: u64, log_follows: u64 },
     #[error(
-        "the data directory has format {format} with {key_groups} key groups by {hash}, which this version cannot read"
+        "the data directory has format {format} ({key_groups} key groups, hash {hash}), which this version \
+         cannot read"
     )]
     Incompatible { format: u32, key_groups: u16, hash: String },
     #[error("the data directory belongs to a member of a cluster: only a node with --peers may change it")]

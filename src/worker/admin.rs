@@ -170,13 +170,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
             AdminRequest::Trigger { ingress, name } => match self.trigger(now, &ingress, name) {
                 true => Ok(AdminReply::Done { count: 1 }),
-                false => Err(format!("the ingress `{ingress}` does not run")),
+                false => Err(format!("the ingress `{ingress}` is not running")),
             },
             AdminRequest::AcceptDegraded | AdminRequest::Snapshot => {
-                Err("the store answers this, not a worker".to_owned())
+                Err("this request must go to the store, not to a worker".to_owned())
             }
             AdminRequest::Recover | AdminRequest::AddBoards | AdminRequest::RemoveBoards { .. } => {
-                Err("this board has no others beside it".to_owned())
+                Err("this board is not part of a cluster".to_owned())
             }
         }
     }
@@ -291,7 +291,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let [function_type, id, name] = state;
         let address = parse_address(function_type, id)?;
         if name.is_empty() || name.len() > STATE_NAME_BYTES_MAX {
-            return Err(format!("a state's name has 1 to {STATE_NAME_BYTES_MAX} bytes"));
+            return Err(format!("a state's name must be 1 to {STATE_NAME_BYTES_MAX} bytes long"));
         }
         if !self.storage.owns(address.key_group()) {
             return Err(format!("{address} lives on another worker"));
@@ -328,7 +328,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.touch(index);
         self.epochs.mark_dirty(now);
         is_complete.then_some(()).ok_or_else(|| {
-            format!("`{name}` is too large to delete at once; a part is deleted: repeat the command")
+            format!("`{name}` is too large to delete at once; only a part was deleted: repeat the command")
         })
     }
 
@@ -385,7 +385,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if before.is_empty() && !self.config.application.binds(function_type) {
             return Err(if self.lifecycle.is_at_rest() {
                 format!(
-                    "there is no `{name}`, and only a running node knows whether `{function_type}` would read it"
+                    "there is no `{name}`, and only a running node knows whether `{function_type}` would \
+                     read it: start the node first"
                 )
             } else {
                 format!("no function is bound to the type `{function_type}`")
@@ -492,7 +493,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     break;
                 }
                 return Err(format!(
-                    "the dead letters of {function_type} are full: retry or drop some first"
+                    "{function_type} has no room for more dead letters: retry or drop some first"
                 ));
             }
             if count > 0 && self.epochs.is_full() {

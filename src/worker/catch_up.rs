@@ -375,8 +375,8 @@ impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Connector { name, what } => write!(f, "{what} (`{name}`)"),
-            Self::Clock => f.write_str("the new time of the clock"),
-            Self::Sockets => f.write_str("the records that came while the node was frozen"),
+            Self::Clock => f.write_str("a new reading of the clock"),
+            Self::Sockets => f.write_str("the records that arrived while the node was frozen"),
             Self::OtherWorkers => f.write_str("messages on their way between workers"),
             Self::EarlierTimers => f.write_str("earlier timers and ticks"),
             Self::Function(function_type) => write!(f, "`{function_type}` to handle its messages"),

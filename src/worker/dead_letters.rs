@@ -213,7 +213,7 @@ impl DeadLetters {
             storage.write(key, None);
             storage.write(counter, Some(value));
             let text =
-                format!("{name}: there are too many; the first and the newest are kept: `fogfun dlq list`");
+                format!("{name}: too many dead letters; keeping the first and the newest: `fogfun dlq list`");
             outputs.event(AlarmKind::DeadLettersDropped, text);
         }
     }

@@ -103,7 +103,7 @@ impl Downtime {
         self.due = Some(pass.now + STEP_PAUSE);
         let seconds = self.time.as_secs();
         let explain =
-            |why| format!("{why}; some timers or states from before the start last {seconds} s longer");
+            |why| format!("{why}; some timers or states from before the start last {seconds} s too long");
         self.cursor = match &self.cursor {
             Cursor::Timers(after) => {
                 let last = self.shorten_timers(pass, after).map_err(explain)?;
@@ -154,7 +154,7 @@ impl Downtime {
         let Pass { now, storage, instances, epochs, account, .. } = pass;
         let Some(written) = &self.written else {
             return Err(format!(
-                "functions wrote over {WRITTEN_MAX} states that expire before the downtime was counted"
+                "functions wrote more than {WRITTEN_MAX} expiring states before the downtime was subtracted"
             ));
         };
         let mut page = Vec::new();

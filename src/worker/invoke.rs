@@ -450,7 +450,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let wait = self.instances.backoff(failures, backoff);
         self.retry_after(now, at, wait);
         let wait_ms = wait.as_millis();
-        let reason = format!("attempt {failures}: {error}; again in {wait_ms} ms");
+        let reason = format!("attempt {failures}: {error}; retrying in {wait_ms} ms");
         self.outputs.event(AlarmKind::InvocationFailed, EventText::of_address(&address, &reason));
     }
 

@@ -193,13 +193,13 @@ impl Migrator {
         let plan = Plan::of(&migration)?;
         match self.running().map(|running| running.command) {
             Some(command) if command == migration.command() => {}
-            Some(command) => return Err(format!("another change is not finished: run `{command}` first")),
+            Some(command) => return Err(format!("a rename or delete is unfinished: run `{command}` first")),
             None if self.awaits_boards && self.renames.is_pending(&migration) => {
-                return Err("the node does this rename itself once every board has the module".to_owned());
+                return Err("this rename runs automatically once every board has the new module".to_owned());
             }
             None => {
                 if let Some(rename) = self.renames.undone_by(&migration) {
-                    return Err(format!("module.yaml renames {rename}: remove that document first"));
+                    return Err(format!("module.yaml renames {rename}: remove that rename first"));
                 }
                 if let Some(new) = plan.renaming().map(|renaming| renaming.new)
                     && !parts.is_at_rest

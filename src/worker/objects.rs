@@ -202,4 +202,4 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// Chosen: a healthy object answers in milliseconds, and a person waits for this.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const UNANSWERED: &str = "the object has not answered within 5 s";
-const NOT_WITHDRAWN: &str = "the object has not answered, and its message was dropped or moved meanwhile";
+const NOT_WITHDRAWN: &str = "the object did not answer, and the message to it was dropped or moved";

@@ -307,7 +307,7 @@ impl Offload {
         batch.suspects_until = batch.suspects_until.max(batch.last);
         let ends = batch.ends;
         let address = context.instance().address.clone();
-        let reason = format!("attempt {ends} ended its helper process: {why}");
+        let reason = format!("the helper process exited during attempt {ends}: {why}");
         context.outputs.event(AlarmKind::HelperEnded, EventText::of_address(&address, &reason));
         if ends < UNCLEAN_ENDS_MAX {
             return context.requeue();

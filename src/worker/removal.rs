@@ -88,7 +88,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if timers.iter().any(|(_, timer)| timer.token.as_ref().is_some_and(|it| it.starts_with(TOKEN_PREFIX)))
         {
             return Err(
-                "this timer ends an open question: wait for it, or remove the whole object".to_owned()
+                "this timer is the timeout of an open question: wait for it, or remove the object".to_owned()
             );
         }
         self.cancel_found(now, &timers);

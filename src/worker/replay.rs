@@ -72,13 +72,13 @@ pub trait ReplayShell {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    #[error("the replay ends, because {address} cannot be called: {why}")]
+    #[error("the replay stopped because {address} cannot be called: {why}")]
     Down { address: String, why: String },
-    #[error("the replay ends, because {address} waits for its program or for memory; try a shorter stretch")]
+    #[error("the replay stopped because {address} waits for its program or for memory; try a shorter period")]
     Stuck { address: String },
-    #[error("the replay ends, because {address} gets messages without end; look for a loop in the new code")]
+    #[error("the replay stopped because {address} keeps getting messages; look for a loop in the new code")]
     Loop { address: String },
-    #[error("the replay ends, because a recorded call of {address} has an impossible time")]
+    #[error("the replay stopped because a recorded call of {address} has an impossible time")]
     Damaged { address: String },
 }
 

@@ -104,8 +104,8 @@ impl Checks {
     pub(super) fn doubt(&self, group: KeyGroup, now: Duration, wall_ms: u64) -> Option<String> {
         let ago = now.saturating_sub((*locked(&self.groups[group.index()].read_since))?);
         Some(format!(
-            "{}: key group {} was read before its damage was found: since {} ({} s ago), its ids may \
-             have been given no state or an old one, and no repair undoes that",
+            "{}: key group {} was read before its damage was found: since {} ({} s ago), functions may \
+             have run with missing or outdated state for its ids, and a repair cannot undo that",
             AlarmKind::StateDoubtful,
             group.number(),
             utc(wall_ms.saturating_sub(milliseconds(ago))),

@@ -128,8 +128,8 @@ static USERS: [AtomicUsize; USERS_MAX] = [const { AtomicUsize::new(0) }; USERS_M
 static PREVIOUS: OnceLock<[Option<Handler>; 2]> = OnceLock::new();
 
 pub(super) const ADVICE: &str = "base/data.mdb in the data directory has a damaged or unreadable page. Replace \
-    the storage. Then restore a snapshot, or keep what can be read with `fogfun doctor --accept`; a board of a \
-    cluster gets a copy if it starts with an empty directory";
+    the storage. Then restore a snapshot, or keep what can be read with `fogfun doctor --accept`; a board of \
+    a cluster copies the data from another board if it starts with an empty directory";
 
 #[cfg(all(test, debug_assertions))]
 mod tests {

@@ -218,10 +218,10 @@ mod tests {
     fn another_function_session_or_reason_is_told_at_once() {
         let mut alarms = Alarms::default();
         let mut is_logged = |kind, text: &EventText| alarms.count_event(at(1), kind, text);
-        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: not a number; again in 93 ms")));
-        assert!(!is_logged(FAILED, &of_id("a/oven", "8", "attempt 2: not a number; again in 181 ms")));
-        assert!(is_logged(FAILED, &of_id("a/fridge", "7", "attempt 1: not a number; again in 93 ms")));
-        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: no such room; again in 93 ms")));
+        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: not a number; retrying in 93 ms")));
+        assert!(!is_logged(FAILED, &of_id("a/oven", "8", "attempt 2: not a number; retrying in 181 ms")));
+        assert!(is_logged(FAILED, &of_id("a/fridge", "7", "attempt 1: not a number; retrying in 93 ms")));
+        assert!(is_logged(FAILED, &of_id("a/oven", "7", "attempt 1: no such room; retrying in 93 ms")));
         assert!(is_logged(
             AlarmKind::Disconnected,
             &EventText::about("a/in", "the broker closed the connection")

@@ -34,7 +34,7 @@ pub(super) fn check(before: &[StateEntry], name: &str, value: &StateValue) -> Re
 pub(super) fn decode_value(value: &AdminValue) -> Result<StateValue, String> {
     let bytes = BASE64_STANDARD.decode(&value.bytes).map_err(|error| format!("not base64: {error}"))?;
     if bytes.len() > VALUE_BYTES_DEFAULT {
-        return Err(format!("a value that you set or send has at most {VALUE_BYTES_DEFAULT} bytes"));
+        return Err(format!("a value that you set or send must not exceed {VALUE_BYTES_DEFAULT} bytes"));
     }
     Ok(StateValue {
         typename: value.typename.as_str().into(),

@@ -101,8 +101,8 @@ impl Coordinator {
             progress.rounds = 0;
             self.open_round();
         } else {
-            let text = "the functions do not take their overdue timers and ticks in time, so the remaining ones \
-                        may arrive out of order";
+            let text = "the functions did not handle their overdue timers and ticks in time, so the \
+                        remaining ones may arrive out of order";
             self.warning = Some(text.to_owned());
             self.finish();
         }
@@ -130,7 +130,7 @@ impl Coordinator {
         {
             let seconds = self.time_max.as_secs();
             self.warning =
-                Some(format!("timers and ticks have waited {seconds} s for {awaited}, and fire now"));
+                Some(format!("timers and ticks waited {seconds} s for {awaited}; they now fire anyway"));
         }
         let sent: Vec<Vec<u64>> = reports.iter().map(|report| report.sent.clone()).collect();
         let is_quiet = sent == self.sent && reports.iter().all(|report| !report.has_messages);

@@ -51,7 +51,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // Only the module tells an egress from an ingress, whose session must stay.
         if self.lifecycle.is_at_rest() {
             return Err(format!(
-                "only a running node drops the results of `{name}`: start it, with or without that egress"
+                "only a running node can drop the results of `{name}`: start the node, with or without \
+                 that egress"
             ));
         }
         let address = Address::new(SESSION_TYPE, name).map_err(|error| error.to_string())?;

@@ -190,8 +190,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
             return Err(format!(
-                "no egress `{egress}` runs, and no message waits for such a function: the node must run, and the \
-                 name must be that in its alarm"
+                "no egress `{egress}` is running, and no message waits for a function of that name: check \
+                 that the node is running, and use the name that the alarm shows"
             ));
         };
         self.check_may_answer(index)?;
@@ -447,11 +447,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn check_retry(&self, target: &Address, envelope: &Envelope) -> Result<(), String> {
         let name = target.id();
         if self.lifecycle.is_at_rest() {
-            return Err(format!("`{name}`: records of a session are sent again by a running node only"));
+            return Err(format!("`{name}`: only a running node can retry the records of a session"));
         }
         if self.connectors.find(name).is_none() {
             return Err(format!(
-                "module.yaml no longer names `{name}`: put it back, or drop its dead letters"
+                "module.yaml no longer declares `{name}`: add it again, or drop its dead letters"
             ));
         }
         if envelope.value.typename == UNDECODED_TYPENAME && envelope.value.value.is_none() {
@@ -663,7 +663,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
             None => self.outputs.event(
                 AlarmKind::BacklogDamaged,
-                EventText::about(address.id(), &format!("storage has damaged record {arrival}")),
+                EventText::about(address.id(), &format!("record {arrival} is damaged on storage")),
             ),
         }
     }

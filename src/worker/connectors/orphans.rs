@@ -46,7 +46,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for orphan in unnamed {
             if let Some(feature) = orphan.retired.missing_feature {
                 let text = format!(
-                    "the stored data of `{}` is kept unread: {}",
+                    "the stored data of `{}` is kept, but not used: {}",
                     orphan.name,
                     lacks_feature(feature)
                 );
@@ -116,7 +116,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let name = &orphan.name;
         if let unsent @ 1.. = orphan.unsent() {
             let text = format!(
-                "module.yaml does not name `{name}` any more, and {unsent} records wait to be sent by it: they go out once it is named again"
+                "module.yaml no longer declares `{name}`, which still has {unsent} records to send: they \
+                 are sent once you add it again"
             );
             if let Ok(all) = &mut self.connectors.orphans {
                 all.push(orphan);

@@ -201,7 +201,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.connectors.slots[index].config.answers_questions()
             && self.connectors.phase().closes_ingresses()
         {
-            return Err("the application is moving to Flink: wait for the end of the move".to_owned());
+            return Err("the application is moving to Flink: wait until the move is complete".to_owned());
         }
         Ok(())
     }

@@ -221,7 +221,7 @@ impl RefusedResults {
 
     pub(super) fn problem(&self) -> Option<ConnectorProblem> {
         let (since, reason) = self.refusal.as_ref()?;
-        let text = format!("its dead letters are full, so {} refused results wait: {reason}", self.records);
+        let text = format!("no room for dead letters, so {} refused results wait: {reason}", self.records);
         Some(ConnectorProblem { kind: AlarmKind::ResultsRefused.into(), text, since_ms: since.as_millis() })
     }
 

@@ -113,5 +113,5 @@ fn refusal(conflicts: u64, example: &str) -> String {
         1 => format!("{example} exists already"),
         count => format!("{count} states exist already under the new name, such as {example}"),
     };
-    format!("{states}. Nothing was changed. To overwrite what is there with the old state, add --replace")
+    format!("{states}. Nothing was changed. To overwrite existing state with the old one, add --replace")
 }

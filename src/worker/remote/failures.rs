@@ -76,7 +76,7 @@ impl Remote {
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = if is_program && batch.split.now().is_some() { 1 } else { envelopes / 2 };
         batch.split.begin(envelopes, fewer);
-        self.retry_while_down(context, &format!("{text}; {envelopes} messages, now {fewer} at a time"))
+        self.retry_while_down(context, &format!("{text}; retrying {envelopes} messages, {fewer} at a time"))
     }
 
     /// A probe or a single suspected message has timed out, after which the node replaces a program.
@@ -181,7 +181,7 @@ impl Remote {
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = size.now();
         let (_, failed) = self.record_failure(context, reason);
-        let consequence = format!("; {envelopes} messages were too many, now {fewer} at a time");
+        let consequence = format!("; {envelopes} messages were too many, now sending {fewer} at a time");
         let text = event_text(context, &failed, &consequence);
         context.outputs.event(AlarmKind::BatchFailed, text);
         context.requeue()
@@ -206,7 +206,7 @@ impl Remote {
         if batch.envelopes > 1 {
             batch.split.begin(batch.envelopes, 1);
             batch.envelopes = 0;
-            let text = event_text(context, &failed, "; its messages are tried one by one");
+            let text = event_text(context, &failed, "; retrying its messages one by one");
             context.outputs.event(AlarmKind::BatchFailed, text);
             return context.requeue();
         }
