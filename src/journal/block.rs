@@ -18,11 +18,13 @@ use super::clock::STEP_MS_MIN;
 
 /// The bytes of entries at which a block is full (chosen: four windows of deflate).
 pub(super) const BLOCK_BYTES: usize = 128 * 1024;
-/// Far more than a worker's burst with the largest call.
+/// The limit when a block is decompressed: far more than a worker's burst that includes the largest call.
 const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// An entry is older than its block by the time that its commit has taken, which is less than this as a rule.
+/// How much older than its block an entry can be. The difference is the time that the entry's commit took,
+/// which is normally less than this.
 pub(super) const COMMIT_MS_MAX: u64 = 60_000;
-/// With 50 ids, a search for another one unpacks a tenth of the blocks.
+/// The size of the Bloom filter. With 50 ids per block, a search for any other id unpacks a tenth of the
+/// blocks.
 const FILTER_BYTES: usize = 64;
 /// Its last byte is the version of the format.
 const MAGIC: &[u8] = b"FogJ\x01";
@@ -50,7 +52,7 @@ pub(super) struct Header {
     pub(super) from_unix_ms: u64,
     #[n(3)]
     pub(super) until_unix_ms: u64,
-    /// Whether no call can have followed until the next run.
+    /// Whether the node stopped cleanly after this block, so that no call is missing before the next run.
     #[n(4)]
     pub(super) is_last: bool,
     /// The earliest and the latest time in the block, including `from` and `until`. `None` in the blocks of
@@ -64,7 +66,7 @@ impl Block {
         Self { head, ..Self::default() }
     }
 
-    /// Ends this block, and leaves the next one in its place.
+    /// Closes this block and returns it. `self` becomes the next block, which is empty.
     pub(super) fn seal(&mut self, unix_ms: u64) -> Self {
         self.head.until_unix_ms = unix_ms;
         let next = Header { number: self.head.number + 1, from_unix_ms: unix_ms, extent: None, ..self.head };
@@ -75,7 +77,8 @@ impl Block {
         self.filter.is_some()
     }
 
-    /// Returns the head with the extent of the entries.
+    /// Returns the header, with `extent` set to the earliest and the latest time of the block and its
+    /// `entries`.
     pub(super) fn measured(&self, entries: impl IntoIterator<Item = Entry>) -> Header {
         let Header { from_unix_ms, until_unix_ms, .. } = self.head;
         let mut earliest = from_unix_ms.min(until_unix_ms);
@@ -115,10 +118,11 @@ impl Block {
         self.decode().unwrap_or_else(|| vec![self.lost()])
     }
 
-    /// Decodes a block that is not packed, one entry at a time. A gap stands for a rest that is damaged.
+    /// Decodes a block that is not packed, one entry at a time. A damaged remainder is returned as a gap.
     ///
     /// One long epoch can put a worker's whole burst into a block, and decoded entries take several times
-    /// their bytes. The writer's memory is outside the account, so it never holds them all.
+    /// their bytes. The memory account does not cover the writer, so the writer never holds all decoded
+    /// entries at once.
     pub(super) fn plain_entries(&self) -> impl Iterator<Item = Entry> {
         Entry::decode_each(&self.body).map(|entry| entry.unwrap_or_else(|| self.lost()))
     }
@@ -165,12 +169,12 @@ impl Block {
         bytes.extend(content);
     }
 
-    /// Returns the whole blocks. The numbers of their neighbours reveal the others.
+    /// Returns the intact blocks. A damaged block shows as a gap in the block numbers.
     pub(super) fn all_in(mut bytes: &[u8]) -> Vec<Self> {
         std::iter::from_fn(|| Self::take(&mut bytes)).collect()
     }
 
-    /// Returns the next whole block, and skips any damage before it.
+    /// Returns the next intact block, and skips any damage before it.
     fn take(bytes: &mut &[u8]) -> Option<Self> {
         loop {
             if let Some((block, rest)) = Self::split(bytes) {
@@ -195,7 +199,7 @@ impl Block {
 }
 
 impl Header {
-    /// Returns the gap between this block and the next one that there is.
+    /// Returns the gap between this block and `next`, the next surviving block, if there is a gap.
     pub(super) fn gap_before(&self, next: &Self) -> Option<Entry> {
         let cause = match next.number {
             0 if self.is_last => return None,
@@ -206,8 +210,8 @@ impl Header {
         Some(Entry::gap(self.until_unix_ms, next.from_unix_ms.max(self.until_unix_ms), cause))
     }
 
-    /// By how many milliseconds the clock was set between this block and the next one that there is. Across a
-    /// stop or a gap, only a step back shows.
+    /// By how many milliseconds the clock was set between this block and `next`, the next surviving block.
+    /// Across a stop or a gap, only a step back can be detected.
     pub(super) fn step_before(&self, next: &Self) -> Option<i64> {
         let step_ms = next.from_unix_ms.wrapping_sub(self.until_unix_ms).cast_signed();
         let is_visible = step_ms < 0 || self.is_followed_by(next);

@@ -1,16 +1,17 @@
-//! Spreads the bytes that a day may store over that day, and lets the busiest addresses give way.
+//! Spreads the journal's daily budget of bytes over the day, by omitting the calls of the busiest addresses.
 //!
 //! The budget is a leaky bucket. A quarter of a day's bytes fit into it, and the other three quarters leak
-//! out evenly. Each address has its share of what is in the bucket, and the fuller that is, the smaller the
-//! share at which an address gives way:
+//! out evenly. Each address has its share of what is in the bucket, and the fuller the bucket is, the smaller
+//! the share at which the journal omits that address's calls:
 //!
-//! | the bucket is filled to | an address gives way whose share exceeds |
+//! | the bucket is filled to | an address is omitted if its share exceeds |
 //! |---|---|
 //! | 50 % | everything |
 //! | 75 % | a sixteenth |
 //! | 90 % | a 625th |
 //!
-//! An address gives way for the rest of its segment, so its next call follows a baseline. A gap says so.
+//! An address is omitted for the rest of its segment, so its next recorded call follows a baseline. A gap
+//! entry records the omission.
 
 use std::collections::HashMap;
 
@@ -20,14 +21,14 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::files::{DAY_MS, File};
 
-/// The addresses that are remembered, in 400 KB. At this bound all shares begin anew.
+/// The most addresses that are tracked, in 400 KB. At this limit all shares are reset.
 const ADDRESSES_MAX: usize = 14_000;
 
 pub(super) struct Budget {
     bytes_a_day: f64,
     /// The bytes in the bucket.
     level: f64,
-    /// When the bucket has last leaked, by the boot clock.
+    /// When the level was last lowered for the elapsed time, by the boot clock.
     boot_ms: u64,
     /// By the hash of the address.
     shares: HashMap<u64, Share>,
@@ -38,7 +39,7 @@ pub(super) struct Budget {
 #[derive(Default)]
 struct Share {
     bytes: f64,
-    /// The runtime time until which the address gives way.
+    /// The runtime time until which the journal omits the calls of this address.
     left_out_until_ms: u64,
 }
 

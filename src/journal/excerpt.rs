@@ -121,8 +121,8 @@ impl Excerpt {
     }
 }
 
-/// Goes back from `start` in the last section until the node has run for a segment. Returns that section's
-/// position, and the time in it.
+/// Goes back from `start`, a time in the last section, by one segment of the node's uptime. Returns the
+/// position of the section reached, and the time in that section.
 fn segment_before(sections: &[Section], start: u64) -> (usize, u64) {
     let mut missing_ms = SEGMENT_MS;
     for (position, section) in sections.iter().enumerate().rev() {

@@ -8,9 +8,9 @@ use fogfun_core::function::effects::StateValue;
 use fogfun_core::journal::{Effect, Entry, Event, StoredState};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// The newest that are kept.
+/// The most expiries that are reported. The newest ones are kept.
 const EXPIRIES_MAX: usize = 32;
-/// The runtime time of a replacement that has found the earlier value alive.
+/// Stands in `replaced_ms` for a replacement at which the earlier value had not expired.
 const ALIVE: u64 = 0;
 
 pub(super) struct Expiries {
@@ -59,7 +59,8 @@ impl Expiries {
         }
     }
 
-    /// Takes the next older entry of the address. `is_early` says that no call from there on is wanted.
+    /// Processes the next older entry of the address. `is_early` says that the search wants neither this call
+    /// nor any older one.
     pub(super) fn take(&mut self, entry: &Entry, is_early: bool) {
         match &entry.event {
             Event::Call(call) if call.refusal.is_none() => {

@@ -3,7 +3,8 @@
 use fogfun_core::admin::{AdminValue, FieldChange};
 use serde_json::Value;
 
-/// One more than a reader shows, which tells it that there are more.
+/// The most changed fields to return. It is one more than is displayed, so the display can say that there are
+/// more.
 const FIELDS_MAX: usize = 13;
 
 /// Returns no field unless both values are objects, or both are arrays.
@@ -45,7 +46,8 @@ fn compare(path: &str, before: Option<&Value>, after: Option<&Value>, changes: &
     }
 }
 
-/// A list of the latest values loses items at its front, which does not count as a change of all others.
+/// Compares two arrays. If items were dropped from the front, as in a list of the latest values, the
+/// remaining items do not count as changed.
 fn compare_items(path: &str, before: &[Value], after: &[Value], changes: &mut Vec<FieldChange>) {
     let is_kept = |dropped: &usize| after.starts_with(&before[*dropped..]);
     let dropped = (0..before.len().min(FIELDS_MAX)).find(is_kept).unwrap_or(0);

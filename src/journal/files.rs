@@ -12,7 +12,7 @@ use super::block::{BLOCK_BYTES, Block, Header};
 pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A file is deleted this long after its last block. It has the blocks of one day at most.
 const AGE_MS_MAX: u64 = 7 * DAY_MS;
-/// The size at which the next file begins, unless a sixteenth of the journal is less.
+/// The size at which a new file begins. A sixteenth of the journal's size limit is used if that is smaller.
 const FILE_BYTES: u64 = 1024 * 1024;
 /// The free space that the journal leaves to the store (chosen: twice the default bound of a full log).
 const RESERVE_BYTES: u64 = 128 * 1024 * 1024;
@@ -124,8 +124,8 @@ impl Files {
     }
 }
 
-/// Files expire in their order. So a file with a date in the past stays behind a young one, and one with a
-/// date in the future goes with the next.
+/// Returns how many files have expired, counted from the first. Files expire only in order: a file with an
+/// old date is kept while an earlier file is young, and a file dated in the future expires with the next.
 fn count_expired(files: &[File], now_ms: u64) -> usize {
     let mut count = 0;
     for (position, file) in files.iter().enumerate() {
@@ -146,7 +146,7 @@ impl File {
         Some(Self { number, path: entry.path(), bytes: metadata.len(), written_unix_ms })
     }
 
-    /// Reads no more than the first block needs, as a rule.
+    /// Returns the header of the first intact block. Usually this reads only the start of the file.
     pub(super) fn first_head(&self) -> Option<Header> {
         let first = |bytes_max| Some(self.blocks_within(bytes_max).first()?.head);
         first(BLOCK_BYTES as u64).or_else(|| first(self.bytes))

@@ -3,20 +3,21 @@
 use fogfun_core::admin::GapEntry;
 use fogfun_core::journal::Gap;
 
-/// Beyond this, the last gap grows to stand for all earlier ones.
+/// The most gaps that are listed. Beyond this, the last listed gap is extended to cover all older ones.
 const GAPS_MAX: usize = 100;
-/// Addresses that give way in one segment are named in one gap, although their ends differ by rounding.
+/// Gaps of busy addresses are merged into one if their ends differ by at most this. Within one segment, the
+/// ends differ only by rounding.
 const SAME_END_MS_MAX: u64 = 1_000;
 
 #[derive(Default)]
 pub(super) struct Gaps {
     pub(super) found: Vec<GapEntry>,
-    /// How many addresses have given way in the last gap.
+    /// How many busy addresses the last gap covers.
     busy: u64,
 }
 
 impl Gaps {
-    /// `newer_calls` have been found so far.
+    /// Adds a gap. `newer_calls` is the number of calls that the search has found so far.
     pub(super) fn add(&mut self, from_unix_ms: u64, gap: &Gap, newer_calls: usize) {
         let Some(busy) = &gap.busy else {
             return self.push(entry(from_unix_ms, gap.until_unix_ms, gap.cause.text(), newer_calls));

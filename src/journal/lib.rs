@@ -6,8 +6,8 @@
 //! ```
 //! Invariants:
 //! - Thread 0 only copies bytes. Other threads compress, write and search, so no disk delays a record.
-//! - The node needs nothing of the journal, and no error here reaches it.
-//! - Blocks are numbered, so a reader finds each gap without having been told of it.
+//! - The node does not depend on the journal, and no error here affects the node.
+//! - Blocks are numbered, so a reader detects each gap from the missing numbers.
 //! - The order of the blocks is the journal's order. No reader relies on the clock having run forward.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
@@ -56,7 +56,8 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long a board that steps down waits for its last block. Its clients wait meanwhile, and a sound disk
 /// needs milliseconds.
 const STEP_DOWN_TIME_MAX: Duration = Duration::from_millis(500);
-/// The searches that may run or wait. Other commands need places at the admin socket too.
+/// The most searches that may run or wait. The rest of the admin socket's connections stay free for other
+/// commands.
 const SEARCHES_MAX: usize = CLIENTS_MAX / 2;
 
 /// Clones share the journal. Until [`keep`](Self::keep) or [`start`](Self::start), it can only be searched.
@@ -87,7 +88,8 @@ impl Journal {
         }))
     }
 
-    /// Starts the thread that writes and deletes files, unless it runs. Returns whether it does.
+    /// Starts the thread that writes and deletes files, unless it is running already. Returns whether it is
+    /// running.
     pub fn keep(&self) -> bool {
         *self.0.has_thread.get_or_init(|| {
             let shared = Arc::clone(&self.0);
@@ -167,7 +169,7 @@ impl Journal {
     fn search(&self, search: Search, is_abandoned: &dyn Fn() -> bool) -> AdminReply {
         let mut timeline = self.0.timeline.lock().unwrap_or_else(PoisonError::into_inner);
         let files = Files::of(&self.0.data);
-        // In this order, a block that is written meanwhile is in one of the two at least.
+        // Memory is read before the files, so a block that is written in between is found at least once.
         let in_memory: Vec<Block> = self.0.writer.unwritten().into_iter().map(Arc::unwrap_or_clone).collect();
         match files.list() {
             Err(error) if in_memory.is_empty() => {
@@ -180,8 +182,8 @@ impl Journal {
         }
     }
 
-    /// Writes the last block while `meanwhile` runs. `is_last` says that the block has all calls until the
-    /// next start.
+    /// Writes the last block while the closure `meanwhile` runs. `is_last` says that no call follows this
+    /// block before the next start.
     pub fn close(&self, is_last: bool, meanwhile: impl FnOnce()) {
         self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
     }

@@ -16,7 +16,7 @@ const MAGIC: &[u8] = b"FogFun stretch\0";
 const VERSION: u8 = 1;
 /// The magic, the version and the span.
 const HEADER_BYTES: usize = 32;
-/// The CRC-32C of any bytes that end with their own.
+/// The CRC-32C of any data that ends with its own CRC-32C.
 const CHECKSUM_OF_WHOLE: u32 = 0x4867_4BC7;
 
 pub struct Recording {
@@ -59,7 +59,8 @@ impl Recording {
         }
     }
 
-    /// All pushed entries belong to the recording, so each block counts as beginning before its end.
+    /// Closes the open block at time 0. Each block then begins before the span ends, so all pushed entries
+    /// belong to the recording.
     fn seal(&mut self) {
         self.blocks.push(self.open.seal(0).packed());
     }
@@ -78,7 +79,8 @@ impl Recording {
         self.blocks.iter().enumerate().map(move |(position, block)| {
             let mut entries = block.entries();
             if last_begun.is_none_or(|last_begun| position >= last_begun) {
-                // The span ends with the last entry that has its time, however late the ones before seem.
+                // Keep all entries up to the last one with a time within the span, even those whose
+                // wall-clock time is later.
                 let last_us = entries.iter().filter(|it| it.unix_ms <= end).map(|it| it.runtime_us).max();
                 entries.retain(|entry| last_us.is_some_and(|last_us| entry.runtime_us <= last_us));
             }

@@ -19,7 +19,7 @@ use super::timeline::{IN_MEMORY, Section, Timeline, WantedTimes};
 /// With [`VALUE_BYTES_MAX`], this bounds the reply, which thread 0 encodes.
 const CALLS_MAX: u32 = 1_000;
 const VALUE_BYTES_MAX: usize = 1024 * 1024;
-/// A timer that sets itself again has no first cause within reach.
+/// The longest chain of causes for one call. A timer that sets itself again would make the chain endless.
 const CAUSES_MAX: usize = 8;
 
 pub(super) struct Search {
@@ -32,7 +32,7 @@ pub(super) struct Search {
     shown: CallFormatter,
     chart: Option<Chart>,
     gaps: Gaps,
-    /// Only a search for one address has these.
+    /// The expired states. Only a search for a single address collects them.
     expiries: Option<Expiries>,
     /// The runtime time of the newest call for which the reply has no room.
     left_out_ms: Option<u64>,
@@ -44,7 +44,7 @@ pub(super) struct Search {
     has_reached_span: bool,
 }
 
-/// A message whose sending is still to be found.
+/// A message for which the search has not yet found the call that sent it.
 struct Clue {
     sender: Address,
     target: Address,
@@ -66,7 +66,7 @@ impl Search {
         query.text = query.text.as_deref().map(searched);
         let until_ms = query.until_unix_ms.unwrap_or(u64::MAX).min(now_unix_ms);
         let span_ms = until_ms.saturating_sub(query.since_unix_ms.unwrap_or(until_ms));
-        // A poll for one new call must not read back to the id's last one.
+        // A poll for one new call skips expiries, which would need a read back to the id's previous call.
         let is_poll = query.calls_max == Some(1);
         Self {
             chart: (query.has_series && id.is_some()).then(|| Chart::new(span_ms)),
@@ -173,7 +173,7 @@ impl Search {
         !self.found.has_more || self.chart.is_some() && self.query.since_unix_ms.is_some()
     }
 
-    /// Whether entries before the wanted calls are needed to explain those.
+    /// Whether the search must read entries older than the wanted calls, to find causes or expiries.
     fn looks_back(&self) -> bool {
         !self.clues.is_empty() || self.looks_for_expiries()
     }
@@ -230,7 +230,7 @@ impl Search {
 
     fn take(&mut self, entry: &Entry, wanted: &WantedTimes) {
         match &entry.event {
-            // The failed attempt before a dead letter has said why.
+            // A call that was given up is skipped, because the failed attempt before it shows the reason.
             Event::Baseline(_) | Event::Call(Call { outcome: Outcome::GivenUp(_), .. }) => {}
             Event::Call(call) => {
                 let mut calls = self.resolve_clues(entry, call);
@@ -252,7 +252,8 @@ impl Search {
 
     fn take_gap(&mut self, from_unix_ms: u64, gap: &Gap, wanted: &WantedTimes) {
         let busy = gap.busy.as_ref().map(|busy| &busy.address);
-        // The cause may lie in the gap, and an earlier call would be taken for it.
+        // Stop looking for causes that may lie in the gap, or an earlier call would be mistaken for the
+        // cause.
         self.clues.retain(|clue| busy.is_some_and(|address| *address != clue.sender));
         if busy.is_some_and(|address| !self.is_asked(address)) {
             return;

@@ -99,7 +99,7 @@ impl CallFormatter {
                     }
                 }
             }
-            // The answer to an operator matters only if it is a refusal.
+            // The answer to an operator's request is shown only if it is a refusal.
             Effect::Output(sent) if sent.value.typename == OBJECT_ANSWER_TYPENAME => {
                 let error =
                     serde_json::from_slice(sent.value.bytes()).ok().and_then(|it: ObjectAnswer| it.error);
@@ -163,7 +163,8 @@ pub(super) fn searched(text: &str) -> String {
     text.to_lowercase().replace([' ', '\n', '\r', '\t', '"'], "")
 }
 
-/// Whether a line that `why` shows of the call has this text, which is [`searched`].
+/// Whether a line that `why` shows for the call contains `wanted`, which has been passed through
+/// [`searched`].
 pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
     let is_in = |name: &str, text: &str| searched(&format!("{name}: {text}")).contains(wanted);
     let is_in_value = |name: &str, value: &TypedValue| is_in(name, &text_of(&value.typename, value.bytes()));
@@ -174,7 +175,7 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
         is_in(topic, &text)
             || method_of(message).is_some_and(|method| is_in(topic, &format!("{method}({text})")))
     };
-    // The earlier value alone would also find the call after the wanted one.
+    // Do not match the earlier value alone, because that would also find the call after the wanted one.
     let is_in_change = |name: &str, before: Option<&str>, after: Option<&str>| {
         let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
         is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))
@@ -186,7 +187,7 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
             };
             let texts =
                 [before, after].map(|state| state.as_ref().map(|it| text_of(&it.typename, &it.value)));
-            // Reading both values as JSON is slow, and only the line of a field has a path or an arrow.
+            // Parsing both values as JSON is slow, so compare fields only if the text has a path or an arrow.
             is_in_change(name, texts[0].as_deref(), texts[1].as_deref())
                 || wanted.contains(['.', '[', '→'])
                     && changed_fields(before.as_ref(), after.as_ref()).iter().any(is_in_field)

@@ -18,7 +18,7 @@ use super::files::{DAY_MS, File};
 
 /// Stands for the blocks in memory, which follow all files.
 pub(super) const IN_MEMORY: u64 = u64::MAX;
-/// Two times as the active board count as one if no more than this lies between them.
+/// Two periods as the active board are merged if the time between them is at most this.
 const RESTART_MS_MAX: u64 = 60_000;
 const PERIODS_MAX: usize = 20;
 
@@ -99,7 +99,8 @@ impl Timeline {
                 Some(later) => correction_ms += section.last.step_before(&later).unwrap_or(0),
                 None => correction_ms = 0,
             }
-            // A time in the future that has since been corrected is no recent time.
+            // A time that was recorded in the future by a clock that was later corrected does not count as
+            // recent.
             let recorded_until = if correction_ms == 0 { until } else { until_unix_ms.unwrap_or(now_ms) };
             let corrected =
                 since.saturating_sub_signed(correction_ms)..=until.saturating_sub_signed(correction_ms);
@@ -168,7 +169,7 @@ impl Section {
 }
 
 impl WantedTimes {
-    /// Wants no time that a clock shows.
+    /// Matches no realistic time.
     pub(super) const NONE: Self = Self([u64::MAX..=u64::MAX, u64::MAX..=u64::MAX]);
     pub(super) const ALL: Self = Self([0..=u64::MAX, 0..=u64::MAX]);
 

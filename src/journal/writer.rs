@@ -24,11 +24,12 @@ use super::budget::Budget;
 use super::clock::{Now, StepWatch};
 use super::files::{File, Files, NotStored};
 
-/// A crash loses the calls of this time. Each write costs an SD card about 16 KB.
+/// The longest time that a block stays in memory; a crash loses its calls. Each write costs an SD card about
+/// 16 KB.
 const BLOCK_AGE_MS_MAX: u64 = 60_000;
-/// A failed call waits this long for those that fail with it.
+/// The delay of the write after a failed call, so that calls that fail together share one write.
 const FAILURE_DELAY_MS: u64 = 200;
-/// Lasting failures cause one write in this time, after [`FAILURE_WRITES_AT_ONCE`].
+/// While calls keep failing, they cause one write per interval, after the first [`FAILURE_WRITES_AT_ONCE`].
 const FAILURE_INTERVAL_MS: u64 = 20_000;
 const FAILURE_WRITES_AT_ONCE: u64 = 10;
 /// How often an idle thread looks for old files.
@@ -44,7 +45,7 @@ pub(super) struct Writer {
     buffer: Mutex<Buffer>,
     /// Only the thread that writes uses it. `None` until the first block.
     budget: Mutex<Option<Budget>>,
-    /// The admin socket's clients bound the jobs.
+    /// The queue needs no limit, because the number of the admin socket's clients is limited.
     pub(super) jobs: Inbox<(Job, Reply)>,
 }
 
@@ -69,7 +70,7 @@ struct Buffer {
     due_ms: Option<u64>,
     /// Whether the open block has a failed call.
     has_failure: bool,
-    /// The time of the boot clock until which the early writes for failures are used up.
+    /// Rate-limits the early writes for failed calls: each such write advances this boot-clock time.
     failures_until_ms: u64,
     steps: StepWatch,
     status: JournalStatus,
@@ -206,7 +207,7 @@ impl Writer {
             let mut bytes = Vec::new();
             block.append_to(&mut bytes);
             self.files.append(files, &bytes, self.bytes_max, (self.clock)().unix_ms)?;
-            // The bound may have dropped it meanwhile.
+            // The limit on memory may have dropped the block during the write.
             self.buffer().0.sealed.pop_front_if(|first| Arc::ptr_eq(first, &block));
         }
     }

@@ -85,7 +85,8 @@ pub struct Connect {
     pub topic_alias_maximum: u16,
     /// User name and password.
     pub login: Option<(String, String)>,
-    /// A random text that changes with each start of a site. By it a hub tells two boards from one.
+    /// A random text that changes with each start of a site. A hub uses it to detect two boards that act as
+    /// one site.
     pub run_id: Option<String>,
 }
 
@@ -110,7 +111,7 @@ pub struct ConnAck {
     pub packet_bytes_max: Option<u32>,
     pub session_expiry_seconds: Option<u32>,
     pub keep_alive_seconds: Option<u16>,
-    /// Whether the server is a hub that takes this client's reports, on [`REPORT_TOPIC`].
+    /// Whether the server is a hub that accepts this client's reports, on [`REPORT_TOPIC`].
     pub wants_reports: bool,
     /// Whether the server is a hub that declares this session, and so tells its records apart by their
     /// message ids.

@@ -37,7 +37,8 @@ pub struct SessionConfig {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct SharedSession {
-    /// The ingress that has the session. The session's settings in the others have no effect.
+    /// The ingress that owns the session. The session settings of the other ingresses and egresses are
+    /// ignored.
     pub owner: TypeName,
     /// The spacing of the egress with the lowest `rate`, since a broker limits a connection.
     pub spacing: Duration,
@@ -58,7 +59,7 @@ impl SessionConfig {
         if let Role::Ingress { subscriptions } = &self.role { subscriptions } else { &[] }
     }
 
-    /// Returns `None` at the listener, where no result waits for a link.
+    /// The egress's `giveUpAfter`. It is `None` at the listener, where results never wait for a broker.
     pub fn give_up_after(&self) -> Option<Duration> {
         match &self.role {
             Role::Egress(egress) if !self.broker.is_listener() => egress.give_up_after,
@@ -75,7 +76,7 @@ impl SessionConfig {
         }
     }
 
-    /// Whether this is an egress whose results a `rate` holds up.
+    /// Whether this is an egress with a `rate` limit.
     pub fn is_paced(&self) -> bool {
         self.is_egress() && !self.spacing().is_zero()
     }
@@ -291,7 +292,7 @@ pub struct Entity {
     pub suffix: Option<String>,
     /// The device's name, a template like the topic. Defaults to the namespace of the egress.
     pub device: Option<TopicTemplate>,
-    /// Takes the state out of a payload.
+    /// The template that extracts the entity's state from a payload.
     pub value_template: Option<String>,
     /// Keys of the announcement, named as in Home Assistant. They replace the keys that FogFun derives.
     pub discovery: Map<String, Value>,

@@ -234,7 +234,8 @@ impl Connector for MqttConnector {
         let News::FormerSession { of, is_finished } = news else { return };
         let Some(members) = self.members.as_mut().filter(|members| !members.are_ready()) else { return };
         if !is_finished {
-            // The node is ready without this session's first attempt.
+            // Report the broker as unreached, so that the node becomes ready without waiting for this
+            // session.
             return worker.peer().request(SocketRequest::Reached { is_reached: false });
         }
         members.on_finished(of);
@@ -334,7 +335,8 @@ impl Connector for MqttConnector {
         Ok(())
     }
 
-    /// Takes a member's result, or what has waited since the connector was at the listener or was a member.
+    /// Handles a result from a member, or a post left over from when this connector was at the listener or
+    /// was a member itself.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
         match Post::of(posted) {
             Some(Post::Result(record)) => {
@@ -406,7 +408,7 @@ impl Connector for MqttConnector {
 
 /// The time that a broker gets after a connect to resend its unacknowledged records, which it does first.
 const RESENT_WITHIN: Duration = Duration::from_secs(60);
-/// What the listener and the connectors of a shared session post.
+/// The type names of all values that the listener and the connectors of a shared session post.
 const ALL_POSTED_TYPES: [&str; 7] = {
     let [published, retained, moved, awaited] = POSTED_TYPES;
     [published, retained, moved, awaited, RESULT_TYPENAME, REFUSED, RECEIVED]

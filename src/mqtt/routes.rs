@@ -90,8 +90,9 @@ impl<'a> Delivery<'a> {
     }
 }
 
-/// Returns the topics that get a record. A shared filter has deliveries of its own, and a record does not
-/// show which filter has brought it. So the first topic that matches decides that.
+/// Returns the ingress's topics that get a record published on `name`. The broker delivers separately for a
+/// shared filter, but a record does not show which filter it was delivered for. So the first matching topic
+/// decides.
 pub(crate) fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Iterator<Item = &'a Subscription> {
     let mut first: Option<&TopicPattern> = None;
     topics.iter().filter(move |topic| topic.pattern.matches(name)).filter(move |topic| match first {

@@ -1,4 +1,4 @@
-//! What tells a record that a broker sends again from a new one under the same packet id.
+//! Distinguishes a record that a broker resends from a new record with the same packet id.
 //!
 //! A broker that returns from an older save, or a hub from an image of its disk, uses its packet ids again.
 //! A new record may then equal an old one in topic and payload. If FogFun has published both, their message
@@ -15,7 +15,7 @@ pub(super) struct Content {
     pub(super) message_id: MessageIdHash,
 }
 
-/// It is 0 for a record without a message id, and for one that an older version has stored.
+/// The hash of a message id. It is 0 for a record without one, and for a record that an older version stored.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MessageIdHash(pub(super) u32);
 

@@ -1,7 +1,7 @@
 //! Remembers finished QoS 2 records, because a broker that was killed may restart from an older save.
 //!
 //! Such a broker redelivers the records that were in flight or queued at the save, and reuses the packet ids
-//! that it has assigned since. Most brokers, including Mosquitto, count through all packet ids, so an id
+//! that it has assigned since. Most brokers, including Mosquitto, assign all packet ids in sequence, so an id
 //! shortly before the newest reappears only after such a rollback. A broker that picks the lowest free id
 //! reuses ids at once. Its ids cannot identify a repeat, so nothing is remembered for it.
 //!
@@ -81,7 +81,7 @@ impl FinishedRecords {
         is_page
     }
 
-    /// Stops remembering records, because the broker does not count through packet ids.
+    /// Stops remembering records, because the broker does not assign packet ids in sequence.
     pub(super) fn give_up(&mut self) {
         self.is_counting = false;
         self.records = VecDeque::new();
@@ -89,7 +89,7 @@ impl FinishedRecords {
     }
 
     /// Notes a new record with packet id `id`. An older id means a rollback if the record is the first of its
-    /// connection, and otherwise that the broker does not count.
+    /// connection, and otherwise that the broker does not assign packet ids in sequence.
     pub(super) fn give(&mut self, id: u16, is_first: bool) {
         if self.pass(id) {
             return;
@@ -141,7 +141,7 @@ impl FinishedRecords {
         self.records.len()
     }
 
-    /// Returns whether the broker has so far counted through its packet ids.
+    /// Returns whether the broker has so far assigned its packet ids in sequence.
     pub(super) fn is_counting(&self) -> bool {
         self.is_counting
     }

@@ -369,7 +369,7 @@ impl Inbound {
         self.outstanding.is_empty()
     }
 
-    /// A lower bound of the records for whose acknowledgement the broker waits.
+    /// A lower bound on the number of records that the broker has sent and that are not yet acknowledged.
     pub(super) fn in_flight(&self) -> usize {
         self.outstanding.len().max(self.window.owed())
     }

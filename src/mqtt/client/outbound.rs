@@ -189,8 +189,9 @@ impl Outbound {
         verdict != Verdict::Nothing
     }
 
-    /// Reports that the broker has read the oldest record and has not answered it. Silence proves nothing, so
-    /// the QoS falls only if the module has given up QoS 2.
+    /// Reports that the broker has read the oldest record and has not answered it. Silence does not prove
+    /// that QoS 2 is unsupported, so the session falls back to QoS 1 only if module.yaml no longer asks for
+    /// QoS 2.
     pub(super) fn on_overdue(&mut self, may_lower_qos: bool, wire: &mut Wire) {
         let may_lack_qos = self.learned.may_lack(self.qos_of(self.window.first()));
         if may_lack_qos && may_lower_qos {
@@ -215,12 +216,12 @@ impl Outbound {
         self.pace.pause(now);
     }
 
-    /// When a record that the pace holds back may be published.
+    /// When the next record that is delayed by pacing may be published.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.pace.poll_timeout()
     }
 
-    /// Until when no record leaves because of the `rate`, if there is one.
+    /// The time until which the `rate` delays the next record; `None` without a `rate`.
     pub(super) fn rests_until(&self) -> Option<Instant> {
         self.pace.rests_until()
     }
@@ -377,7 +378,7 @@ impl Outbound {
         }
     }
 
-    /// Handles a PUBACK or PUBREC whose reason code says that the broker has not taken the record.
+    /// Handles a PUBACK or PUBREC whose reason code says that the broker did not accept the record.
     fn on_failure(&mut self, now: Instant, number: u64, reason: u8, wire: &mut Wire) {
         if reason != QUOTA_EXCEEDED {
             return self.refuse(number, describe_reason(reason), RefusalScope::of(reason), wire);
@@ -556,8 +557,8 @@ impl Outbound {
         self.cursor.saturating_sub(self.window.first())
     }
 
-    /// Returns what the oldest record in flight has sent, if it waits for the broker, and not for the disk or
-    /// the end of a pause.
+    /// Returns the packet of the oldest record in flight that the broker has yet to answer. Returns `None` if
+    /// that record waits for the disk or for the end of a pause.
     pub(super) fn unanswered(&self, wire: &Wire) -> Option<UnansweredPacket> {
         let number = self.window.first();
         let oldest = if self.in_flight() > 0 { self.window.entry(number)? } else { return None };

@@ -24,12 +24,14 @@ pub fn describe_connack(protocol: Protocol, reason: u8) -> String {
     }
 }
 
-/// Whether a CONNACK has the reason with which a hub keeps a site's session for the board that has it.
+/// Whether this is the CONNACK reason code that a hub sends while another board is connected as the same
+/// site.
 pub fn may_be_in_use(reason: u8) -> bool {
     matches!(reason, 0x02 | 0x85)
 }
 
-/// Adds the consequence and the remedy to a sign that the broker limits its clients.
+/// Appends the consequence and the remedy to `sign`, a text that describes how the broker throttles the
+/// client.
 pub(super) fn describe_throttling(sign: &str) -> String {
     format!(
         "{sign}; the results wait and are sent again. If the broker has a rate limit, set `rate` in the \
@@ -37,7 +39,7 @@ pub(super) fn describe_throttling(sign: &str) -> String {
     )
 }
 
-/// The reason codes by which a broker asks for a record later.
+/// The reason codes with which a broker asks the client to send a record again later.
 pub(super) const RATE_TOO_HIGH: u8 = 0x96;
 pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
 

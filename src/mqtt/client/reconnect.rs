@@ -12,7 +12,8 @@ use fogfun_core::backoff::{Backoff, Decorrelated};
 /// that has been connected for a minute tolerates twice as many disconnects, so a new node gives way to an
 /// old one.
 ///
-/// A hub refuses a second board or reports the takeover, so its sites blame any other disconnect on the link.
+/// A hub refuses a second board or reports the takeover, so a site treats any other disconnect as a network
+/// fault.
 #[derive(Debug)]
 pub(super) struct TakeoverDetector {
     /// Whether the cluster has chosen this board to use the client id.

@@ -7,8 +7,8 @@
 //! |---|---|
 //! | is the first on its connection | at once, since a hub keeps reports only in memory |
 //! | has other kinds of alarms | at once, up to ten in a row, and then once in ten minutes |
-//! | has no alarm any more | if one of those ten is then left, so that good news holds up no alarm |
-//! | has other words or versions | while half of those ten are left, so that words hold up no new alarm |
+//! | has no alarm any more | if one of those ten is then left, so that a new alarm is not delayed |
+//! | has other texts or versions | while half of those ten are left, so that a new alarm is not delayed |
 //! | differs at most in the free disk | after a day |
 //!
 //! Some brokers close the connection at a topic that they do not know, and the session would blame a record
@@ -24,14 +24,15 @@ use crate::config::Qos;
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     hub: HubState,
-    /// Each changed report moves this time on by [`PAUSE`]. Its lead on the present limits the next ones.
+    /// Rate-limits reports: each changed report advances this time by [`PAUSE`], and no changed report is
+    /// sent while this time is too far in the future.
     charged_until: Option<Instant>,
 }
 
-/// What the server of the current connection has got.
+/// Which report the server of the current connection has received.
 #[derive(Debug, Default)]
 enum HubState {
-    /// The server takes no reports, and the log does not say so yet.
+    /// The server does not accept reports, and that has not been logged yet.
     #[default]
     Declines,
     HasDeclined,
@@ -83,6 +84,7 @@ fn burst_for(sent: &SiteReport, new: &SiteReport) -> Option<u32> {
 const DECLINED: &str = "the broker does not accept status reports from this client. A hub accepts them if \
     its listener's `sites` include this user and client id";
 const REPEAT_AFTER: Duration = Duration::from_secs(86_400);
-/// Chosen: a flapping alarm causes 144 reports a day, and an ordinary bad hour loses none.
+/// The pause between changed reports once the burst is used up (chosen: a flapping alarm causes 144 reports a
+/// day, and an ordinary bad hour loses none).
 const PAUSE: Duration = Duration::from_secs(600);
 const BURST: u32 = 10;

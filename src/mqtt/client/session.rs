@@ -101,7 +101,7 @@ pub struct Session {
     subscriptions: Subscriptions,
     identity: Identity,
     password: Option<Secret>,
-    /// A connection opened before this time may find that the broker has replaced the session unnoticed.
+    /// Until this time, the broker may have replaced the session without this client noticing.
     doubts_until: Instant,
     peer: Peer,
     backoff: Decorrelated,
@@ -195,7 +195,8 @@ impl Session {
         }
     }
 
-    /// Makes an ingress tell queued records from live ones, which takes a few pings on each connection.
+    /// Makes an ingress mark the records that the broker had queued, as opposed to live ones. This costs a
+    /// few pings on each connection.
     pub fn mark_queued_records(&mut self) {
         if !self.config.is_egress() {
             self.catch_up.enable_marks();
@@ -278,7 +279,7 @@ impl Session {
         self.outbound.push(record);
     }
 
-    /// Sends the site's current report if it is due, even while the disk takes no session entry.
+    /// Sends the site's current report if it is due, even while a session entry still waits for the disk.
     pub fn offer_report(&mut self, now: Instant, report: SiteReport) {
         if matches!(self.state, ConnectionState::Preparing { .. } | ConnectionState::Ready { .. }) {
             self.reports.offer(now, report, &mut self.wire);
@@ -406,8 +407,8 @@ impl Session {
         self.outbound.stored_records()
     }
 
-    /// Returns whether to read the socket. False while a closed intake holds as much as it may, unless the
-    /// outbox needs the broker's answers.
+    /// Returns whether to read the socket. It is false while the intake is closed and the held PUBLISHes have
+    /// reached their limit, unless the outbox needs the broker's acknowledgements.
     pub fn wants_bytes(&self) -> bool {
         self.held.has_room() || self.overflow.reads_on()
     }
@@ -514,7 +515,8 @@ impl Session {
             Packet::PubAck { .. } => self.liveness.on_acknowledged(),
             Packet::PubRec { reason: ..0x80, .. } => {
                 self.liveness.on_acknowledged();
-                // Its PUBREL will wait behind all records in flight.
+                // The record's PUBREL will be queued behind all records in flight, so its PUBCOMP may take
+                // long.
                 self.liveness.on_records_moved(now);
             }
             _ => {}

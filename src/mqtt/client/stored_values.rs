@@ -45,7 +45,7 @@ pub(super) struct SessionValue {
     /// Whether the broker is a hub that declares the session.
     #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub(super) is_declared: bool,
-    /// The results that a restore sends again, until the operator accepts that.
+    /// The number of results that are sent again because of a restore. Set until the operator accepts that.
     #[n(8)]
     pub(super) repeated: Option<u64>,
 }

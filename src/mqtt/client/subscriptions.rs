@@ -20,8 +20,8 @@
 //! A record published while the subscription existed arrives without RETAIN, so such a change is never
 //! mistaken for a repeat.
 //!
-//! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). Those that the
-//! broker has already come first: a copy without an identifier must be the only copy of its record.
+//! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). The filters that the
+//! broker already has are sent first: a copy without an identifier must be the only copy of its record.
 //!
 //! **An egress** subscribes only to Home Assistant's birth message, and works without it. So it reports a
 //! refusal as an event, not as an error, and rarely asks again: some brokers refuse by disconnecting.
@@ -63,7 +63,7 @@ enum Qos2Answer {
     Expected,
     /// The broker seems to ignore it, so the session asks for QoS 1.
     Missing,
-    /// The missing answer has come after all.
+    /// The SUBACK for QoS 2 arrived after the session had stopped waiting for it.
     Late,
 }
 
@@ -268,7 +268,8 @@ impl Subscriptions {
     /// Handles SUBACK. Returns whether `held` has changed.
     pub(super) fn on_suback(&mut self, now: Instant, reasons: &[u8], wire: &mut Wire) -> bool {
         if self.qos_2 == Qos2Answer::Missing && reasons.contains(&(Qos::ExactlyOnce as u8)) {
-            // This answers the request that was given up. The next one has lowered its subscriptions.
+            // This is the late answer to the abandoned QoS 2 request. The request after it lowered the
+            // subscriptions to QoS 1, so subscribe again.
             self.qos_2 = Qos2Answer::Late;
             self.wanted.iter_mut().for_each(|wanted| wanted.is_confirmed = false);
             return false;

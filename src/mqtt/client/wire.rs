@@ -26,7 +26,7 @@ pub(super) struct Wire {
     pub(super) last_error_kind: ErrorKind,
 }
 
-/// The errors for which `status` has advice of their own.
+/// The errors for which `status` gives specific advice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ErrorKind {
     /// The broker has given a reason for refusing or ending the connection.

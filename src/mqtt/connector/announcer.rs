@@ -149,7 +149,7 @@ impl Announcer {
             if before.starts_with(&head) {
                 continue;
             }
-            // An entity of another kind had another discovery topic.
+            // If the kind of entity has changed, so has its discovery topic. Withdraw the old announcement.
             if let Some(earlier) = texts_of(&before).next().filter(|earlier| *earlier != record.topic) {
                 records.push(withdrawal(&self.config, earlier));
             }
@@ -184,7 +184,7 @@ impl Announcer {
             let (new_hash, record) = match (self.withdrawal_of(&stored), self.announcement_of(topic, &stored))
             {
                 (Some(withdrawal), _) => (WITHDRAWN, withdrawal),
-                // A round that is under way announces the present keys.
+                // Skip this during a round, which announces the current settings anyway.
                 (None, Some((entity, record))) if self.round.poll_timeout().is_none() => {
                     (hash_of(entity, &record, incarnation), record)
                 }
@@ -215,7 +215,8 @@ impl Announcer {
         if self.known.len() >= TOPICS_KNOWN_MAX.get() {
             self.known.clear();
         }
-        // A miss in each renewal period keeps the stored entry from expiring.
+        // The key changes in each renewal period. The resulting cache miss renews the stored entry before it
+        // expires.
         self.known.insert(topic ^ incarnation ^ ((now.as_millis() / RENEWAL_MS) << 32))
     }
 
@@ -232,14 +233,15 @@ impl Announcer {
     }
 }
 
-/// Whether a value says that its sender is forgotten. Its record, which is empty, leaves only if it is
-/// retained.
+/// Whether the value says that its sender, an object, has been forgotten. The value's record is empty, and is
+/// published only if it is retained.
 pub(super) fn is_forget(value: &Envelope) -> bool {
     value.value.typename == FORGET_TYPENAME
 }
 
 fn hash_of(entity: &Entity, announcement: &OutboxRecord, incarnation: u64) -> [u8; 8] {
-    // When a contest ends, the broker may still hold the other egress's announcement.
+    // Change the hash when the entity stops being contested, so that it is announced again: the broker may
+    // still hold the other egress's announcement.
     let seed = if entity.is_contested { !incarnation } else { incarnation };
     xxh3_64_with_seed(&announcement.payload, seed).to_be_bytes()
 }
@@ -260,8 +262,8 @@ fn egress_with_entities(config: &SessionConfig) -> Option<&EgressConfig> {
 /// topic's next record announces it again.
 const WITHDRAWN: [u8; 8] = [0; 8];
 
-/// Ends each text of a stored announcement but the last: its topic, the caller's function type, the caller's
-/// id. No UTF-8 has this byte, so earlier versions do not mistake the texts for one topic to withdraw.
+/// Separates the texts of a stored announcement: its topic, the caller's function type and the caller's id.
+/// This byte never occurs in UTF-8, so earlier versions do not mistake the texts for one topic to withdraw.
 const SEPARATOR: u8 = 0xFF;
 
 fn with_caller(head: &[u8], caller: Option<&Address>) -> Vec<u8> {

@@ -1,10 +1,11 @@
 //! An MQTT ingress or egress at the node's own listener. It has no session: records travel as messages.
 //!
 //! It stays on the worker that owns its name, so its message ids, announcements and dead letters keep their
-//! keys when it moves from a broker. Once the listener serves, it ends its session there and passes its
-//! outbox on. Until then the way back to the broker loses nothing.
-//! The subscribers move later than the node, so that waits until one has come, or for five minutes.
-//! The listener always counts a result that finds no subscriber. For five more minutes that is an alarm too.
+//! keys when it moves from a broker. Once the listener serves, the connector ends its session at the broker
+//! and passes its outbox to the listener. Until then, switching back to the broker loses nothing. Subscribers
+//! switch later than the node, so the outbox is held until one has subscribed, or for five minutes. The
+//! listener always counts a result that finds no subscriber, and for five more minutes it also raises an
+//! alarm.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -70,19 +71,20 @@ struct ConnectorAtListener {
     own: ConnectorIndex,
     listener: ConnectorIndex,
     announcer: Option<Box<Announcer>>,
-    /// What a session at a broker has left, and its outbox, until the first flush that does not hold them.
-    /// Values wait meanwhile, so they overtake no record that the start finds.
+    /// The former session at a broker and its outbox, until a flush releases them. New values wait until
+    /// then, so that they do not overtake the records of that outbox.
     start: Option<Box<(Retired, Vec<OutboxRecord>)>>,
     /// Whether a move from a broker waits until the listener serves.
     awaits_listener: bool,
     held_bytes: usize,
-    /// When that outbox leaves without a subscriber.
+    /// When the former session's outbox is published even if it has no subscriber.
     held_until: Option<Instant>,
-    /// Until this time a subscriber may still be on its way from the broker.
+    /// Until this time, a subscriber may still be switching from the broker to the listener.
     moved_until: Instant,
     /// The number of results in each epoch that is not committed.
     uncommitted: Vec<(Epoch, u64)>,
-    /// The incarnation and number of each entry of that outbox, which are deleted as it leaves.
+    /// The incarnation and number of each entry of the former session's outbox. They are deleted when it is
+    /// published.
     stale: Vec<(u64, u64)>,
     /// The value for the `Session` key once the broker has ended the session.
     ended: Option<Vec<u8>>,
@@ -94,7 +96,8 @@ struct ConnectorAtListener {
     /// The dead letters of each client, by the hash of its id.
     letters: Vec<(u64, u32)>,
     letters_max: Option<u32>,
-    /// The birth messages and dropped results, which the worker counts among the values.
+    /// The number of birth messages and dropped results. The worker counts them as values, but they are not
+    /// published.
     unpublished: u64,
     of_other_kind: u64,
 }
@@ -197,7 +200,7 @@ impl Connector for ConnectorAtListener {
 
     /// An ingress gets the records of the listener's clients, and an egress Home Assistant's birth messages.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        // A post may have waited since the connector shared a session at a broker.
+        // The post may be left over from when this connector shared a session at a broker.
         let post = Post::of(posted);
         if let Some(Post::Result(record)) = &post {
             return self.post(record, now, worker);

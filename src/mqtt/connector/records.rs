@@ -22,7 +22,7 @@ use crate::publish::{OutboxRecord, ReceivedPublish};
 use crate::record::MqttRecord;
 use crate::routes;
 
-/// Has the worker route a PUBLISH, or make a dead letter of it.
+/// Passes a PUBLISH to the worker, which routes it or makes it a dead letter.
 pub fn accept(config: &SessionConfig, publish: &ReceivedPublish, worker: &mut dyn WorkerApi) {
     decode_each(config, publish, &mut |decoded, route| accept_decoded(decoded, publish, route, worker));
 }
@@ -111,7 +111,8 @@ pub(super) fn take(
     }
 }
 
-/// Takes a posted record or refusal. `post` is its content, unless the listener has posted it.
+/// Handles a posted record or refusal. `post` is the decoded content, and is `None` if the listener posted
+/// it.
 pub(super) fn take_posted(
     config: &SessionConfig,
     posted: &Envelope,
@@ -169,7 +170,7 @@ fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &Receive
     if let Some(key) = &mut record.repeat_key
         && position > 0
     {
-        // In the scope of an earlier topic, the record would be a repeat of itself.
+        // Use a separate scope, or the record would count as a repeat of its own copy for an earlier topic.
         let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
         key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
     }
@@ -203,7 +204,7 @@ fn dead_letter_oversized(
     });
 }
 
-/// Gives the worker a record back that the broker has refused.
+/// Makes a dead letter of a record that the broker refused.
 pub(super) fn dead_letter_refused(
     record: OutboxRecord,
     reason: &str,
@@ -225,8 +226,8 @@ pub(super) fn dead_letter_refused(
     }
 }
 
-/// Makes a dead letter of an ingress's result, whose egress no longer shares the session. A retry returns it
-/// to this outbox.
+/// Makes a dead letter of a result in an ingress's outbox, whose egress no longer shares the session. A retry
+/// returns the result to this outbox.
 pub(super) fn dead_letter_shared(record: OutboxRecord, reason: &str, worker: &mut dyn WorkerApi) {
     let mut headers = Headers::new();
     headers.push("topic", record.topic.as_bytes());

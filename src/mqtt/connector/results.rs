@@ -1,5 +1,4 @@
-//! What an egress at a broker does with a result before a session has it: it formats the result, announces
-//! its topic, and knows its age.
+//! Prepares an egress's result for a broker: formats it, announces its topic, and checks its age.
 //!
 //! With `giveUpAfter`, results wait in the worker's backlog while the session cannot publish, and expire only
 //! there. A result in the outbox may have reached the broker, so giving it up could count it twice.
@@ -53,7 +52,7 @@ impl Results {
         let Role::Egress(egress) = &config.role else {
             return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));
         };
-        // A birth message has waited since the egress was at the listener.
+        // Ignore a birth message that is left over from when the egress was at the listener.
         if Record::of_message(value.envelope).is_some() {
             return Ok(Vec::new().into_iter().chain(None));
         }
@@ -142,9 +141,9 @@ pub(super) fn topic_of(config: &SessionConfig, value: &Envelope) -> Option<SmolS
     (record.qos != Qos::AtMostOnce).then_some(record.topic)
 }
 
-/// How many more results an outbox takes that has `unsent` ones. A `rate` keeps the outbox short, because a
-/// result there cannot expire, and delays the other egresses of a shared session. The outbox is refilled when
-/// it is half empty, since each refill costs a commit.
+/// Returns how many more results fit into an outbox that holds `unsent` results. A `rate` keeps the outbox
+/// short, because a result there cannot expire, and delays the other egresses of a shared session. The outbox
+/// is refilled when it is half empty, since each refill costs a commit.
 pub(super) fn room(config: &SessionConfig, unsent: u64) -> Option<usize> {
     if !config.is_paced() {
         return None;
@@ -154,5 +153,6 @@ pub(super) fn room(config: &SessionConfig, unsent: u64) -> Option<usize> {
     usize::try_from(room).ok()
 }
 
-/// How long the results in an outbox take at its `rate` (chosen: half outlasts a commit and a handshake).
+/// How long it takes to send a full outbox at its `rate` (chosen: half of it lasts longer than a commit and a
+/// handshake).
 const PACED_OUTBOX: Duration = Duration::from_secs(10);

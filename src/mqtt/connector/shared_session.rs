@@ -2,7 +2,8 @@
 //!
 //! The first ingress is the *owner*: an ordinary connector with a session, which also subscribes and
 //! publishes for the others. [`owner`] has its part for those *members*, [`member`] their connector, and
-//! `post` what passes between the two. docs/internals/protocols/shared-session.md has the schedules.
+//! `post` what passes between the two. docs/internals/protocols/shared-session.md lists the possible orders
+//! of events.
 
 use std::any::Any;
 use std::sync::Arc;

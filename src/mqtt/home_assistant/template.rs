@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use crate::config::{Entity, Format};
 
-/// Whether the announcement names `true` and `false` as payloads. A light or a fan keeps `ON` and `OFF`,
-/// which its commands may have to be.
+/// Whether the announcement sets `true` and `false` as the payloads. A light or a fan keeps `ON` and `OFF`,
+/// because its commands may need those payloads.
 pub(super) fn announces_bools(entity: &Entity) -> bool {
     matches!(entity.component.as_str(), "binary_sensor" | "switch")
 }
@@ -58,8 +58,9 @@ fn expects_quotes(entity: &Entity) -> bool {
     })
 }
 
-/// Makes `state` yield the expected payloads for the usual words. If the user has named a payload, only a
-/// bool becomes that. A word that the user has named as a payload is never changed.
+/// Wraps the template `state`, so that the usual words for on and off become the expected payloads. If the
+/// user has set a payload, only the bool is mapped to it. A word that the user has set as a payload is never
+/// changed.
 fn with_bool_words(entity: &Entity, state: &str) -> String {
     if !announces_bools(entity) && !has_state_template(entity) {
         return state.to_owned();

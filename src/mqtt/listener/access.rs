@@ -50,7 +50,7 @@ pub(super) struct Identity<'a> {
     pub(super) user: Option<&'a str>,
 }
 
-/// Why a file is no access list.
+/// Why a file is not a valid access list.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
     #[error("the file is not UTF-8: save it in that encoding")]

@@ -26,7 +26,7 @@ pub struct ListenerConfig {
     pub is_login_optional: bool,
     /// The longest absence after which a persistent session ends.
     pub session_expiry: Duration,
-    /// Their client ids differ.
+    /// The declared sessions that module.yaml lists. Their client ids are distinct.
     pub sessions: Vec<Arc<DeclaredSession>>,
     /// Set only together with `users_file`.
     pub sites: Option<SitePattern>,
@@ -100,13 +100,14 @@ impl ListenerConfig {
         self.web_socket.as_ref()?.port
     }
 
-    /// The listed session with this client id, whatever its user is, or else that of the site `user`.
+    /// Returns the listed session with this client id, whatever its user is. If none is listed, returns the
+    /// session with this client id that `user` has as a site.
     pub(super) fn declared(&self, client_id: &str, user: Option<&str>) -> Option<Arc<DeclaredSession>> {
         let listed = self.sessions.iter().find(|session| session.client_id == client_id).cloned();
         listed.or_else(|| self.sites.as_ref()?.session(client_id, user?).map(Arc::new))
     }
 
-    /// The addresses to listen at. A board may lack any but the first.
+    /// The addresses to listen on. Only the first must exist on the board.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         let loopback = || vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         let all = self.address.map_or_else(loopback, |address| vec![address]);
@@ -129,8 +130,8 @@ impl ListenerConfig {
         2 * self.packet_bytes_max.max(PACKET_BYTES_DEFAULT)
     }
 
-    /// Each record costs a stored copy for each persistent session that subscribes to it, so these have a
-    /// bound too.
+    /// The limit on persistent sessions. It is needed because each record is stored once for each
+    /// persistent session that subscribes to it.
     pub(super) fn persistent_sessions_max(&self) -> usize {
         self.connections_max.max(CONNECTIONS_DEFAULT)
     }
@@ -187,8 +188,8 @@ const HUB_CONNECTIONS_MAX: usize = 5_000;
 const SITE_BYTES: usize = 8 * 1024;
 /// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest is for a record under way).
 pub(super) const TLS_BYTES: usize = 12 * 1024;
-/// A longer pause is trouble and not just load. No client gives up its connection for a shorter one, because
-/// this is the shortest keep-alive.
+/// A pause longer than this counts as a fault, not just as load. No client closes its connection after a
+/// shorter pause, because this is the shortest keep-alive.
 pub(super) const STALL_MIN: embassy_time::Duration = embassy_time::Duration::from_secs(1);
 
 /// How long a client with this keep-alive may be silent; `None` if there is no limit [3.1.2-22].

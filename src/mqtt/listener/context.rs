@@ -34,7 +34,7 @@ pub(super) struct ListenerState {
     pub(super) committed: Epoch,
     /// When the lazy writes need a commit of their own.
     pub(super) lazy_due: Option<Instant>,
-    /// When to try again what has found no room, or could not be read.
+    /// When to retry work that found no room in memory or storage, or whose read failed.
     pub(super) retry_at: Option<Instant>,
     /// The counters and troubles. The other fields are set on request.
     pub(super) status: ListenerStatus,
@@ -42,7 +42,7 @@ pub(super) struct ListenerState {
     pub(super) outcomes: Outcomes,
     /// Has an entry for the client id of each declared session.
     pub(super) client_faults: BTreeMap<SmolStr, ClientFaults>,
-    /// One for each topic, the newest first.
+    /// The latest lost result of each topic, the newest first.
     pub(super) lost_results: Vec<LostResult>,
     pub(super) pool: Pool,
     pub(super) held: HeldRecords,
@@ -74,7 +74,8 @@ impl ListenerState {
 }
 
 impl ListenerContext<'_> {
-    /// The epoch whose commit makes all that has happened so far durable. It is then not cut late.
+    /// Returns the epoch whose commit makes all changes so far durable, and marks it as awaited so that its
+    /// cut is not deferred.
     pub(super) fn awaited(&mut self) -> Epoch {
         self.worker.await_commit().unwrap_or_default()
     }
@@ -132,7 +133,8 @@ impl ListenerContext<'_> {
 
     /// Whether a session may read a page of records into memory. If not, it arranges a retry.
     ///
-    /// While memory is short, a page is still read now and then. That sheds what stalled clients hold.
+    /// While memory is short, a page is still read now and then. That makes the listener free the memory that
+    /// stalled clients hold.
     pub(super) fn may_read_page(&mut self) -> bool {
         if !self.state.is_memory_short {
             return true;
@@ -164,7 +166,7 @@ impl ListenerContext<'_> {
         troubles.push(ListenerTrouble { kind: kind.into(), text: text.to_owned(), count, last_ms });
     }
 
-    /// Reports records or clients that the listener does not take. A wrong login is no such refusal.
+    /// Logs and counts records or clients that the listener refuses. Wrong logins are not counted here.
     pub(super) fn refuse(&mut self, kind: AlarmKind, count: u64, text: &str) {
         self.event(kind, text);
         self.state.outcomes.refuse(self.now, count, text);
@@ -192,7 +194,7 @@ impl ListenerContext<'_> {
     }
 }
 
-/// Moves a deadline forward to `at`, unless it is earlier.
+/// Sets the deadline `due` to `at`, unless `due` is already earlier.
 pub(super) fn advance(due: &mut Option<Instant>, at: Instant) {
     *due = Some(due.map_or(at, |due| due.min(at)));
 }

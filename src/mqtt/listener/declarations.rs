@@ -26,11 +26,12 @@ pub struct DeclaredSession {
 pub struct SitePattern {
     /// Names of users. One `*` in a name stands for any text.
     pub users: Vec<String>,
-    /// The users who are no sites although `users` has them, in the same form.
+    /// The users that are not sites although they match `users`. `*` works as it does there.
     pub except: Vec<String>,
-    /// These have no user, and [`USER`](Self::USER) in their client ids and perhaps in their topics.
+    /// The templates for a site's sessions. They have no user, and contain [`USER`](Self::USER) in their
+    /// client ids and perhaps in their topics.
     pub sessions: Vec<DeclaredSession>,
-    /// How long a site may be away before it needs the operator.
+    /// How long a site may be offline before `status` reports a problem.
     pub away_max: Duration,
 }
 

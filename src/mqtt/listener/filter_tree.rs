@@ -111,7 +111,8 @@ impl FilterTree {
         }
     }
 
-    /// Wildcards sort before letters and digits, so the first child shows at most levels that there is none.
+    /// Returns the child for the wildcard `name`. Wildcards sort before letters and digits, so a look at the
+    /// first child usually rules one out without a search.
     fn wildcard(&self, name: &str) -> Option<&Self> {
         let (first, _) = self.children.as_slice().first()?;
         if name.as_bytes().first() < first.as_bytes().first() { None } else { self.children.get(name) }
@@ -122,7 +123,7 @@ pub(super) fn matches(filter: &str, topic: &str) -> bool {
     matches_by(filter, topic, |wanted, level| wanted == level)
 }
 
-/// Whether a filter matches a topic, if `is_level` compares the filter's levels that are no wildcards.
+/// Whether a filter matches a topic. `is_level` compares each level of the filter that is not a wildcard.
 pub(super) fn matches_by(filter: &str, topic: &str, is_level: impl Fn(&str, &str) -> bool) -> bool {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
@@ -138,7 +139,7 @@ pub(super) fn matches_by(filter: &str, topic: &str, is_level: impl Fn(&str, &str
     levels.next().is_none()
 }
 
-/// Whether the listener takes this filter [4.7.1-1, -2].
+/// Whether the listener accepts this filter [4.7.1-1, -2].
 pub fn is_filter(filter: &str) -> bool {
     let slashes = filter.bytes().filter(|byte| *byte == b'/').count();
     let is_valid = |(at, level): (usize, &str)| {

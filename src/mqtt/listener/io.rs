@@ -29,7 +29,7 @@ pub enum Input {
     SomeUsers(Arc<BTreeSet<String>>),
     /// These users have been removed from the file of users, or have another password now.
     Revoked(Vec<String>),
-    /// The shell has met a trouble that `status` is to show, such as a file that it cannot read.
+    /// The shell has a problem for `status` to show, such as a file that it cannot read.
     Trouble {
         kind: AlarmKind,
         text: String,
@@ -66,8 +66,8 @@ pub enum Input {
         connection: ConnectionNumber,
         bytes: Bytes,
     },
-    /// The link is slow, but bytes still cross it: the client takes a large record, or sends a part of a
-    /// TLS record.
+    /// The link is slow, but bytes still cross it: the client is receiving a large record, or sends a part of
+    /// a TLS record.
     Moved {
         connection: ConnectionNumber,
     },
@@ -76,7 +76,7 @@ pub enum Input {
         connection: ConnectionNumber,
         is_login_right: bool,
     },
-    /// The socket has not taken all transmitted bytes. `Drained` follows once it has.
+    /// The socket has not accepted all transmitted bytes yet. `Drained` follows once it has.
     Congested {
         connection: ConnectionNumber,
     },
@@ -98,7 +98,8 @@ pub enum Input {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reached {
     At(Instant),
-    /// A follower of an older version has passed the connection on at this time, and does not tell its age.
+    /// The connection arrived before this time, at which a follower passed it on. Followers of older versions
+    /// do not report a connection's age.
     Before(Instant),
 }
 
@@ -133,8 +134,8 @@ pub enum Output {
         connection: ConnectionNumber,
         is_wanted: bool,
     },
-    /// Close the socket behind the transmitted bytes, or at once if many of them are unwritten. No input
-    /// answers this.
+    /// Close the socket after the transmitted bytes are written, or at once if many are still unwritten. No
+    /// input answers this.
     Close {
         connection: ConnectionNumber,
     },

@@ -1,4 +1,4 @@
-//! Finds the records that a restore takes from the queues of declared sessions.
+//! Finds the queued records of declared sessions that a restore discards.
 
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
@@ -36,7 +36,8 @@ impl LostQueue {
         Ok(queues)
     }
 
-    /// The key and the value that end the session, and that the listener reports until the loss is accepted.
+    /// Returns the key and the value that replace the stored session. The listener reports the loss that they
+    /// record until the operator accepts it.
     pub fn entry(&self) -> (Vec<u8>, Vec<u8>) {
         (client_key(&self.client_id), to_cbor(&StoredLoss { records: self.records }))
     }

@@ -21,8 +21,8 @@
 //! `access`), what is stored (`storage_format`, `retained`, `lost_queues`), and what all parts use during a
 //! call (`context`).
 //!
-//! Invariant: an answer or a record leaves only when what it claims is committed. A client's record with
-//! QoS 0 claims nothing, so it leaves at once.
+//! Invariant: an acknowledgement or a record is sent only after the changes that it confirms are committed. A
+//! client's record with QoS 0 confirms nothing, so it is sent at once.
 //!
 //! It does not know sockets, passwords or the boards. docs/internals/decisions/0022-the-listener.md gives the
 //! reasons.
@@ -128,7 +128,7 @@ struct ListenerConnector {
 }
 
 enum Phase {
-    /// The stored sessions are not read yet. Boards and users are `None` until the shell has named them.
+    /// The stored sessions are not read yet. Boards and users are `None` until the shell has passed them in.
     Unread {
         is_outdated: bool,
         older_boards: Option<Vec<String>>,
@@ -333,7 +333,8 @@ impl Phase {
             if context.state.config.sites.is_some() && users.is_none() {
                 return;
             }
-            // An older board that is elected could not read the log. Once such keys exist, waiting is futile.
+            // Store nothing while the cluster has older boards, which could not read the log if elected. If
+            // the listener's keys exist already, waiting no longer helps.
             let mut may_store = older_boards.as_ref().is_some_and(Vec::is_empty);
             context.scan(&mark_key(), &[], &mut |_, _| {
                 may_store = true;
@@ -357,7 +358,8 @@ impl Phase {
         }
     }
 
-    /// Closes all connections of a stopping listener, once they have got what they wait for.
+    /// Closes all connections of a stopping listener, once their acknowledgements and queued records are sent
+    /// or their time is up.
     fn end(&mut self, server: &mut Server, context: &mut ListenerContext<'_>) {
         let Self::Stopping { patience, deadline } = self else { return };
         patience.take_if(|due| *due <= context.now);
@@ -374,5 +376,5 @@ impl Phase {
     }
 }
 
-/// How long a stop waits for subscribers to take their records (chosen).
+/// How long a stop waits for subscribers to receive their queued records (chosen).
 const PATIENCE: Duration = Duration::from_secs(1);

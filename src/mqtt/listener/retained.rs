@@ -39,7 +39,7 @@ pub(super) struct Page {
 struct PreviousValue {
     /// The bytes of its key and its value. They are 0 if only its delete waits to be written.
     bytes: u64,
-    /// Whether storage has just the value that is to replace it.
+    /// Whether the stored value equals the new value.
     is_same: bool,
 }
 
@@ -64,7 +64,7 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
     let is_changed = if before.is_some() { !is_same } else { is_kept };
     let value = is_kept.then_some(record);
     if !is_changed {
-        // The acknowledgement also claims what a lazy write has done before.
+        // The same value may still be in a lazy write, which must be committed before the acknowledgement.
         if !parts.is_relayed() && context.state.lazy_due.is_some() {
             context.worker.commit();
         }
@@ -183,7 +183,7 @@ fn scan(
         let _all_visited = visit_memory(in_range(&context.state.retained.metrics, prefix, after), visit);
         return Some(());
     }
-    // The scan borrows the turn, and does not look at these values.
+    // Move the unwritten values out, because the scan borrows `context`. The scan itself does not read them.
     let unwritten = std::mem::take(&mut context.state.retained.unwritten);
     let mut newer = in_range(&unwritten, prefix, after).peekable();
     let mut flow = ControlFlow::Continue(());

@@ -76,7 +76,7 @@ impl Server {
 
     pub(super) fn handle_input(&mut self, input: Input, context: &mut ListenerContext<'_>) {
         match input {
-            // The listener has taken these when they came.
+            // The listener handled these inputs when they arrived.
             Input::OlderBoards(_) | Input::Access(_) => {}
             Input::Users(users) => hub::users::follow(&users, self, context),
             Input::SomeUsers(users) => hub::users::add(&users, self, context),
@@ -166,7 +166,7 @@ impl Server {
         }
     }
 
-    /// Lets what has waited go on, ahead of new input.
+    /// Resumes the work that was waiting, before any new input is handled.
     pub(super) fn resume(&mut self, context: &mut ListenerContext<'_>) {
         let is_retry = context.state.retry_at.take_if(|due| *due <= context.now).is_some();
         if self.dispatcher.is_congested() && context.worker.uncommitted().is_none() {
@@ -288,7 +288,8 @@ impl Server {
         }
     }
 
-    /// Keeps the large packets within their memory. Clients that have paused within one give way first.
+    /// Enforces the memory limit for large packets. Clients that have stalled within such a packet are
+    /// disconnected first.
     fn check_large(&mut self, session_number: u64, context: &mut ListenerContext<'_>) -> Result<(), Refusal> {
         self.sessions.recount(session_number);
         let bytes_max = large_bytes_max(context).max(context.state.config.packet_bytes_max);
@@ -307,13 +308,14 @@ impl Server {
         Ok(())
     }
 
-    /// Sessions may take three quarters of the memory. From one half on, little may wait in a connection.
+    /// Returns what a client may do now. Sessions may use three quarters of the memory. Once they use half,
+    /// much less may wait in each connection.
     fn allowance(&self, context: &ListenerContext<'_>) -> Allowance {
         let usage = self.sessions.usage();
         let bytes_max = context.state.config.memory_bytes;
         let is_short = usage.sessions >= bytes_max / 2;
         let usual = if is_short { SMALL_BYTES_MAX / 64 } else { SMALL_BYTES_MAX };
-        // What waits beyond the usual bound counts as large packets, and leaves them half of their memory.
+        // Waiting bytes beyond the usual limit count as large packets, and may use only half of that memory.
         let has_spare = !is_short && usage.large < large_bytes_max(context) / 2;
         Allowance {
             may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.state.is_damaged,

@@ -54,8 +54,8 @@ pub(super) struct StoredSession<'a> {
 
 #[derive(Encode, Decode)]
 pub(super) struct StoredDeclaration<'a> {
-    /// Takes the place of the session's own field. So a leader whose module does not declare the session
-    /// counts its absence from its own start, and does not end it at once.
+    /// Replaces the session's own `absent_since_ms`. So a leader whose module does not declare the session
+    /// counts the absence from the leader's start, and does not expire the session at once.
     #[n(0)]
     pub(super) absent_since_ms: Option<u64>,
     #[n(1)]
@@ -66,8 +66,8 @@ pub(super) struct StoredDeclaration<'a> {
     pub(super) lost_in_restore: Option<u64>,
 }
 
-/// Takes the place of a declared session whose queue a restore has emptied. It is no [`StoredSession`] to any
-/// version, because its first field is null.
+/// Takes the place of a declared session whose queue a restore has emptied. No version decodes it as a
+/// [`StoredSession`], because its first field is null.
 #[derive(Encode, Decode)]
 pub(super) struct StoredLoss {
     #[n(1)]
@@ -114,14 +114,14 @@ pub(super) struct StoredDelivery<'a> {
     /// The subscription identifiers, as properties on the wire.
     #[cbor(b(3), with = "minicbor::bytes")]
     pub(super) identifiers: &'a [u8],
-    /// In session number 0: the last session that has its copy, once all others than persistent sessions are
-    /// served.
+    /// Only under session number 0: the last persistent session that has received its copy. It is set once
+    /// all other receivers have the record.
     #[n(4)]
     pub(super) served: Option<u64>,
 }
 
 pub(super) const DISPATCHER: u64 = 0;
-/// No packet has this id. An older version takes its key for a handshake that the client has forgotten.
+/// No packet has this id. An older version treats its key as a handshake that the client has forgotten.
 pub(super) const INTERRUPTED_ID: u16 = 0;
 
 pub(super) fn client_key(id: &str) -> Vec<u8> {

@@ -63,7 +63,7 @@ pub struct Offer {
     key: String,
 }
 
-/// Why a server's answer opens no WebSocket.
+/// Why a server's response does not open a WebSocket.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeError {
     #[error(
@@ -80,7 +80,7 @@ impl Offer {
         Self { key: BASE64_STANDARD.encode(random) }
     }
 
-    /// The request has no `Origin`, because the node is no web page. It has a `User-Agent`, because the
+    /// The request has no `Origin`, because the node is not a web page. It has a `User-Agent`, because the
     /// firewalls of some proxies refuse a request without one.
     pub fn request(&self, host: &str, port: u16, is_encrypted: bool, path: &str) -> String {
         // The interface of a link-local address means nothing to the server.
@@ -114,7 +114,8 @@ impl Offer {
     }
 }
 
-/// Cuts the bytes at the bound, so that it does not depend on how they have arrived.
+/// Truncates the bytes to the size limit, so that the result does not depend on how they were split into
+/// reads.
 fn head_of(bytes: &[u8]) -> &[u8] {
     bytes.get(..HEAD_BYTES_MAX).unwrap_or(bytes)
 }

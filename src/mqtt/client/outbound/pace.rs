@@ -6,8 +6,8 @@
 //!                 ▲                             │
 //!                 └──── 0x97: a longer pause ───┘
 //! ```
-//! A quota may last for a day, so only one record tries whether it has ended. Records with QoS 0 get no
-//! answer, and keep only to the `rate`.
+//! A quota may last for a day, so after a pause only one record is sent, as a test. Records with QoS 0 get no
+//! answer, so only the `rate` limits them.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ use fogfun_core::backoff::Backoff;
 
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// The least time between two PUBLISHes, and when it has passed.
+    /// The minimum time between two PUBLISHes. `spaced_until` is the earliest time for the next one.
     spacing: Duration,
     spaced_until: Instant,
-    /// The end of the spacing behind the last record that has left.
+    /// The value of `spaced_until` when a record was last answered, or sent with QoS 0.
     rests_until: Instant,
     quota: Quota,
-    /// The entries that the broker has put off on this connection. They go before all others.
+    /// The entries that the broker postponed on this connection. They are resent before all others.
     postponed: BTreeSet<u64>,
     /// When a record that is held back may be published.
     due: Option<Instant>,
@@ -71,7 +71,7 @@ impl Pace {
         is_admitted
     }
 
-    /// Takes the first entry that the broker has put off, if it may be published now.
+    /// Removes and returns the first postponed entry, if it may be published now.
     pub(super) fn pop_postponed(&mut self, now: Instant) -> Option<u64> {
         if !self.postponed.is_empty() && self.admit(now) { self.postponed.pop_first() } else { None }
     }
@@ -83,7 +83,7 @@ impl Pace {
         }
     }
 
-    /// The broker has taken this entry, or has refused it for good.
+    /// Notes that the broker accepted this entry, or refused it permanently.
     pub(super) fn on_answered(&mut self, number: u64) {
         self.rests_until = self.spaced_until;
         if matches!(self.quota, Quota::Trying { number: tried, .. } if tried == number) {
@@ -97,7 +97,8 @@ impl Pace {
         self.pause(now);
     }
 
-    /// Records that were in flight together are put off together, and cause one pause.
+    /// Pauses publishing. Records that were in flight together are postponed together, and cause only one
+    /// pause.
     pub(super) fn pause(&mut self, now: Instant) {
         let pause = match self.quota {
             Quota::Open => OVER_QUOTA.first,
@@ -120,12 +121,12 @@ impl Pace {
         self.due
     }
 
-    /// Until when no record leaves because of the `rate`, if there is one.
+    /// The time until which the `rate` delays the next record; `None` without a `rate`.
     pub(super) fn rests_until(&self) -> Option<Instant> {
         (self.spacing > Duration::MIN).then_some(self.rests_until)
     }
 
-    /// Returns whether it is `time`, and otherwise asks for a timeout then.
+    /// Returns whether `time` has been reached. If not, it schedules a timeout for `time`.
     fn has_come(&mut self, now: Instant, time: Instant) -> bool {
         if now < time {
             self.due = Some(self.due.map_or(time, |due| due.min(time)));

@@ -1,4 +1,4 @@
-//! Finds the end of the queue that the broker has kept for an ingress, for which MQTT has no mark.
+//! Detects the end of the queue that the broker kept for an ingress, since MQTT does not signal that end.
 //!
 //! A broker with a queue keeps its window of unacknowledged records full. So the session *probes*: it sends a
 //! PINGREQ, and adds the records in flight to those that arrive before the PINGRESP. If that sum leaves much
@@ -6,9 +6,10 @@
 //! only several such probes, over 200 ms and without a full window between them, count as the end.
 //!
 //! A steady sensor may keep a few records in flight all the time, so such a probe proves nothing by itself.
-//! It has found room if another record then arrives although the session has acknowledged none meanwhile.
+//! The window was not full if another record then arrives before the session has acknowledged any.
 //!
-//! Unlike a plain silence, this does not end because the network, the disk or this process stalls.
+//! Unlike a timeout on silence, this method does not mistake a stall of the network, the disk or this process
+//! for the end of the queue.
 //!
 //! The session searches while timers wait for it, after it has resumed its session at the broker, and after a
 //! freeze. In the last two cases all records count as queued until it has found the end.
@@ -22,13 +23,15 @@ pub(super) struct CatchUp {
     /// Whether timers wait for the end of the queue.
     is_awaited: bool,
     has_marks: bool,
-    /// Set while records count as queued. That ends with the first probe after this time at the latest.
+    /// Set while incoming records count as queued. The first probe answered after this time clears it at the
+    /// latest.
     queued_until: Option<Instant>,
     /// The most records that were in flight on this connection. The broker's window is at least as large.
     in_flight_peak: usize,
     /// The records that count for the probe in flight, if there is one.
     probe: Option<usize>,
-    /// The records of the last probe, if that has proved nothing and no record has arrived since.
+    /// The number of records that the last probe counted, if it was inconclusive and no record has arrived
+    /// since.
     undecided: Option<usize>,
     /// The probes that have found room in the window since it was last full.
     probes_with_room: u32,
@@ -133,7 +136,7 @@ impl CatchUp {
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const PROBES_WITH_ROOM: u32 = 4;
-/// More records in flight may be a full window. Chosen: fewer than a usual window of 10 or 20.
+/// A probe that counts more records than this may have met a full window (chosen: below the usual 10 or 20).
 const STEADY_RECORDS_MAX: usize = 9;
 /// Traffic that always fills the window must not count as queued for ever (chosen).
 const QUEUED_MAX: Duration = Duration::from_secs(60);

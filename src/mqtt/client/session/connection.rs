@@ -141,7 +141,7 @@ impl Session {
     }
 
     /// Deletes the records of the outbox, and returns their number. The broker may hold their packet ids, and
-    /// would take later records for repeats. So the session starts clean.
+    /// would mistake later records for repeats. So the session starts clean.
     pub fn drop_unsent(&mut self, now: Instant) -> u64 {
         let count = self.outbound.drop_all();
         if count > 0 {
@@ -220,7 +220,8 @@ impl Session {
         }
     }
 
-    /// Gives way together with another session of this node, unless this session is settled.
+    /// Disconnects until `until`, because another session of this node has detected a second user of its
+    /// client id. A session that has been stably connected ignores this.
     pub(super) fn on_give_way(&mut self, now: Instant, until: Instant) {
         if let ConnectionState::Ready { since, .. } = self.state {
             self.takeovers.on_lasted(now - since);

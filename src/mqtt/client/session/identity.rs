@@ -84,7 +84,7 @@ impl Identity {
         self.value.is_outdated || self.value.incarnation == 0
     }
 
-    /// Has the next connection discard the broker's session, also after a restart.
+    /// Makes the next connection discard the broker's session, even after a restart.
     pub(super) fn abandon(&mut self, now: Instant) {
         self.value.is_left = true;
         self.value.is_outdated = true;

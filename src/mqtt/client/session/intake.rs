@@ -88,7 +88,8 @@ impl Session {
         if intake != Intake::Open {
             return;
         }
-        // The broker resends the held records too, whose acknowledgements would miss this connection.
+        // Reconnect, so that the broker resends the skipped records. It resends the held ones too, so they
+        // are not accepted now: their acknowledgements would come too late for this connection.
         if std::mem::take(&mut self.overflow) == Overflow::Skipped {
             self.disconnect(0);
             return self.connect(now);

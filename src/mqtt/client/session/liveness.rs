@@ -1,8 +1,9 @@
 //! Decides whether the broker and the link to it are alive: when a session sends PINGREQ, and when a missing
 //! answer ends the connection. That answer is a PINGRESP, or the [overdue](super::overdue) one to a record.
 //!
-//! On a slow link, the PINGREQ or its answer waits behind other bytes. So the wait begins anew whenever bytes
-//! move. The session then also repeats its PINGREQ, because the broker counts the keep-alive meanwhile.
+//! On a slow link, the PINGREQ or its answer waits behind other bytes. So the timeout restarts whenever bytes
+//! are transferred. The session then also repeats its PINGREQ, because the broker's keep-alive timer keeps
+//! running.
 //!
 //! This module neither sends a packet nor closes the connection. The session does both.
 
@@ -16,7 +17,7 @@ pub(super) struct Liveness {
     /// Zero if the broker wants no pings.
     interval: Duration,
     last_sent: Instant,
-    /// When the unanswered PINGREQ was sent, or bytes have last moved since.
+    /// When the unanswered PINGREQ was sent, or when bytes were last transferred after that.
     ping_sent: Option<Instant>,
     /// Whether bytes have moved since the last PINGREQ, which is unanswered.
     is_delayed: bool,
@@ -27,7 +28,8 @@ pub(super) struct Liveness {
     overdue: OverdueWatch,
     /// The connections in a row that ended for lack of a PINGRESP, with no record acknowledged in between.
     ping_losses: u32,
-    /// When the records in flight last made progress without finishing, as they do for long on a slow link.
+    /// When the records in flight last made progress without finishing, which can go on for long on a slow
+    /// link.
     moved_at: Option<Instant>,
     /// The time since which the session has not been ready.
     away_since: Option<Instant>,
@@ -221,5 +223,6 @@ impl Liveness {
 
 /// The timeout for PINGRESP is the keep-alive interval, but at least this long.
 const PING_ANSWER_MIN: Duration = Duration::from_secs(5);
-/// With the default keep-alive, the longest wait carries the largest record at 24 kbit/s.
+/// How often the PINGRESP timeout may double. With the default keep-alive, the longest timeout is enough to
+/// transfer the largest record at 24 kbit/s.
 const DOUBLINGS_MAX: u32 = 2;

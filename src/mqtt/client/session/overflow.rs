@@ -1,8 +1,8 @@
-//! Reads on for the acknowledgements of the outbox, although a closed intake can hold no further record.
+//! Keeps reading the socket for the outbox's acknowledgements, even when no more PUBLISHes can be held.
 //!
-//! The intake may be closed *because* results wait, so a session that stopped reading would wait for itself.
-//! The session therefore skips further PUBLISHes without an answer. The broker sends them again on the next
-//! connection, which the session opens when the intake does.
+//! The intake may be closed *because* results wait, so a session that stopped reading would deadlock. The
+//! session therefore skips further PUBLISHes without an answer. The broker sends them again on the next
+//! connection, which the session opens when the intake reopens.
 
 use embassy_time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ impl Overflow {
         }
     }
 
-    /// When the session must begin to read on.
+    /// When the session must resume reading the socket.
     pub(super) fn poll_timeout(self) -> Option<Instant> {
         if let Self::Blocked { since } = self { Some(since + BLOCKED_MAX) } else { None }
     }
@@ -38,5 +38,6 @@ impl Overflow {
     }
 }
 
-/// Chosen: an intake that closes only for a fold opens sooner, and costs no connection.
+/// How long the socket may stay unread while results wait (chosen: an intake that closes only for a fold
+/// reopens sooner, so a fold causes no reconnect).
 const BLOCKED_MAX: Duration = Duration::from_secs(1);

@@ -1,9 +1,9 @@
 //! Frees the packet ids that a lost store has left at the broker, for a session that must keep its queue.
 //!
-//! The broker would take a new record under such an id for a repeat, and drop it. An egress of its own starts
-//! clean instead, but that also discards the records that wait for a shared session. So a shared session
-//! spends one connection on a PUBREL for every packet id, before it begins its incarnation. A hub that has
-//! declared the session needs none of them, because it compares message ids.
+//! The broker would mistake a new record with such an id for a repeat, and drop it. An egress with its own
+//! session starts clean instead, but that also discards the records that wait for a shared session. So a
+//! shared session spends one connection on a PUBREL for every packet id, before it begins its incarnation. A
+//! hub that has declared the session needs none of them, because it compares message ids.
 //!
 //! Nothing of this is stored: after a crash the store is still missing or outdated, and it begins again.
 
@@ -21,7 +21,7 @@ pub(super) struct StaleIds {
 }
 
 impl StaleIds {
-    /// Goes on behind the last answer of an earlier connection.
+    /// Resumes with the first packet id that no earlier connection got an answer for.
     pub(super) fn connected(&mut self, wire: &mut Wire) {
         self.unanswered += 1;
         self.sent = self.answered;
@@ -40,8 +40,8 @@ impl StaleIds {
         self.answered >= PACKET_IDS
     }
 
-    /// Whether the broker seems to take no PUBREL for an id that it does not know. Only a clean start is
-    /// left.
+    /// Whether the broker seems to reject a PUBREL for an unknown packet id. The only option then is a clean
+    /// start.
     pub(super) fn are_refused(&self) -> bool {
         self.unanswered >= UNANSWERED_MAX
     }
@@ -57,5 +57,6 @@ impl StaleIds {
 
 /// The PUBRELs in flight, which take 16 KiB.
 const BATCH: u64 = 4_096;
-/// Chosen: more than a bad link explains, and few enough to take only seconds.
+/// The most connections in a row without an answer (chosen: more than a bad link explains, and few enough to
+/// take only seconds).
 const UNANSWERED_MAX: u32 = 5;

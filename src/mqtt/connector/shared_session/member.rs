@@ -3,7 +3,7 @@
 //! It stays on the worker that owns its name, so its backlog, message ids and dead letters keep their keys.
 //! An egress posts results only while the session can publish. The others wait in its backlog.
 //!
-//! | a session of its own has left | the member |
+//! | the member's former session has left | the member |
 //! |---|---|
 //! | results that may have reached the broker | runs that session until they are acknowledged |
 //! | results, and was never connected | posts them to the owner, in the epoch that deletes them |
@@ -49,7 +49,7 @@ pub(in crate::connector) struct Member {
     /// The value for the `Session` key once the broker has ended the former session.
     ended: Option<Vec<u8>>,
     has_left: bool,
-    /// What the shell last heard of the broker.
+    /// Whether the broker is reachable, as last reported to the shell.
     told_reached: Option<bool>,
     of_other_kind: u64,
     /// The time of the last flush.
@@ -164,7 +164,8 @@ impl Member {
         }
     }
 
-    /// An ingress has only the results of other egresses, from the time when it was the owner.
+    /// Posts a result to the owner. An ingress posts only results of other egresses, left over from when it
+    /// was the owner.
     fn post(&mut self, mut record: OutboxRecord, worker: &mut dyn WorkerApi) {
         if self.config.is_egress() {
             record = record.of_egress(self.config.name.as_str());
@@ -233,7 +234,7 @@ impl Connector for Member {
     fn handle_news(&mut self, _: Instant, news: News, _: &mut dyn WorkerApi) {
         let News::Session(view) = news else { return };
         self.view = view;
-        // The owner also takes results that were posted before the start.
+        // The owner's counts include results that were posted before this start.
         self.posted.records = self.posted.records.max(view.taken.records);
         self.posted.bytes = self.posted.bytes.max(view.taken.bytes);
     }

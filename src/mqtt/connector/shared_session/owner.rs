@@ -21,7 +21,8 @@ use crate::publish::{OutboxRecord, ReceivedPublish};
 
 pub(in crate::connector) struct Members {
     members: Vec<Member>,
-    /// The position of each result's member, and its bytes. An egress that the module has lost has none.
+    /// For each result, the position of its member and its size in bytes. The position is `None` if the
+    /// egress is no longer in the module.
     outbox: VecDeque<(Option<usize>, u64)>,
     /// The egresses that may still have a former session to finish.
     awaited: Vec<ConnectorIndex>,
@@ -99,7 +100,8 @@ impl Members {
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
         let awaits_upgrade = !worker.shared().is_supported();
         if awaits_upgrade && !self.awaits_upgrade {
-            // The node is ready without this session's first attempt.
+            // Report the broker as unreached, so that the node becomes ready without waiting for this
+            // session.
             worker.peer().request(SocketRequest::Reached { is_reached: false });
         }
         self.awaits_upgrade = awaits_upgrade;
@@ -119,7 +121,7 @@ impl Members {
         }
     }
 
-    /// Passes a record to the members that take it. Returns it if it is the owner's.
+    /// Passes a record to the members that subscribe to its topic. Returns the record if it is for the owner.
     pub(in crate::connector) fn pass_on(
         &mut self,
         owner: &SessionConfig,
@@ -144,7 +146,7 @@ impl Members {
         }
         self.passed[publish.qos as usize] += 1;
         if let Some(ingress) = ingress {
-            // The broker has the acknowledgement only after the commit, even if the post waits for credit.
+            // Request the commit here: the acknowledgement needs it, even if the post still waits for credit.
             if publish.qos != Qos::AtMostOnce {
                 worker.posts().commit();
             }
@@ -153,7 +155,7 @@ impl Members {
         None
     }
 
-    /// Gives a refused result back to its egress. Returns the result if the module no longer has that.
+    /// Posts a refused result back to its egress. Returns the result if the module no longer has that egress.
     pub(in crate::connector) fn give_back(
         &self,
         record: OutboxRecord,
@@ -186,7 +188,8 @@ impl Members {
         }
     }
 
-    /// Takes what the members count themselves out of the session's status, and adds what they need of it.
+    /// Adjusts the session's status: subtracts what the members report themselves, and adds the fields that
+    /// they need.
     pub(in crate::connector) fn adjust(&self, status: &mut ConnectorStatus) {
         for (count, passed) in status.received_by_qos.iter_mut().zip(self.passed) {
             *count = count.saturating_sub(passed);

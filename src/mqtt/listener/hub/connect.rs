@@ -1,12 +1,12 @@
 //! Decides whether a connection may have a declared session, and prepares a site's session for it.
 //!
-//! | schedule | rule |
+//! | situation | rule |
 //! |---|---|
 //! | another user has the client id | it is refused, and the session's own client stays connected |
 //! | the listener's keys are damaged | it is refused, since a clean session would void its handshakes |
 //! | the site's session has found no room | it is refused, and the log says why |
 //! | a renamed site or a copy ends its old session | it gets a clean one with an assigned id instead |
-//! | an earlier run of the site gets its session back | `status` names the site, which has a second board |
+//! | an earlier run of the site gets its session back | `status` reports that the site has a second board |
 
 use fogfun_core::admin::AlarmKind;
 use smol_str::SmolStr;
@@ -21,8 +21,8 @@ use crate::listener::sessions::table::Sessions;
 use crate::listener::wire::handshakes::Arrival;
 
 impl Hub {
-    /// Returns the reason code with which to refuse a connection. One that is not refused may lose its client
-    /// id, so that it gets an assigned one.
+    /// Returns the reason code with which to refuse a connection, if any. It may also clear the client id of
+    /// an accepted connection, which then gets an assigned id.
     pub(crate) fn check_arrival(
         &self,
         arrival: &mut Arrival,

@@ -11,8 +11,8 @@ pub(crate) fn named<'a>(name: &str, sessions: &'a Sessions) -> impl Iterator<Ite
     sessions.iter().filter(|session| session.is_persistent).filter(is_named)
 }
 
-/// Returns the numbers of the [`named`] sessions, if all of them would expire anyway. Any other session may
-/// have handshakes that its client resumes.
+/// Returns the numbers of the [`named`] sessions, if all of them would expire anyway. Otherwise returns an
+/// error, because the client of such a session may still resume its handshakes.
 pub(crate) fn sessions_to_end(name: &str, sessions: &Sessions) -> Result<Vec<u64>, String> {
     let mut numbers = Vec::new();
     for session in named(name, sessions) {

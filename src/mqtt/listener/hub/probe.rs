@@ -4,17 +4,17 @@
 //! second ── CONNECT ─▶ listener ── PUBREL 65535 ─▶ first
 //!        ◀─ refused ──          ◀─ PUBCOMP 65535 ─
 //! ```
-//! MQTT gives a session to the newest connection. Two boards would so share a site's records, and release
-//! each other's packet ids. A new connection alone proves nothing, since a site also reconnects after a power
-//! cut or a change of its address, while the old connection still looks alive. So the listener *probes* the
-//! old one with a packet that every client answers. Only an answer keeps the new connection out.
+//! MQTT gives a session to the newest connection. Two boards would therefore share a site's records, and
+//! release each other's packet ids. A new connection alone proves nothing, since a site also reconnects after
+//! a power cut or a change of its address, while the old connection still looks alive. So the listener
+//! *probes* the old one with a packet that every client answers. Only an answer keeps the new connection out.
 //!
 //! | the old connection | the new one |
 //! |---|---|
-//! | answers | is refused, and `status` names the site if that goes on |
-//! | ends | gets the session at once |
+//! | answers | is refused, and `status` reports the site if that continues |
+//! | closes | gets the session at once |
 //! | stays silent | gets the session after [`ANSWER_TIME`], as it would have without a probe |
-//! | answers after that | keeps the session, and `status` names the site |
+//! | answers after that | keeps the session, and `status` reports the site |
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -67,7 +67,8 @@ pub(crate) fn await_late_answer(
     Some(closes_at)
 }
 
-/// Returns a connection that has waited for the answer of a site whose own connection has just ended.
+/// Cancels the probe of a site whose connection has just closed. Returns the new connection that was waiting
+/// for the probe's answer, if there is one.
 pub(crate) fn cancel(session: &Session, handshakes: &mut Handshakes) -> Option<Arrival> {
     if session.is_site() { handshakes.take_held(&session.id) } else { None }
 }
@@ -130,7 +131,9 @@ fn probed_connection<'a>(client_id: &str, sessions: &'a mut Sessions) -> Option<
     session.connection.as_deref_mut().filter(|connection| connection.is_open())
 }
 
-/// Chosen: a mobile link answers within it, and Tasmota waits 4 s for its CONNACK.
+/// How long a new connection waits for the answer to a probe (chosen: a mobile link answers within it, and
+/// Tasmota waits 4 s for its CONNACK).
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// Chosen: a link that is slower carries no records either.
+/// How long a replaced connection stays open for a late answer (chosen: a slower link cannot carry records
+/// either).
 const LATE_ANSWER_TIME: Duration = Duration::from_secs(20);

@@ -1,6 +1,6 @@
-//! Takes the reports of sites, and notices a record of a declared session that would reach nothing.
+//! Receives the reports of sites, and detects records of declared sessions that would reach no receiver.
 //!
-//! `status` names the topic of such a record. The record of a site is also refused, so that the site learns
+//! `status` shows the topic of such a record. The record of a site is also refused, so that the site learns
 //! of the fault.
 
 use fogfun_core::admin::{AlarmKind, SiteReport};

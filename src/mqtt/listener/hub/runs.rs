@@ -47,5 +47,6 @@ impl Runs {
     }
 }
 
-/// Chosen: a clone on a bench is restarted a few times. They take 320 bytes for each session.
+/// The most runs that are remembered, in 320 bytes per session (chosen: a clone under test is restarted a few
+/// times).
 const RUNS_MAX: usize = 8;

@@ -40,7 +40,7 @@ impl Site {
         if let Succession::ReturnsAfter(other) = succession {
             self.on_taken(now, other, address);
         }
-        // Behind one address, the second board cannot be told from the first.
+        // If both boards have the same address, the second board cannot be distinguished from the first.
         if let Some(second) = &mut self.second_board
             && second.persists(now.as_millis())
             && second.address == address.to_string()
@@ -60,7 +60,7 @@ impl Site {
         matches!(self.report, LastReport::Valid { .. })
     }
 
-    /// Notes that a client at `address` was refused, because that at `holder` is alive.
+    /// Notes that a client at `address` was refused, because the client at `holder` is alive.
     pub(super) fn on_second_board(&mut self, now: Instant, address: IpAddr, holder: IpAddr) {
         let now_ms = now.as_millis();
         let earlier = self.second_board.as_ref().filter(|second| !second.has_left(now_ms));
@@ -73,7 +73,7 @@ impl Site {
         });
     }
 
-    /// Notes that a client at `address` has got the session, although that at `holder` was alive.
+    /// Notes that a client at `address` took over the session, although the client at `holder` was alive.
     pub(super) fn on_taken(&mut self, now: Instant, address: IpAddr, holder: IpAddr) {
         self.on_second_board(now, address, holder);
         if let Some(second) = &mut self.second_board {

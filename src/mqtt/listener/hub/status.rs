@@ -44,7 +44,8 @@ impl Hub {
         let pattern = state.config.sites.as_ref()?;
         let away_max_ms = u64::try_from(pattern.away_max.as_millis()).unwrap_or(u64::MAX);
         let site = |(user, why): (&String, &String)| LeftOutSite { user: user.clone(), why: why.clone() };
-        // Only a declared session fixes the fault. Any other subscriber may be the operator who looks for it.
+        // Only a declared session fixes the fault. Any other subscriber may just be the operator, who is
+        // debugging it.
         let is_fixed = |topic: &str| dispatcher.is_collected(topic, sessions, state);
         let unfixed = state.lost_results.iter().filter(|lost| !is_fixed(&lost.topic));
         Some(SitesStatus {
@@ -103,8 +104,9 @@ impl Hub {
     }
 }
 
-/// Finds a site that was forgotten, or whose client id has changed with a name in its application. Such an id
-/// consists of the site's user, and the two parts of the id of an ingress or egress.
+/// Whether the session seems to belong to a site, but is not declared: the site was left out, or its client
+/// id changed after a rename in its application. A site's client id consists of its user and the two parts of
+/// the id of an ingress or egress.
 fn is_undeclared_site(session: &Session) -> bool {
     let is_in_use = session.connection.is_some() || session.queue.records() > 0;
     let rest = || session.id.strip_prefix(session.user.as_deref()?)?.strip_prefix('-');

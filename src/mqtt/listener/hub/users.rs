@@ -4,9 +4,9 @@
 //! A site's sessions are declared ones. While the file lacks its user, the site is *removed*: its sessions
 //! still collect records, and end after `sessionExpiry`.
 //!
-//! | schedule | rule |
+//! | situation | rule |
 //! |---|---|
-//! | a new user logs in before the file has settled | the shell has named the users before it admits one |
+//! | a new user logs in before the file has settled | the shell passes on the users before it admits one |
 //! | a login finds the file half written | only a settled file removes a site |
 //! | the node restarts while a site is removed | the time of the removal is stored |
 //! | a board with an older file takes over | the newer sites are removed there, until it gets the file |

@@ -48,7 +48,7 @@ impl Pool {
         self.add(record, parts, None)
     }
 
-    /// Returns the record that a stored value encodes, or `None` if the value is no record.
+    /// Returns the record that a stored value encodes, or `None` if the value is not a valid record.
     pub(crate) fn load(&self, value: &[u8]) -> Option<Rc<SharedRecord>> {
         let hash = (value.len() >= SHARED_BYTES_MIN).then(|| xxh3_128(value));
         let known = hash.and_then(|hash| self.0.loaded.borrow().get(&hash)?.upgrade());

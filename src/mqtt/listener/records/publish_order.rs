@@ -3,7 +3,7 @@
 //! Records of one topic from several clients reach their subscribers in any order if all of them have QoS 1
 //! or 2, because none is acknowledged yet. One with QoS 0 keeps its place among the others.
 //!
-//! Invariant: a record only waits for earlier ones, so the earliest can always go on.
+//! Invariant: a record only waits for earlier ones, so the earliest can always proceed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 use super::topic_hash::TopicHash;
 use crate::config::Qos;
 
-/// The PUBLISHes that have outlasted their client's turn, and that no subscriber has got.
+/// The PUBLISHes that still wait after their client's turn, and that no subscriber has received yet.
 #[derive(Debug, Default)]
 pub(crate) struct HeldRecords(Rc<Places>);
 
@@ -22,7 +22,7 @@ struct Places {
     next: Cell<u64>,
     /// How many of the keys have QoS 0.
     with_qos_0: Cell<usize>,
-    /// Whether one of these may have lost the record for which it waits.
+    /// Whether a record with QoS 0 may be unblocked, because a record that it waited for is gone.
     has_freed: Cell<bool>,
 }
 
@@ -33,7 +33,7 @@ struct Key {
     position: u64,
 }
 
-/// A record's place among the [`HeldRecords`]. Dropping it gives that up.
+/// A record's position among the [`HeldRecords`]. Dropping this value removes the record from them.
 #[derive(Debug)]
 pub(crate) struct Place {
     key: Key,
@@ -49,7 +49,7 @@ impl HeldRecords {
         Box::new(Place { key, all: Rc::clone(&self.0) })
     }
 
-    /// Whether a record with QoS 0 may have become free since the last call.
+    /// Whether a record with QoS 0 may have been unblocked since the last call.
     pub(crate) fn take_freed(&self) -> bool {
         self.0.has_freed.take()
     }

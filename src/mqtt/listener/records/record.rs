@@ -99,7 +99,8 @@ impl Record {
         Self::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() })
     }
 
-    /// A subscriber with QoS 0 may only be watching, so it does not do for a result that it would use up.
+    /// Returns the record by which an egress waits for a subscriber of this result's topic. A subscriber with
+    /// QoS 0 may only be watching, so it is enough only if the result is retained or has QoS 0.
     pub(crate) fn awaiting(result: &OutboxRecord, egress: ConnectorIndex) -> Self {
         let qos = u8::from(result.qos != Qos::AtMostOnce && !result.retain);
         Self::new(&Parts { topic: &result.topic, qos, origin: Some(egress.0 as u64), ..Parts::default() })
@@ -117,12 +118,12 @@ impl Record {
         }
     }
 
-    /// Returns `None` if the stored bytes are no record.
+    /// Returns `None` if the stored bytes are not a valid record.
     pub(in crate::listener) fn decode(bytes: &[u8]) -> Option<Self> {
         Parts::decode(bytes).map(|_| Self(Payload::copy_from(bytes)))
     }
 
-    /// Returns the record that another connector has posted. A function's value is none.
+    /// Returns the record that another connector has posted. Returns `None` for a value that a function sent.
     pub(crate) fn of_message(envelope: &Envelope) -> Option<(Self, Purpose)> {
         let purpose = match envelope.value.typename.as_str() {
             _ if envelope.caller.is_some() => return None,
@@ -200,8 +201,8 @@ impl<'a> Parts<'a> {
         Qos::from_number(self.qos).unwrap_or(Qos::ExactlyOnce)
     }
 
-    /// Whether a client has published the record with QoS 0. Such a record claims nothing, so it waits for
-    /// no commit.
+    /// Whether a client published the record with QoS 0. Such a record confirms nothing, so it does not wait
+    /// for a commit.
     pub(in crate::listener) fn is_relayed(&self) -> bool {
         self.origin.is_some() && self.qos() == Qos::AtMostOnce
     }
@@ -232,7 +233,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// When a record with this Message Expiry Interval expires. An interval of 0 must outlast the commit.
+/// When a record with this Message Expiry Interval expires. An interval of 0 counts as one second, so that
+/// the record does not expire before its commit.
 pub(in crate::listener) fn expiry_ms(now: Instant, seconds: u32) -> u64 {
     now.as_millis() + 1_000 * u64::from(seconds.max(1))
 }

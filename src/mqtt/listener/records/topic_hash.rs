@@ -10,7 +10,8 @@ use fogfun_core::limits::Limit;
 use foldhash::fast::FixedState;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Stands for a topic. Two topics with one hash only wait for each other needlessly.
+/// The hash of a topic. A collision is harmless: the records of the two topics only wait for each other
+/// needlessly.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct TopicHash(pub(crate) u64);
 
@@ -53,7 +54,7 @@ impl WaitingTopics {
         self.unknown_below = self.unknown_below.max(end);
     }
 
-    /// Starts anew, for a queue that is empty or whose topics are all about to be inserted.
+    /// Forgets all topics, for a queue that is empty or whose topics are all about to be inserted.
     pub(crate) fn clear(&mut self) {
         self.last.clear();
         self.last.shrink_to(TOPICS_KEPT);

@@ -25,11 +25,11 @@ pub(crate) struct Will {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The end of the client's connection publishes the will.
+    /// The will is published when the client's connection closes.
     Own,
-    /// The will is kept for the next start, or an earlier one has kept it and no client has connected since.
+    /// The will is kept for the node's next start, or it was inherited and no client has connected yet.
     Held,
-    /// An earlier start has kept the will, and its client has until then to return.
+    /// The will was inherited, and is published at this time unless its client reconnects.
     DueAt(Instant),
 }
 
@@ -62,7 +62,7 @@ impl Will {
         self.state != State::Own
     }
 
-    /// When to publish the will of a client that has been absent since then.
+    /// When to publish the will of a client that has been absent since `absent_since`.
     pub(crate) fn due(&self, absent_since: Instant) -> Option<Instant> {
         match self.state {
             State::Own => Some(absent_since + Duration::from_secs(self.delay_s.into())),

@@ -173,7 +173,7 @@ impl SubscribedConnectors {
     }
 }
 
-/// The key that the listener writes with its first frame. So its presence shows that all boards read such
+/// The key that the listener writes with its first frame. If it exists, all boards can read the listener's
 /// keys.
 pub(crate) fn mark_key() -> Vec<u8> {
     filter_key(DISPATCHER, "")

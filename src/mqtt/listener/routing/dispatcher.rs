@@ -1,11 +1,11 @@
-//! The dispatcher: every record passes through it, in one order, to all that take it.
+//! The dispatcher: it passes every record to all of its receivers, in one global order.
 //!
 //! It serves the ingresses, the retained value and the queues in memory at once. Copies for persistent
 //! sessions may take several epochs, in the order of session numbers. The record is stored meanwhile, with
 //! the last session number that is served, and later records wait behind it.
 //!
-//! A client's record with QoS 0 is *relayed*: its subscribers get it at once, whatever storage and the
-//! intake do. Only its copy for the ingresses waits, in the client's connection.
+//! A client's record with QoS 0 is *relayed*: its subscribers get it at once, even if storage is stuck or the
+//! intake is closed. Only its copy for the ingresses waits, in the client's connection.
 //!
 //! Invariants:
 //! - The frame that commits a record holds its copies, or the record itself.
@@ -54,19 +54,19 @@ pub(crate) struct Dispatcher {
 struct WaitingRecord {
     number: u64,
     record: Record,
-    /// The last persistent session that has its copy; `None` if nothing is served.
+    /// The last persistent session that has received its copy; `None` if no receiver has the record yet.
     served: Option<u64>,
 }
 
-/// Who takes a record.
+/// The receivers of a record.
 struct Receivers {
     subscriptions: Vec<(u64, Options)>,
-    /// Whether an ingress or an egress does.
+    /// Whether an ingress or an egress receives the record.
     is_taken: bool,
 }
 
 enum Spread {
-    /// All have the record. This is the reason code for its publisher.
+    /// All receivers have the record. The value is the reason code for its publisher.
     Done(u8),
     /// There is no room for more copies. This is the last session that has one.
     Until(u64),
@@ -189,7 +189,8 @@ impl Dispatcher {
         }
     }
 
-    /// Whether clients may publish. They wait for a commit before what waits for it fills a queue.
+    /// Whether clients may publish. If uncommitted records threaten to fill a queue, clients must wait for
+    /// the next commit.
     pub(crate) fn is_open(&self) -> bool {
         self.waiting.is_empty() && !self.is_congested() && self.connectors.are_open()
     }
@@ -198,7 +199,7 @@ impl Dispatcher {
         self.fresh_bytes >= FRESH_BYTES_MAX
     }
 
-    /// What is in the queues may leave now.
+    /// Notes a commit, after which the queued records may be sent.
     pub(crate) fn on_committed(&mut self) {
         self.fresh_bytes = 0;
     }
@@ -289,7 +290,8 @@ impl Dispatcher {
         spread
     }
 
-    /// Shows a new record to the missed results. Returns whether they take it.
+    /// Offers a new record to the missed results, which are kept for clients that reconnect. Returns whether
+    /// it is the kind of record that they keep.
     fn keep_for_return(
         &mut self,
         record: &Record,
@@ -346,7 +348,8 @@ impl Dispatcher {
             let Some(qos) = qos else { continue };
             let is_expected = || self.missed.takes(parts) && self.roster.is_owed(session);
             if session.queue.stores(qos) {
-                // The first copy takes no more room than the record would if it waited.
+                // The first copy is always stored, because it needs no more room than storing the record to
+                // wait would.
                 is_full = is_full || last.is_some() && !context.has_room();
                 if is_full || served.is_some_and(|served| session_number <= served) {
                     continue;
@@ -389,13 +392,13 @@ fn awaited_by_copies(
     context.awaited()
 }
 
-/// Counts a record whose topic the listener does not take, and returns the reason code for its publisher.
+/// Counts a record whose topic the listener refuses, and returns the reason code for its publisher.
 fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
     if parts.topic.starts_with(BRIDGE_STATE) {
         context.state.status.discarded += 1;
         return Some(code::NO_SUBSCRIBERS);
     }
-    // Subscribers disconnect at a control character.
+    // Refuse control characters, because subscribers disconnect when they receive one.
     if parts.topic.starts_with('$') || check_topic_name(parts.topic).is_err() {
         let why = "begins with `$`, contains a control character or has too many levels";
         context.refuse(
@@ -441,7 +444,7 @@ impl WaitingRecord {
     }
 }
 
-/// Below this topic a Mosquitto that bridges says, unasked, whether it is connected. That is no trouble.
+/// A Mosquitto bridge publishes its connection state below this topic by default. That raises no alarm.
 const BRIDGE_STATE: &str = "$SYS/broker/connection/";
 /// The memory that queues may gain between two commits: half of what one of them holds.
 const FRESH_BYTES_MAX: usize = crate::listener::config::PACKET_BYTES_DEFAULT;

@@ -1,6 +1,7 @@
-//! Keeps results for a minute, for the clients whose connections a downtime or the stop of a standby has
-//! ended. At a broker they would have stayed connected. The [roster](super::roster) names them, each with the
-//! number of the first result that it has missed.
+//! Keeps results for a minute, for clients that were disconnected by a downtime or by the stop of a standby.
+//!
+//! At a broker these clients would have stayed connected. The [roster](super::roster) lists them, each with
+//! the number of the first result that it has missed.
 //!
 //! Such a client gets a result with the first of its filters that matches it. A persistent session still has
 //! its filters, so the dispatcher queues these results for it, even those with QoS 0.
@@ -49,7 +50,7 @@ struct KeptResult {
     number: u64,
     record: Rc<SharedRecord>,
     awaited: Epoch,
-    /// What the result counts as, unless a client still gets it.
+    /// How the result is counted, unless a reconnecting client still receives it.
     reception: Reception,
 }
 
@@ -87,7 +88,7 @@ impl MissedResults {
         parts: &Parts<'_>,
         context: &mut ListenerContext<'_>,
     ) -> usize {
-        // A result that has waited on storage would be published again after a crash before this commit.
+        // Request a commit. A crash before it would publish a result again that had waited on storage.
         context.worker.commit();
         let record = context.state.pool.share(record, parts);
         let bytes_max = (context.state.config.memory_bytes / 16).min(BYTES_MAX);
@@ -96,7 +97,7 @@ impl MissedResults {
             self.remove_topic(record.topic_hash, context);
         } else {
             if self.bytes + record.memory_bytes() > bytes_max {
-                // Giving up some more makes the next pass rare.
+                // Drop more than necessary, so that this is rarely repeated.
                 self.shrink_to(bytes_max / 8 * 7 - record.memory_bytes(), context);
             }
             self.bytes += record.memory_bytes();
@@ -113,7 +114,8 @@ impl MissedResults {
         before + 1 - self.results.len()
     }
 
-    /// Notes how far the result which was just pushed has come yet. Returns false if it is not kept.
+    /// Stores the reception of the result that was just pushed, to be counted later. Returns false if that
+    /// result was not kept.
     pub(super) fn defer_count(&mut self, topic: &str, reception: Reception) -> bool {
         let Some(last) = self.results.back_mut().filter(|it| it.record.topic() == topic.as_bytes()) else {
             return false;
@@ -129,7 +131,8 @@ impl MissedResults {
         }
     }
 
-    /// Forgets the results of a topic with a new retained value, which a subscriber would get before them.
+    /// Forgets the kept results of a topic that has a new retained value. A subscriber would get that value
+    /// first, and then the older results.
     pub(super) fn on_retained(&mut self, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
         if !self.results.is_empty() && !parts.payload.is_empty() {
             self.remove_topic(TopicHash::of(parts.topic), context);
@@ -196,7 +199,8 @@ impl MissedResults {
         self.results.len()
     }
 
-    /// Spares the last result of each topic if possible, so that a busy topic pushes out no other's command.
+    /// Drops results until the rest fit into `bytes`. Keeps the last result of each topic if possible, so
+    /// that a busy topic does not push out a command on another topic.
     fn shrink_to(&mut self, bytes: usize, context: &mut ListenerContext<'_>) {
         self.remove(context, |all, it| all.bytes > bytes && all.topics[&it.record.topic_hash] > 1);
         self.remove(context, |all, _| all.bytes > bytes);

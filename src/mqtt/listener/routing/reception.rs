@@ -1,7 +1,7 @@
 //! Counts the results that miss their subscribers.
 //!
-//! To MQTT, a topic without a subscriber is no fault. But a hub promises that results wait for its sites, so
-//! one that reaches nothing there shows a wrong topic, a missing user or a missing right.
+//! In MQTT, a topic without a subscriber is not an error. But a hub promises that results wait for its sites,
+//! so a result that reaches no client there indicates a wrong topic, a missing user or a missing permission.
 
 use fogfun_core::admin::{AlarmKind, LostResult};
 
@@ -13,12 +13,13 @@ use crate::listener::records::record::Parts;
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
 
-/// How far a result has come that no ingress takes. The worst comes first.
+/// Whether subscribers received a result that no ingress subscribes to. The variants are ordered from worst
+/// to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reception {
     /// The result has QoS 1 or 2, and no client of a hub has got it.
     Lost,
-    /// At most subscribers with QoS 0 have got it, which may only be watching.
+    /// No subscriber has received the result, or only subscribers with QoS 0, which may only be watching.
     Unheard,
     /// A subscriber has got the result, or finds it retained.
     Heard,
@@ -52,7 +53,8 @@ pub(super) fn reception_of(
     state: &ListenerState,
 ) -> Reception {
     let sends_to_sites = state.config.sites.as_ref().is_some_and(|sites| sites.topics().next().is_some());
-    // A site that has subscribed already never asks for the retained value.
+    // Retaining the result does not help a site that is already subscribed: it never asks for the retained
+    // value.
     let has_site = || found.iter().any(|(number, _)| sessions.get(*number).is_some_and(Session::is_site));
     let must_arrive = sends_to_sites && result.qos() != Qos::AtMostOnce && (!result.retain || has_site());
     if must_arrive && !is_received(result.topic, found, sessions, state) {
@@ -85,5 +87,6 @@ pub(crate) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
     found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
 }
 
-/// Chosen: more than `status` names, so that fixing one topic shows the next.
+/// The most topics of lost results that are remembered (chosen: more than `status` lists, so that fixing one
+/// topic reveals the next).
 const LOST_TOPICS_MAX: usize = 16;

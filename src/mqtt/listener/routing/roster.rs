@@ -25,7 +25,7 @@ pub(crate) struct Roster {
     clients: BTreeMap<u64, Presence>,
     /// This is 0 if no egress publishes at the listener, or if storage is damaged.
     clients_max: usize,
-    /// The clients that storage lacks, or has although they have left.
+    /// The clients whose change is not stored yet: they have joined or left since the last write.
     unwritten: BTreeSet<u64>,
     write_at: Option<Instant>,
     /// No gap ends before this time.
@@ -34,7 +34,7 @@ pub(crate) struct Roster {
 
 #[derive(Clone, Copy)]
 enum Presence {
-    /// A downtime or a standby has ended the client's connection, and the client has not subscribed since.
+    /// A downtime or the stop of a standby disconnected the client, and the client has not subscribed since.
     Expected(Gap),
     /// The client was expected, and its further subscriptions still get what they have missed.
     Returned(Gap),
@@ -230,5 +230,6 @@ fn hash_of(session: &Session) -> u64 {
 
 /// How long a client may take to return (chosen: devices try again within ten seconds, and then slow down).
 const RETURN_TIME: Duration = Duration::from_secs(60);
-/// The gap of a client of before the start. Its time runs only once the listener serves.
+/// The gap of a client that was connected before the node's start. Its timeout begins once the listener
+/// serves.
 const SINCE_START: Gap = Gap { first: 0, until: Instant::MAX };

@@ -25,8 +25,8 @@ use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionOrder
 use crate::listener::wire::writer::turn_away;
 
 impl Server {
-    /// Decides about a connection, or holds it: if it may turn out to be outdated, if the hub probes its
-    /// session's client, or if its client id is taken over again and again.
+    /// Admits or refuses a connection. Delays it instead if it may turn out to be outdated, if the hub is
+    /// probing the session's current client, or if its client id is taken over repeatedly.
     pub(super) fn on_arrival(&mut self, mut arrival: Arrival, context: &mut ListenerContext<'_>) {
         if let Some(reason) = self.hub.check_arrival(&mut arrival, &self.sessions, context) {
             return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.state.wire);
@@ -187,7 +187,7 @@ impl Server {
         Some(self.session_number)
     }
 
-    /// Ends abandoned sessions until this much memory is left for others. Returns whether it is.
+    /// Evicts abandoned sessions until `bytes` of memory are free. Returns whether that succeeded.
     pub(super) fn make_room(&mut self, bytes: usize, context: &mut ListenerContext<'_>) -> bool {
         while bytes > self.allowance(context).room {
             if !self.evict_abandoned(context) {
@@ -229,6 +229,6 @@ impl Server {
     }
 }
 
-/// After this many takeovers of a client id within this time, each further one is braked.
+/// After this many takeovers of a client id within `TAKEOVERS_WITHIN`, each further takeover is delayed.
 const TAKEOVERS_MAX: u32 = 5;
 const TAKEOVERS_WITHIN: Duration = Duration::from_secs(60);

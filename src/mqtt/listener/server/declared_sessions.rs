@@ -1,7 +1,7 @@
 //! Creates and ends the sessions that the [`hub`] declares. Each is a persistent session that exists from the
 //! start and never expires, so that records wait for its client however long that is away.
 //!
-//! | schedule | rule |
+//! | situation | rule |
 //! |---|---|
 //! | a record comes before the client has ever connected | the start has stored the session and its filters |
 //! | the client connects first, or after a restore | CONNACK says "no session", so it forgets its ids |
@@ -85,8 +85,9 @@ impl Server {
         Ok(())
     }
 
-    /// Returns the number of the stored session with the declared client id and user. It ends that of another
-    /// user, whose records the declared one may not be allowed to read.
+    /// Returns the number of the stored session with the declared client id and user. If the client id's
+    /// session belongs to another user, it is ended, because the declared user may not be allowed to read its
+    /// records.
     fn adopt(&mut self, declared: &DeclaredSession, context: &mut ListenerContext<'_>) -> Option<u64> {
         let session_number = self.sessions.with_id(&declared.client_id)?.session_number;
         let session = self.sessions.get_mut(session_number)?;

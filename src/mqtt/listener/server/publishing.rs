@@ -15,7 +15,7 @@ use crate::listener::routing::reception::is_heard;
 use crate::listener::wire::reader::Publish;
 
 impl Server {
-    /// Takes a client's record while the intake is open, and answers it.
+    /// Accepts a client's record while the intake is open, and acknowledges it.
     pub(super) fn accept(
         &mut self,
         session_number: u64,
@@ -92,7 +92,7 @@ impl Server {
         }
     }
 
-    /// Relays the client's records with QoS 0 that have waited for others which are gone now.
+    /// Relays those of the client's QoS 0 records that no longer wait for an earlier record of their topic.
     pub(super) fn relay_freed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
         while let Some(connection) = self.sessions.connection_mut(session_number)
             && let Some((index, mut publish)) = connection

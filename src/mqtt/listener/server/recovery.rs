@@ -15,7 +15,7 @@ use crate::listener::storage_format::{DISPATCHER, StoredLoss, StoredSession, num
 
 impl Server {
     /// Reads the stored sessions, and measures their queues. If storage has lost epochs, all sessions end,
-    /// since their old packet ids would swallow new records.
+    /// since new records with their old packet ids would be dropped as repeats.
     pub(in crate::listener) fn recover(
         &mut self,
         is_outdated: bool,

@@ -20,7 +20,8 @@ impl Server {
         Some(())
     }
 
-    /// Lists a connected client that has filters. It gets what those that it has just `added` have missed.
+    /// Adds a connected client with filters to the roster, and queues the missed results that match the
+    /// filters that it has just `added`.
     pub(super) fn on_subscribed(
         &mut self,
         session_number: u64,
@@ -37,8 +38,9 @@ impl Server {
         }
     }
 
-    /// Queues the missed results again for a session that has just lost its connection. A will makes an
-    /// interrupted connection linger, so the results of that time are discarded with it.
+    /// Queues the missed results again for a session that has just lost its connection. An interrupted
+    /// connection with a will is kept for a while, and the results queued in that time were discarded with
+    /// it.
     pub(super) fn requeue_missed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
         if let Some(session) = self.sessions.get_mut(session_number)
             && !self.dispatcher.roster.is_subscribed(session)
@@ -48,7 +50,8 @@ impl Server {
         }
     }
 
-    /// Only its filters tell which results a client has got, so without them it could get some twice.
+    /// Stops the delivery of missed results to a client that removed a filter which matches one. Only its
+    /// filters show which results it has received, so it could otherwise get some twice.
     pub(super) fn on_unsubscribed(&mut self, session_number: u64, removed: &[SmolStr]) {
         if let Some(session) = self.sessions.get(session_number)
             && self.dispatcher.roster.is_owed(session)

@@ -9,7 +9,8 @@
 //! MQTT does not let a server measure that round trip, so a steady sensor may look like a distant client with
 //! a queue. Such a client is done once the listener has waited for it for 2 s in all since its last burst.
 //!
-//! Pauses are counted in beats of a timer, so a stall of the node is no silence of a client.
+//! Pauses are counted in ticks of a timer, called *beats*, so a stall of the node does not count as client
+//! silence.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +85,8 @@ impl CatchUp {
         };
     }
 
-    /// Counts the records as queued that wait in the sockets, and behind them in the clients.
+    /// Called after the node was frozen. Counts as queued the records that wait in the sockets or in the
+    /// clients.
     pub(crate) fn on_freeze(&mut self, now: Instant, sessions: &Sessions) {
         self.reading_until = Some(now + BEAT * SILENCE_BEATS);
         let queued_until = Some(now + RETURN_MAX);
@@ -104,7 +106,7 @@ impl CatchUp {
                 .entry(session.session_number)
                 .or_insert(WatchedClient { queued_until, ..WatchedClient::default() });
         }
-        // Any connection may have ended an awaited session, which the next beat notices.
+        // Schedule a beat: any new connection may have ended an awaited session, and a beat detects that.
         if session.connection.is_some() && do_timers_wait && !self.watched.is_empty() {
             self.next_beat.get_or_insert(now + BEAT);
         }
@@ -115,7 +117,7 @@ impl CatchUp {
             Some(connection) if connection.has_waiting() || connection.large_bytes() > 0 => Activity::Blocked,
             Some(connection) if connection.awaits_commit() => Activity::Unanswered { beats: 0 },
             None if watched.activity == Activity::Absent => return,
-            // The client may have given the frozen node up, and then returns with its queue.
+            // The client may have disconnected from the frozen node, and will then reconnect with its queue.
             None if watched.has_stayed => {
                 let queued_until = Some(now + RETURN_MAX);
                 *watched = WatchedClient {
@@ -189,7 +191,7 @@ impl CatchUp {
         self.stage = Stage::Over;
         for (session_number, watched) in &mut self.watched {
             watched.is_awaited = false;
-            // A device that is gone delays only one start.
+            // Stop expecting the client, so that a device that is gone delays only one start.
             if let Some(session) = sessions.get_mut(*session_number).filter(|session| session.is_expected) {
                 session.is_expected = false;
                 session.store(context);
@@ -248,7 +250,8 @@ const BEAT: Duration = Duration::from_millis(10);
 const SILENCE_BEATS: u32 = 20;
 /// A shorter pause may be the jitter of a client that has more to send (chosen).
 const PAUSE_BEATS_MIN: u32 = 4;
-/// Chosen: a client that awaits each answer sends 200 queued records meanwhile, at a round trip of 10 ms.
+/// The most beats of waiting for one client (chosen: in this time, a client that awaits each answer sends 200
+/// queued records at a round trip of 10 ms).
 const SLACK_BEATS_MAX: u32 = 200;
 /// This many records within a beat come from a queue. Chosen: fewer than a usual window of 10 or 20.
 const BURST_RECORDS: u32 = 8;

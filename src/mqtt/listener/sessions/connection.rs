@@ -1,11 +1,13 @@
 //! The connection of a client that the listener has accepted: what waits in it, and whether it is alive.
 //!
-//! A PUBLISH waits here while the intake is closed, and the packets behind it go on. Only when too many wait
-//! is this one socket not read. Time in which the listener does not read is no silence of the client.
+//! A PUBLISH waits here while the intake is closed, and the packets after it are still handled. The listener
+//! stops reading the socket only when too many PUBLISHes wait. That time does not count against the
+//! keep-alive.
 //!
-//! A record with QoS 0 is relayed to its subscribers first, and waits only for the ingresses. If no PUBLISH
-//! has gone on for a second, the connection is *stuck*, and such records are dropped to make room. If its
-//! client publishes with QoS 0, more of its other records may wait then, so that QoS 0 is still read.
+//! A record with QoS 0 is relayed to its subscribers first, and waits only for the ingresses. If no waiting
+//! PUBLISH has been passed on for a second, the connection is *stuck*, and such records are dropped to make
+//! room. If its client publishes with QoS 0, more of its other records may wait then, so that QoS 0 is still
+//! read.
 //!
 //! A client that is not read gets no PINGRESP, and may give up its connection although it is alive. So after
 //! such a *stall* it has one and a half times its keep-alive to return, before its will is published.
@@ -48,11 +50,12 @@ pub(crate) struct Connection {
     waiting: WaitingPublishes,
     progress: Progress,
     reading: Reading,
-    /// Whether the socket is closed. What it has brought is still handled.
+    /// Whether the socket is closed. The bytes received from it are still handled.
     is_ended: bool,
     pub(crate) silence_max: Option<Duration>,
     pub(crate) heard_at: Instant,
-    /// The end of the last chance of a client that seems silent. The shell reads its socket meanwhile.
+    /// The end of a short extra wait for a client that has missed its keep-alive, in which the shell reads
+    /// its socket.
     doubted_until: Option<Instant>,
     /// Since when the socket is not read because PUBLISHes wait.
     held_since: Option<Instant>,
@@ -69,10 +72,10 @@ enum Reading {
     Choked,
 }
 
-/// Whether the PUBLISHes that wait go on.
+/// Whether the waiting PUBLISHes are making progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// One has gone on at this time, or the first has begun to wait.
+    /// A PUBLISH was last passed on at this time, or the first one began to wait.
     At(Instant),
     Stuck,
 }
@@ -121,7 +124,7 @@ impl Connection {
         self.writer.on_drained();
     }
 
-    /// Gives the client time to return, before the end of this connection publishes its will.
+    /// Gives the client time to reconnect before its will is published, in case this connection closes.
     pub(super) fn await_return(&mut self, now: Instant) {
         self.grace_until = self.grace_until.max(now + RETURN_TIME_MAX);
     }
@@ -207,7 +210,7 @@ impl Connection {
         if self.progress != Progress::Stuck || !self.has_waiting() {
             return 0;
         }
-        // The client has left, so its records need no socket to wait.
+        // The client has sent DISCONNECT, so close the socket. Its records can wait without it.
         if !self.is_ended && self.reader.peek() == Some(kind::DISCONNECT) {
             self.close_socket(context);
         }
@@ -221,7 +224,7 @@ impl Connection {
         while self.waiting.bytes() > bounds.usual && self.waiting.take_first(|it| it.is_relayed).is_some() {
             dropped += 1;
         }
-        // These have reached no subscriber yet, and may be the last value of their topic.
+        // Drop unrelayed records last: no subscriber has them yet, and they may be their topic's last value.
         while self.waiting.bytes() > self.waiting_bytes_max(bounds)
             && self.waiting.take_first(|it| it.qos == Qos::AtMostOnce).is_some()
         {
@@ -241,7 +244,7 @@ impl Connection {
         (waiting + self.writer.unanswered()) as u64
     }
 
-    /// Closes the socket. What it has brought is still handled.
+    /// Closes the socket. The bytes received from it are still handled.
     pub(super) fn close_socket(&mut self, context: &mut ListenerContext<'_>) {
         context.state.wire.push(Output::Close { connection: self.writer.connection });
         self.on_closed();
@@ -313,7 +316,8 @@ impl Connection {
         self.is_ended
     }
 
-    /// Whether the socket is closed, all that it has brought is handled, and no time to return is left.
+    /// Whether the socket is closed, all received bytes are handled, and the client's time to reconnect is
+    /// over.
     pub(crate) fn is_over(&self, now: Instant, bounds: WaitingBounds) -> bool {
         self.is_ended
             && self.waiting.is_empty()
@@ -321,7 +325,8 @@ impl Connection {
             && !self.may_return(now)
     }
 
-    /// Whether the boards may be the reason if this connection ends now, so that its client may be alive.
+    /// Whether the client may still be alive if this connection closes now, because the boards may be the
+    /// cause.
     pub(super) fn may_return(&self, now: Instant) -> bool {
         now < self.grace_end(now)
     }
@@ -389,10 +394,12 @@ pub(crate) const SMALL_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const STUCK_BYTES_MAX: usize = 256 * 1024;
 /// Answers may take this many times the memory of the PUBLISHes that wait: some 6,000 of them.
 const ANSWERS_PER_WAITING: usize = 16;
-/// Chosen: a link that works delivers some bytes of a packet in less.
+/// After this pause within a packet, a client counts as stalled (chosen: a working link delivers some bytes
+/// sooner).
 const PACKET_PAUSE_MIN: Duration = Duration::from_secs(10);
 /// How long a will waits for a client that has lost its connection through the boards (chosen: a standby
 /// restarts in less, and devices try again within ten seconds).
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);
-/// The last chance of a silent client (chosen: the shell reads a thousand sockets in less).
+/// The extra wait for a client that has missed its keep-alive (chosen: the shell reads a thousand sockets in
+/// less).
 const DOUBT: Duration = Duration::from_millis(200);

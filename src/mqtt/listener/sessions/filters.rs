@@ -40,7 +40,7 @@ pub(crate) struct Filters {
 #[derive(Debug)]
 struct Reading {
     filter: SmolStr,
-    /// The key behind which the unread values begin.
+    /// The key after which the unread values begin.
     after: Vec<u8>,
     /// The hashes of the topics behind that key whose values were sent ahead of their turn.
     sent_ahead: Vec<u64>,

@@ -3,7 +3,7 @@
 //! A packet id protects a record only while one client has the session. So before another run of a site
 //! gets it, the hub notes the [`Fingerprint`] of each unreleased record. No packet removes one.
 //!
-//! | schedule | rule |
+//! | situation | rule |
 //! |---|---|
 //! | a clone starts clean, or frees or uses the packet ids | the fingerprints stay |
 //! | a copy of the card resends the records, and releases them | they are repeats from both boards |

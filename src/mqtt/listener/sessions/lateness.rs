@@ -41,5 +41,6 @@ impl Lateness {
     }
 }
 
-/// A packet within this time may have left the client before the record came (chosen).
+/// The longest transit time of a packet (chosen). A packet that arrives within this time after a record was
+/// queued may have been sent before that record, so it does not prove that the client is still alive.
 const UNDER_WAY_MAX: Duration = Duration::from_secs(10);

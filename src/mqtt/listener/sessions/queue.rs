@@ -12,7 +12,7 @@
 //!
 //! Invariants:
 //! - A record leaves once the epoch that it awaits is committed, and after the earlier ones of its topic.
-//! - PUBREL leaves once the stored record is emptied. So no crash sends a PUBLISH behind its PUBREL.
+//! - PUBREL leaves once the stored record is emptied. So no PUBLISH is resent after its PUBREL.
 //! - A packet id is used again only when its earlier record is gone from storage.
 //! - A full queue drops its oldest records, but none that is known to be in flight.
 
@@ -53,7 +53,8 @@ pub(crate) struct Queue {
     droppable: u64,
     /// The highest number that the client has acknowledged.
     acknowledged: u64,
-    /// The stored records from this number on are committed with `stored_in`, and the others already.
+    /// The stored records from this number on are committed with the epoch `stored_in`. Earlier ones are
+    /// committed already.
     uncommitted: u64,
     stored_in: Epoch,
     /// Records below this number are finished, as of the commit of `settled_in`.
@@ -222,7 +223,8 @@ impl Queue {
                 self.acknowledged = self.acknowledged.max(flight.number);
                 self.delete(flight.number, flight.stored_bytes, context);
             }
-            // A PUBREL would free the id of a record that is still to be sent again.
+            // Answer an unknown id only after all resends: a PUBREL would free the id of a record that is yet
+            // to be resent.
             None if is_received && self.unsent >= self.dup_below => {
                 writer.answer(Epoch::default(), Answer::new(kind::PUBREL, id, code::ID_NOT_FOUND), context);
             }
@@ -281,7 +283,8 @@ impl Queue {
             ControlFlow::Continue(())
         });
         for &(number, stored_bytes, has_release) in &oldest {
-            // The client may hold the packet id since before the start, and would take a later record for it.
+            // Keep the PUBREL: the client may still hold the packet id, and would mistake a later record for
+            // a repeat.
             if has_release && number < self.dup_below {
                 self.empty(number, stored_bytes, context);
             } else {
@@ -573,11 +576,11 @@ fn stored_bytes_of(value: &[u8]) -> u32 {
     u32::try_from(19 + value.len()).unwrap_or(u32::MAX)
 }
 
-/// A record that is dropped need not be committed.
+/// Selects records whatever epoch they wait for, because a record that is dropped need not be committed.
 const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 /// The bytes of a stored entry without its record.
 const RELEASE_BYTES: u32 = 24;
-/// Some clients cannot take the packet id 65,535.
+/// The number of packet ids in use. Some clients cannot handle the packet id 65,535.
 const PACKET_IDS: u64 = 65_534;
 /// The packet id that no record has.
 pub(crate) const UNUSED_ID: u16 = u16::MAX;

@@ -82,7 +82,7 @@ pub(crate) struct Session {
 /// What a client may do at the moment.
 #[derive(Clone, Copy)]
 pub(crate) struct Allowance {
-    /// Whether the dispatcher takes records, if the worker does.
+    /// Whether the dispatcher accepts records. The worker's intake must be open too.
     pub(crate) may_publish: bool,
     pub(crate) waiting: WaitingBounds,
     /// The memory that is left for new filters.
@@ -222,7 +222,8 @@ impl Session {
         will
     }
 
-    /// Lets a site's session end `sessionExpiry` after its user was first missed.
+    /// Notes that the site's user was removed. The session expires `sessionExpiry` after the removal was
+    /// first noticed.
     pub(crate) fn on_user_removed(&mut self, context: &mut ListenerContext<'_>) {
         self.expiry_s = granted_expiry_s(NEVER_EXPIRES, context);
         if self.removed_at.is_none() {
@@ -231,7 +232,8 @@ impl Session {
         }
     }
 
-    /// The commit keeps a later removal from counting from the time of this one.
+    /// Notes that the site's user exists again. This is committed at once, so that a later removal does not
+    /// count its expiry from the time of the earlier one.
     pub(crate) fn on_user_returned(&mut self, context: &mut ListenerContext<'_>) {
         self.removed_at = None;
         self.store(context);
@@ -376,8 +378,8 @@ impl Session {
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(context);
         }
-        // An older version writes the session of a connected client anew at its start. So it deletes the
-        // will, which it would otherwise leave to become outdated.
+        // Store a session with a will as connected. An older version rewrites such a session at its start,
+        // and so deletes the will, which would otherwise become outdated.
         let is_absent = self.connection.is_none() && will.is_none();
         let absent_since_ms = is_absent.then(|| self.absent_since.as_millis());
         let declaration = self.declared.as_ref().map(|declared| StoredDeclaration {
@@ -411,7 +413,7 @@ impl Session {
         }
     }
 
-    /// Counts records with QoS 0 that have waited in the connection in vain.
+    /// Logs and counts QoS 0 records that were dropped while they waited in the connection.
     pub(super) fn note_unpassed(&self, count: u64, why: &str, context: &mut ListenerContext<'_>) {
         if count > 0 {
             let text =
@@ -465,7 +467,8 @@ pub(crate) const SESSION_BYTES: usize = size_of::<Session>() + 256;
 /// The memory for its filters, and as much for its will, that a session gets even if memory is full (chosen:
 /// six filters, where Tasmota has three). `connectionsMax` bounds the number of such sessions.
 pub(crate) const SMALL_SESSION_BYTES: usize = 2 * 1024;
-/// The records for one write of their session. A start skips at most so many packet ids (chosen).
+/// How many record numbers one write of the session reserves. A start skips at most this many packet ids
+/// (chosen).
 const NUMBERS_RESERVED: u64 = 64;
 /// A client that resumes repeats its unfinished records at once. After this time it has forgotten the rest.
 const UNMENTIONED_MAX: Duration = Duration::from_secs(60);

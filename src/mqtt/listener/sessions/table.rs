@@ -1,4 +1,4 @@
-//! All client sessions, the lists of those that need a turn, and the sums of what they take.
+//! All client sessions, the lists of those that need a turn, and their total use of memory and storage.
 //!
 //! Invariant: a session that has changed is *touched*, and gets a turn before the listener's call ends. So no
 //! packet and no commit visits a session that it does not concern.
@@ -37,7 +37,7 @@ pub(crate) struct Slot {
     is_blocked: bool,
 }
 
-/// What sessions take, in bytes.
+/// The memory and storage that sessions use, in bytes.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Usage {
     /// The memory of sessions, filters and connections.
@@ -168,7 +168,7 @@ impl Sessions {
         self.usage.replace(std::mem::replace(&mut slot.usage, usage), usage);
     }
 
-    /// Takes from the clients that hold the most, until all fit into memory and storage.
+    /// Enforces the limits on memory and storage, by dropping records of the clients that hold the most.
     pub(crate) fn shed(&mut self, context: &mut ListenerContext<'_>) {
         self.shed_from_memory(context);
         if self.usage.stored > context.state.config.stored_bytes_max
@@ -222,8 +222,8 @@ impl Sessions {
         self.all.values().map(|slot| &slot.session)
     }
 
-    /// Frees memory of one session, and returns it. A client that has stopped reading a large record goes
-    /// first, so that it costs no other client a record.
+    /// Frees memory of one session, and returns that session's number. A client that has stopped reading a
+    /// large record is disconnected first, so that other clients lose no records because of it.
     fn shed_one(&mut self, context: &mut ListenerContext<'_>) -> Option<u64> {
         let in_sockets = self.iter().filter_map(|session| {
             let writer = &session.connection.as_ref().filter(|it| it.writer.holds_large_packet())?.writer;
@@ -250,7 +250,8 @@ impl Sessions {
 }
 
 impl Slot {
-    /// Whether the sums lack what the queue takes now. Most records fit into memory that is counted already.
+    /// Whether the queue's size differs from what the totals have counted. Most records fit into memory that
+    /// is counted already.
     pub(crate) fn has_queue_grown(&self) -> bool {
         let queue = &self.session.queue;
         self.usage.queues != queue.own_bytes() || self.usage.stored != queue.stored_bytes()

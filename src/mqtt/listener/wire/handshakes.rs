@@ -34,7 +34,8 @@ enum Stage {
         bytes: Vec<u8>,
         since: Instant,
     },
-    /// The shell checks the login and the leadership. With `held_until` it has done so.
+    /// The CONNECT is complete, and the shell checks the login and the leadership. If `held_until` is set,
+    /// that check is done and the connection is being delayed.
     Complete {
         arrival: Box<Arrival>,
         held_until: Option<Instant>,
@@ -162,8 +163,8 @@ impl Handshakes {
         self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: None });
     }
 
-    /// A client may send its records behind CONNECT and close at once [3.1.4-6]. They count, unless that
-    /// would cost a check of its password.
+    /// Handles a closed connection. A client may send records right after CONNECT and close at once
+    /// [3.1.4-6]. Those records are accepted, unless that would need a password check.
     pub(crate) fn on_closed(&mut self, connection: ConnectionNumber, context: &mut ListenerContext<'_>) {
         if let Some(Stage::Complete { arrival, held_until }) = self.0.get_mut(&connection)
             && !arrival.bytes.is_empty()
@@ -235,7 +236,8 @@ impl Handshakes {
         Some(*arrival)
     }
 
-    /// Closes the oldest incomplete connections if they take too much memory, or the last free places.
+    /// Closes the oldest incomplete connections if they use too much memory, or the last free connection
+    /// slots.
     pub(crate) fn enforce_bound(&mut self, other_connections: usize, context: &mut ListenerContext<'_>) {
         while self.0.len() > INCOMPLETE_MAX {
             let is_full = other_connections + self.0.len() >= context.state.config.connections_max;
@@ -266,7 +268,7 @@ impl Handshakes {
         }
     }
 
-    /// Gives each client its time again, because the node was suspended.
+    /// Restarts each client's timeout, because the node was suspended.
     pub(crate) fn excuse(&mut self, now: Instant) {
         for stage in self.0.values_mut() {
             if let Stage::Incomplete { since, .. } = stage {
@@ -331,5 +333,5 @@ impl Stage {
 /// The connections without a complete CONNECT. Each may take 16 KiB.
 const INCOMPLETE_MAX: usize = 64;
 pub(crate) const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-/// Tasmota waits 4 s for its CONNACK.
+/// The delay of a connection whose client id is taken over repeatedly. Tasmota waits 4 s for its CONNACK.
 pub(crate) const BRAKE: Duration = Duration::from_secs(2);

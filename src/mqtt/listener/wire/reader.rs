@@ -1,4 +1,4 @@
-//! Turns the bytes of a connection into the packets behind its CONNECT.
+//! Turns the bytes of a connection into the packets that follow its CONNECT.
 //!
 //! Invariants:
 //! - No announced length is allocated: only bytes that have arrived take memory.

@@ -30,7 +30,7 @@ pub(crate) struct Writer {
     pub(crate) version: Version,
     /// Whether [`close`](Self::close) leaves the socket open, because a late answer to a probe is awaited.
     pub(crate) leaves_socket: bool,
-    /// The records that the client takes at a time.
+    /// The most records that may be in flight to the client.
     pub(crate) window: usize,
     packet_bytes_max: usize,
     /// In the order of their epochs.
@@ -153,7 +153,7 @@ impl Writer {
         self.draining.map(|draining| draining.since)
     }
 
-    /// Whether the socket holds more than any client's socket may.
+    /// Whether a large record is still waiting to be written to the socket.
     pub(crate) fn holds_large_packet(&self) -> bool {
         self.in_socket.is_some()
     }
@@ -225,9 +225,9 @@ impl Writer {
         true
     }
 
-    /// Closes the connection. An MQTT 5 client first hears the reason, if there is one.
+    /// Closes the connection. An MQTT 5 client first gets a DISCONNECT with the reason, if there is one.
     pub(crate) fn close(&self, reason: Option<u8>, wire: &mut Wire) {
-        // Mosquitto gives no reason for a stop either, and `mosquitto_sub` 2.0.11 exits if it hears one.
+        // Mosquitto gives no reason for a stop either, and `mosquitto_sub` 2.0.11 exits if it gets one.
         let reason = reason.filter(|reason| *reason != code::SHUTTING_DOWN);
         if let Some(reason) = reason
             && self.version == Version::V5

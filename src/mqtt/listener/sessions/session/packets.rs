@@ -1,10 +1,10 @@
-//! Handles the packets of a session's client. An answer waits for the commit of what it claims:
+//! Handles the packets of a session's client. An answer waits for the commit of what it confirms:
 //!
 //! | answer | waits |
 //! |---|---|
 //! | PUBACK, PUBREC | for the record's effects, its copies for persistent sessions, and its retained value |
 //! | PUBCOMP, PUBREL, SUBACK, UNSUBACK | if the session is persistent |
-//! | CONNACK | if a stored session with its client id has ended, or a declared one begins anew |
+//! | CONNACK | if a stored session with its client id has ended, or a declared one is reset |
 //! | PINGRESP | never |
 
 use fogfun_core::admin::AlarmKind;
@@ -194,7 +194,8 @@ impl Session {
             self.acknowledge(&publish, code::SUCCESS, context);
             return Ok(Step::Again);
         }
-        // A resumed session may bring more than it is allowed, and would return with the same for ever.
+        // Do not enforce the Receive Maximum on a resumed session. It may resend more records than that, and
+        // would do so again after every reconnect.
         let knows_maximum =
             self.connection.as_ref().is_some_and(|it| it.writer.version == Version::V5 && !it.is_resumed);
         if knows_maximum && self.unreleased.count() > usize::from(context.state.config.receive_maximum) {

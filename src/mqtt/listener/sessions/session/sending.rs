@@ -40,7 +40,7 @@ impl Session {
         // An absent client gets QoS 0 only while the listener expects it back.
         let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
         self.queue.push(delivery, is_in_memory.then_some(awaited), context);
-        // Dropping some more makes the next drop, and its event, rare.
+        // Drop more than necessary, so that drops and their events are rare.
         let bytes_max =
             self.declared.as_ref().map_or(context.state.config.queue_bytes_max, |it| it.queue_bytes_max);
         if self.queue.stored_bytes() > bytes_max {
@@ -87,7 +87,7 @@ impl Session {
         }
     }
 
-    /// Whether the client can go on without an input or a commit: once the dispatcher or storage can.
+    /// Whether the session waits only for the dispatcher or for storage, and not for an input or a commit.
     pub(in crate::listener) fn is_blocked(&self) -> bool {
         let can_send = |connection: &Connection| {
             connection.writer.has_room() && (self.wants_retained() || self.queue.is_unread())
