@@ -11,11 +11,11 @@ use minicbor::{Decode, Encode};
 use crate::state::value::{Envelope, StateValue, cbor};
 use crate::value::{Address, TypedValue};
 
-/// The length of a segment. An address's first call in each segment follows its [`Baseline`]. A longer one
-/// saves bytes, and makes a replay read further back.
+/// The length of a segment. An address's first call in each segment follows its [`Baseline`]. A longer
+/// segment saves bytes, and makes a replay read further back.
 pub const SEGMENT_MS: u64 = 15 * 60 * 1000;
 
-/// How many of a call's changes have their earlier value, which may cost a read of the base.
+/// For how many of a call's changes the journal records the previous value. Each may cost a read of the base.
 pub const EARLIER_VALUES_MAX: usize = 32;
 
 /// The end of the year 9999. No entry has a later time, by either clock.
@@ -47,7 +47,7 @@ pub enum Event {
 pub struct Call {
     #[cbor(n(0), with = "cbor::address")]
     pub address: Address,
-    /// One message, or a batch whose SDK does not tell the effects apart.
+    /// One message, or a whole batch if the SDK does not report the effects per message.
     #[n(1)]
     pub messages: Vec<Envelope>,
     /// Whether the worker knows that the only message was delayed.
@@ -62,10 +62,10 @@ pub struct Call {
     pub attempt: u32,
     #[n(6)]
     pub outcome: Outcome,
-    /// Why a Python class has called no method for the only message.
+    /// Why a Python class called no method for the message. Set only if the call has one message.
     #[n(7)]
     pub skipped: Option<String>,
-    /// Set if the ingress has kept the record from the address. The outcome is then a failure with the
+    /// Set if the ingress did not pass the record to the address. The outcome is then a failure with the
     /// reason, the message is undecoded unless it is a repeat, and no baseline precedes the entry.
     #[n(8)]
     pub refusal: Option<Refusal>,
@@ -83,7 +83,7 @@ pub enum Refusal {
     /// The record is a dead letter for another reason, such as the failure of a router.
     #[n(1)]
     Unrouted,
-    /// The settings leave the record out.
+    /// The ingress's settings say to ignore the record.
     #[n(2)]
     Ignored,
 }
@@ -93,7 +93,7 @@ pub enum Refusal {
 pub enum Outcome {
     #[n(0)]
     Applied(#[n(0)] Vec<Effect>),
-    /// The attempt has failed, and the message is still in its mailbox.
+    /// The attempt failed, and the message is still in its mailbox.
     #[n(1)]
     Failed(#[n(0)] String),
     /// The message has become a dead letter.
@@ -189,7 +189,8 @@ pub struct Gap {
 pub struct Busy {
     #[cbor(n(0), with = "cbor::address")]
     pub address: Address,
-    /// Set if a call of the address was too large. Otherwise the address has given way to the others.
+    /// Set if a call of the address was too large to record. Otherwise its calls were omitted to leave room
+    /// for other addresses.
     #[n(1)]
     pub is_too_large: Option<bool>,
 }
@@ -239,7 +240,7 @@ impl Entry {
         Self::decode_each(bytes).collect()
     }
 
-    /// Decodes one entry at a time. The last item is `None` if the rest of `bytes` is no entry.
+    /// Decodes one entry at a time. The last item is `None` if the rest of `bytes` is not a valid entry.
     pub fn decode_each(bytes: &[u8]) -> impl Iterator<Item = Option<Self>> {
         let mut decoder = minicbor::Decoder::new(bytes);
         std::iter::from_fn(move || {
@@ -254,7 +255,8 @@ impl Entry {
         })
     }
 
-    /// Readers may count with the times, and rely on a call's first message.
+    /// Checks what readers rely on: the times are small enough for arithmetic, and a call has at least one
+    /// message.
     fn is_plausible(&self) -> bool {
         self.runtime_ms().max(self.unix_ms) <= TIME_MS_MAX
             && !matches!(&self.event, Event::Call(call) if call.messages.is_empty())
@@ -273,7 +275,7 @@ impl Entry {
 }
 
 impl Call {
-    /// A record that no function has got.
+    /// The entry for a record that the ingress did not pass to any function.
     pub fn refused(address: Address, record: Envelope, unix_us: u64, refusal: Refusal, reason: &str) -> Self {
         Self {
             address,

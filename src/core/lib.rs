@@ -1,7 +1,7 @@
 //! What all parts of FogFun share. Applications depend on the crate `fogfun` instead, which exports
 //! [`function`] and [`value`].
 
-// Every other crate waits for this one, so this is the only error of such a build.
+// Every other crate depends on this crate, so this is the only error that a build on another system shows.
 #[cfg(not(target_os = "linux"))]
 compile_error!("FogFun builds only on Linux: use WSL, or the container of .devcontainer/Dockerfile.");
 

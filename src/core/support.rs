@@ -1,4 +1,4 @@
-//! What all members of a cluster support. A leader stores nothing that a member could not take over.
+//! What all members of a cluster support. A leader stores only data that every member can read.
 
 use crate::limits::SizeLimits;
 
@@ -43,7 +43,7 @@ pub enum Feature {
     End,
 }
 
-/// This many of the first variants of [`Feature`].
+/// A set of features: the first n variants of [`Feature`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Features(pub u8);
 

@@ -56,7 +56,7 @@ pub trait Wiring: Provider + Send + Sync {
     /// If the module has no listener, returns its name and the prefix of the keys of its clients' queues.
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)>;
 
-    /// The first reason why an application with the document for Flink cannot run there.
+    /// The first reason why the application cannot run on Flink, if its module has the document for Flink.
     fn why_not_on_flink(&self) -> Option<&String>;
 
     /// The zone that the module names, for functions in other processes.

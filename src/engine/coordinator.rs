@@ -10,9 +10,10 @@
 //! epoch, a single event costs one sync, and batches grow with load. A premature cut costs an extra epoch but
 //! never correctness.
 //!
-//! Three kinds of epochs wait longer. One without a result waits for the replies of quick calls, so that it
-//! need not store their messages. One in which a remote function works off a backlog collects its replies.
-//! One that is deferrable on all workers waits for the budget of late cuts.
+//! Three kinds of epochs are cut later. An epoch without a result waits for the replies of quick calls, so
+//! that it need not store their messages. An epoch in which a remote function works through a backlog waits
+//! to collect more replies. An epoch that is deferrable on all workers waits for a token from the budget of
+//! late cuts.
 //!
 //! Invariants:
 //!
@@ -54,10 +55,12 @@ pub struct CoordinatorConfig {
     pub entry: u64,
     pub epoch: Epoch,
     pub view: u64,
-    /// The last frame's stamp. It has a proven pair only while the downtime [is unknown](super::time).
+    /// The last frame's time stamp. It keeps its pair of runtime time and synchronised Unix time only while
+    /// the downtime [is unknown](super::time).
     pub time: TimeStamp,
     pub log: LogFill,
-    /// The store cannot fold. After a pretended fold, the workers would drop what only the log has.
+    /// The store cannot fold. No fold may be reported, because the workers would then drop data that is only
+    /// in the log.
     pub is_read_only: bool,
 }
 
@@ -87,7 +90,8 @@ pub struct EpochCoordinator {
     fold_retry: Option<(Instant, Duration)>,
     /// The latest pair of runtime time and synchronised Unix time since the start.
     proven: Option<(u64, u64)>,
-    /// Whether the last frame lacks the proven pair, which the start after a power cut needs.
+    /// Whether a frame must be written to store `proven`. A start after a power cut needs it to compute the
+    /// downtime.
     is_stamp_wanted: bool,
     /// After [`CoordinatorInput::Stop`]: which workers have finished.
     stopped: Option<Vec<bool>>,
@@ -288,12 +292,13 @@ impl EpochCoordinator {
         Some(rested.max(due))
     }
 
-    /// Until when the cut waits for the work that follows from an effect.
+    /// The time until which the cut is delayed, so that the work caused by an effect joins the same epoch.
     fn ripe_at(&self, first_effect: Instant) -> Instant {
         let ripe = if self.is_at_rest() { first_effect } else { first_effect + self.config.epoch_age };
         let waits_for_reply = self.activities.iter().any(|activity| activity.expects_reply)
             && !self.activities.iter().any(|activity| activity.has_result);
-        // The workers are at rest between the replies of a backlog, so each few replies would cost a commit.
+        // The workers are idle between the replies to a backlog. Without this wait, every few replies would
+        // cost a commit.
         let has_backlog = self.activities.iter().any(|activity| activity.has_backlog);
         if waits_for_reply || has_backlog { ripe.max(first_effect + QUICK_CALL) } else { ripe }
     }
@@ -357,10 +362,10 @@ impl EpochCoordinator {
         }
     }
 
-    /// When pending session entries must be written, unless a frame takes them along earlier.
+    /// When pending session entries must be written, unless they are written earlier with a frame.
     fn record_due(&self) -> Option<Instant> {
         let deadline = self.records.values().map(|record| record.deadline).min()?;
-        // A stopping node does not live to see a later deadline.
+        // A stopping node writes them at once, because it may exit before the deadline.
         if self.stopped.is_some() {
             return Some(Instant::MIN);
         }
@@ -513,7 +518,8 @@ impl EpochCoordinator {
         self.outputs.push_back(CoordinatorOutput::Broadcast(Broadcast::Committed(epoch)));
     }
 
-    /// Notes the wall time for the frames. The first proof after a reboot also tells the downtime.
+    /// Records the synchronised wall clock for the frames. After a reboot, the first such reading also yields
+    /// the downtime.
     fn prove_clock(&mut self, now: Instant, wall_ms: u64) {
         let proven = (now.as_millis(), wall_ms);
         self.is_stamp_wanted |= self.proven.replace(proven).is_none() && self.status.frames > 0;

@@ -30,7 +30,7 @@ struct HeldAction<T> {
 }
 
 impl<T> LeadershipCheck<T> {
-    /// Whether this input must be held. Input behind held input is held too, to keep the order.
+    /// Whether this input must be held. Input that arrives after held input is held too, to keep the order.
     pub fn holds(&mut self, connector: ConnectorIndex, input: &ConnectorInput) -> bool {
         let is_first = match input {
             ConnectorInput::Received { connection, .. } => {

@@ -1,4 +1,4 @@
-//! Where runtime time continues at a start.
+//! Decides from which value runtime time continues when a node starts.
 //!
 //! Runtime time is set once, before the node runs, and then follows the kernel's boot clock. So a duration
 //! that begins while the node runs is independent of the wall clock. The best source that a start has
@@ -13,8 +13,8 @@
 //! In the last case the wall clock may be synchronised later. The node then tells the workers the
 //! [downtime](downtime_ms), and they subtract it from the durations that began before the start.
 //!
-//! **Invariant.** A frame has a proven pair only if its own start has read it. An older pair would let a
-//! later start count a downtime against durations that began after that downtime.
+//! **Invariant.** A frame has a proven pair only if the process that wrote the frame read that pair. With an
+//! older pair, a later start would subtract a downtime from durations that began after that downtime.
 
 use embassy_time::Instant;
 use fogfun_core::state::epoch::TimeStamp;
@@ -22,7 +22,7 @@ use fogfun_core::state::epoch::TimeStamp;
 /// What a start knows about the time, apart from the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Readings {
-    /// The runtime time now, by a clock that has run since the node last did.
+    /// The current runtime time, according to a clock that kept running while the node was down.
     pub continued: Option<Instant>,
     /// A runtime time that the node had reached before a reboot, in milliseconds; 0 if none is known.
     pub reached_ms: u64,
@@ -31,7 +31,7 @@ pub struct Readings {
 }
 
 impl Readings {
-    /// Returns the runtime time of the start, and moves the last frame's `stamp` there. The stamp keeps its
+    /// Returns the runtime time of the start, and sets the last frame's `stamp` to it. The stamp keeps its
     /// proven pair only if the downtime is still unknown.
     pub fn resume(self, stamp: &mut TimeStamp) -> Instant {
         let stopped_ms = stamp.runtime_ms.max(self.reached_ms);
@@ -48,15 +48,16 @@ impl Readings {
     }
 }
 
-/// The milliseconds that the wall clock has counted between two pairs of runtime time and Unix time, and
-/// runtime time has not.
+/// Returns by how many milliseconds the wall clock advanced more than runtime time. Each argument is a pair
+/// of runtime time and Unix time.
 pub fn downtime_ms(earlier: (u64, u64), later: (u64, u64)) -> u64 {
     let counted_ms = later.0.saturating_sub(earlier.0);
     let passed_ms = later.1.saturating_sub(earlier.1);
     passed_ms.saturating_sub(counted_ms + ROUNDING_MS)
 }
 
-/// Rounding the four readings to milliseconds may add this much, by which a timer would fire early.
+/// The most that rounding the four readings to milliseconds adds. It is subtracted so that no timer fires
+/// early.
 const ROUNDING_MS: u64 = 2;
 
 #[cfg(test)]

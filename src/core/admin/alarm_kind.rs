@@ -246,7 +246,8 @@ impl AlarmKind {
     }
 }
 
-/// The keyword of an alarm in a status. A node of another version may report one that this version lacks.
+/// The keyword of an alarm in a status. A node of another version may report one that this version does not
+/// know.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(transparent)]
 pub struct AlarmKeyword(String);

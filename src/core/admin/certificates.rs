@@ -1,10 +1,10 @@
-//! When the certificates that a node presents or trusts end, and when that needs the operator.
+//! The expiry of the certificates that a node presents or trusts, and the warning about it.
 
 use serde::{Deserialize, Serialize};
 
 use super::wording::duration;
 
-/// The certificate of a file that ends first.
+/// The certificate that expires first among those in one file.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct CertificateStatus {
@@ -19,7 +19,8 @@ impl CertificateStatus {
         with an expired certificate. If the file contains several certificates, remove an old one that is no \
         longer used.";
 
-    /// Returns a warning from 14 days before the end, or in the last fifth of a shorter life.
+    /// Returns a warning from 14 days before the expiry, or in the last fifth of the validity if that is
+    /// shorter.
     pub fn warning(&self, wall_ms: u64) -> Option<String> {
         let Self { file, begins_ms, ends_ms } = self;
         let notice_ms = NOTICE_MS.min(ends_ms.saturating_sub(*begins_ms) / 5);

@@ -1,4 +1,4 @@
-//! The kinds of dead letters. A stored letter has its keyword as text, so those of any version open.
+//! The kinds of dead letters. They are stored as text, so that dead letters of any version can be read.
 
 use super::catalogue::catalogue;
 

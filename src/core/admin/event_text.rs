@@ -1,4 +1,4 @@
-//! The text of an event, together with what tells its repeats from other problems of its kind.
+//! The text of an event, and a fingerprint that distinguishes its repeats from other events of its kind.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::value::Address;
 
-/// What an event says in the log. The producer names subject and reason, so the text is only shown.
+/// An event's text in the log. The caller passes subject and reason separately, so the text is never parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventText {
     text: String,
@@ -47,7 +47,7 @@ impl EventText {
     }
 }
 
-/// An event without a subject. Only an event with the same text repeats it.
+/// An event without a subject. Only an event with the same text counts as a repeat.
 impl From<String> for EventText {
     fn from(text: String) -> Self {
         let fingerprint = Fingerprint::new(&text, "");

@@ -1,4 +1,4 @@
-//! How far a move to Flink has come, and whether Flink answers.
+//! The progress of a move to Flink, and whether Flink answers.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use super::{FlinkStep, Status};
 pub struct FlinkStatus {
     /// The name of the job and its topics.
     pub name: String,
-    /// Whether the module has another name by now, which the node does not use.
+    /// Whether the module now sets a different name, which the node ignores.
     pub is_renamed: bool,
     pub step: FlinkStep,
     /// The messages and operations for which the step `rest` waits.
@@ -17,13 +17,13 @@ pub struct FlinkStatus {
     /// The state entries and timers that the move has sent.
     pub states: u64,
     pub timers: u64,
-    /// The parcels that Flink has yet to confirm.
+    /// The number of parcels that Flink has not confirmed yet.
     pub awaited: u64,
-    /// Why the last move has ended on the node; otherwise the states that stay behind.
+    /// Why the last move was refused or cancelled. After a successful move, the states that were left behind.
     pub findings: Vec<String>,
     /// How long the last hello took from the node through Flink and back.
     pub round_trip_ms: Option<u64>,
-    /// Since when a hello has no answer, in milliseconds of runtime time.
+    /// Since when a hello has been unanswered, in milliseconds of runtime time.
     pub silent_since_ms: Option<u64>,
     /// When a parcel of any kind last came from Flink, in milliseconds of runtime time.
     pub heard_ms: Option<u64>,
@@ -31,17 +31,18 @@ pub struct FlinkStatus {
     pub trouble: Option<String>,
     /// Whether Flink has started from an older checkpoint or none, so that the node holds its results back.
     pub has_restarted: bool,
-    /// Whether the data of a moved node has gone back in time, so that it waits for the operator.
+    /// Whether the node's data was reset to an older state after the move. The node then waits for the
+    /// operator.
     pub is_outdated: bool,
-    /// Whether Flink has results of a move that the node's data lacks.
+    /// Whether the application has already moved to Flink, although the node's data is from before that move.
     pub has_missed_move: bool,
-    /// Before a move: the boards that could not go on with it, each with its reason.
+    /// Before a move: the boards that could not continue it after a takeover, each with its reason.
     pub lagging_boards: Vec<String>,
-    /// The messages that have left for Flink behind the first hello that has no answer.
+    /// The number of messages sent to Flink after the first unanswered hello.
     pub unanswered: u64,
-    /// Whether the job whose results are held back is known to lack the application's state.
+    /// Whether the job whose results are held back is known to have lost the application's state.
     pub has_lost_state: bool,
-    /// Whether the job whose results are held back has gone on without computing the discarded ones again.
+    /// Whether the job whose results are held back continued without recomputing the discarded results.
     pub lacks_discarded: bool,
     /// Whether results were discarded, and no job has answered since.
     pub awaits_start: bool,

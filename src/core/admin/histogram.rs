@@ -11,7 +11,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Counts the observations from the bucket of `micros` on.
+    /// Counts the observations in the bucket that contains `micros` and in all higher buckets.
     pub fn count_from(&self, micros: u64) -> u64 {
         self.counts[BUCKET_BOUNDS_US.partition_point(|&bound| micros > bound)..].iter().sum()
     }

@@ -60,7 +60,7 @@ pub struct CallQuery {
     /// Text to find in a topic, a value or an error, ignoring case.
     pub text: Option<String>,
     pub calls_max: Option<u32>,
-    /// Whether long values stay whole.
+    /// Whether long values are returned in full instead of truncated.
     pub is_whole: bool,
     /// Whether the reply has the [`Series`] of the id's numeric states.
     pub has_series: bool,
@@ -69,13 +69,13 @@ pub struct CallQuery {
 impl CallQuery {
     pub const CALLS_BY_DEFAULT: u32 = 100;
 
-    /// Whether it asks for more than the latest calls. A standby then answers from its own journal.
+    /// Whether the query filters by time or text. A standby answers such a query from its own journal.
     pub fn is_search(&self) -> bool {
         self.since_unix_ms.is_some() || self.until_unix_ms.is_some() || self.text.is_some()
     }
 }
 
-/// The reply to `why`. The id's worker says what waits, and the shell adds what the journal has.
+/// The reply to `why`. The id's worker reports the waiting messages, and the shell adds the journal's calls.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct IdCalls {
     /// The current time.
@@ -91,10 +91,10 @@ pub struct IdCalls {
     pub has_more: bool,
     /// The gaps among the calls, the newest first.
     pub gaps: Vec<GapEntry>,
-    /// The states of the id that have expired among the calls or after them, the newest first.
+    /// The id's states that expired between the listed calls or after them, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<ExpiryEntry>,
-    /// If no call matches, the latest times in which this board was active, the newest first.
+    /// If no call matches: the latest periods in which this board was active, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub active: Vec<Period>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -103,20 +103,20 @@ pub struct IdCalls {
     pub waiting: Vec<WaitingEntry>,
     /// The number of messages in the mailbox.
     pub waiting_count: u64,
-    /// Whether the first of them is in a call that has no answer yet.
+    /// Whether the first waiting message was sent in a call that has no answer yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_calling: bool,
 }
 
-/// A time for which the journal may lack calls, or over which the clock has jumped.
+/// A period whose calls may be missing from the journal, or over which the wall clock jumped.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct GapEntry {
     pub from_unix_ms: u64,
     pub until_unix_ms: u64,
     pub cause: String,
-    /// How many of the reply's calls are newer. `None` from a node of an earlier version.
+    /// How many of the reply's calls are newer than the gap. `None` from a node of an earlier version.
     pub newer_calls: Option<u64>,
-    /// Whether the clock was set from one time to the other, which may be earlier. No call is missing then.
+    /// Whether the gap is only a step of the wall clock, forwards or backwards. No call is missing then.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_clock_step: bool,
 }
@@ -167,10 +167,10 @@ pub struct CallEntry {
     pub caller: Option<String>,
     /// The topic on which the record arrived.
     pub topic: Option<String>,
-    /// The method that the ingress has named for the record.
+    /// The method to which the ingress routed the record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
-    /// The schedule whose tick the message is.
+    /// The name of the schedule, if the message is a tick.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
     /// Whether the message was delayed.
@@ -179,7 +179,7 @@ pub struct CallEntry {
     /// The number of messages, if the effects are those of a whole batch. `value` is then its last message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_size: Option<u32>,
-    /// The first messages of such a batch.
+    /// The first messages of the batch, if `batch_size` is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub batch: Vec<AdminValue>,
     pub changes: Vec<ChangeEntry>,
@@ -193,17 +193,17 @@ pub struct CallEntry {
     pub attempt: u32,
     /// Why the call failed, if it did. A failed call changes nothing and sends nothing.
     pub failed: Option<String>,
-    /// Why the ingress has kept the record from the function, if it did.
+    /// Why the ingress did not pass the record to the function. `None` if it passed it on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
-    /// Why a Python class has called no method for the record, if it did not.
+    /// Why a Python class called no method for the record. `None` if it called one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<String>,
-    /// Why the function could not read the answer that this call has brought.
+    /// Why the function could not read the answer that this call delivered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
-    /// The call that has sent the message, then the call that has caused that one, and so on. They have no
-    /// effects here.
+    /// The call that sent the message, then the call that caused that call, and so on. Their effects are
+    /// omitted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<CallEntry>,
 }
@@ -222,7 +222,7 @@ pub struct ChangeEntry {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct FieldChange {
-    /// The way from the state to the field, such as `.rooms[2].name`.
+    /// The path of the field within the state, such as `.rooms[2].name`.
     pub path: String,
     /// The beginning of the field's JSON.
     pub before: Option<String>,

@@ -2,7 +2,8 @@
 
 use super::IntakeLimit;
 
-/// How long the intake may stay closed unreported. Under full load it closes and opens all the time.
+/// How long the intake may stay closed before that is reported. Under full load it closes briefly all the
+/// time.
 pub const CLOSED_GRACE_MS: u64 = 5_000;
 
 /// Returns the text, without a full stop, and the advice for an [`IntakeClosed`](crate::admin::IntakeClosed).

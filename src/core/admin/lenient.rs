@@ -1,11 +1,11 @@
 //! The one deserializer for replies and the status, which may come from a node of another version.
 //!
 //! A value that is missing or of an unexpected type reads as zero or empty, so one changed field does not
-//! hide the others. A struct is visited as the sequence of its fields, so that a missing field gets its
-//! turn too. That rules out `#[serde(alias)]`, which adds a name to that sequence.
+//! hide the others. A struct is visited as the sequence of its fields, so that missing fields are visited
+//! too. That rules out `#[serde(alias)]`, which adds a name to that sequence.
 //!
-//! It supports what those types consist of: unsigned integers, flags, strings, options, lists, maps, and
-//! enums without data.
+//! It supports only what replies and the status consist of: unsigned integers, flags, strings, options,
+//! lists, maps, and enums without data.
 
 use serde::Deserialize;
 use serde::de::value::{MapDeserializer, SeqDeserializer, StrDeserializer};

@@ -9,31 +9,33 @@ use super::sites::{RivalStatus, SiteReport, SitesStatus};
 #[serde(default)]
 pub struct ListenerStatus {
     pub is_serving: bool,
-    /// The boards that the listener waits for before it stores its first key.
+    /// Boards that may be too old to read the listener's data. The listener waits for them before it stores
+    /// anything.
     pub older_boards: Vec<String>,
     pub connected: u64,
     /// Persistent sessions without a connection.
     pub absent: u64,
     /// Records that clients have published, without repeats.
     pub received: u64,
-    /// Records of clients that no ingress has taken. The ingresses count the others.
+    /// Records from clients that matched no ingress. The ingresses count the other records.
     pub without_ingress: u64,
-    /// Records of clients that have had a subscriber.
+    /// Records from clients that had at least one subscriber.
     pub relayed: u64,
-    /// Records of clients that the access list has forbidden.
+    /// Records from clients that the access list denied.
     pub forbidden: u64,
     /// Records of clients with QoS 1 or 2 that wait for their acknowledgement.
     pub unacknowledged: u64,
     pub sent: u64,
     /// Records for subscribers that are unsent or in flight.
     pub queued: u64,
-    /// The storage that queues take.
+    /// The bytes of storage that the queues use.
     pub queued_bytes: u64,
-    /// Records that full queues, persistent sessions that have ended, or a move from a broker have lost, and
-    /// those that were refused for their topic or size, or with QoS 0 have not reached a closed intake.
+    /// Records lost to a full queue, to the end of a persistent session, or to a move from a broker. It
+    /// includes records refused for their topic or size, and QoS 0 records dropped because the intake was
+    /// closed.
     pub dropped: u64,
-    /// Records that had expired, were larger than their subscriber allows, were only in memory when its
-    /// connection ended, or told a bridge's state.
+    /// Records that had expired, were larger than their subscriber allows, were only in memory when the
+    /// subscriber's connection closed, or were a bridge's notification of its state.
     pub discarded: u64,
     pub repeats: u64,
     pub repeats_without_dup: u64,
@@ -41,17 +43,18 @@ pub struct ListenerStatus {
     pub retained_bytes: u64,
     /// Records of clients that reached no ingress and no subscriber, and were not retained.
     pub unrouted: u64,
-    /// The topic of the last such record, and the topic of an ingress that is most like it.
+    /// The topic of the last unrouted record, and the most similar topic of an ingress.
     pub unrouted_topic: String,
     pub nearest_topic: Option<String>,
     /// Results that were not retained, and reached no ingress and no subscriber. A subscriber with QoS 0
     /// counts only for a result with QoS 0.
     pub unheard: u64,
-    /// The topic of the last such result.
+    /// The topic of the last result that `unheard` counts.
     pub unheard_topic: String,
-    /// Clients that a downtime or a standby has cut off, and that have not returned. They have a minute.
+    /// Clients that were disconnected by a downtime or by a standby, and have not reconnected. The listener
+    /// expects them for one minute.
     pub expected: u64,
-    /// The results of that minute that are kept in memory for the clients that return.
+    /// The results that are kept in memory for the `expected` clients.
     pub kept_results: u64,
     /// How often a session was visited for its packets, records or timeouts.
     pub turns: u64,
@@ -65,7 +68,7 @@ pub struct ListenerStatus {
     /// The sessions that module.yaml lists, in its order, and then those of the sites.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub declared: Vec<DeclaredStatus>,
-    /// The sessions in use that have the client id of a site, and can expire although others are declared.
+    /// The sessions in use that have the client id of a site but are not declared, so that they can expire.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undeclared: Vec<ClientStatus>,
     /// Set if the listener has a pattern of sites, and has read their sessions.
@@ -93,14 +96,15 @@ pub struct ClientStatus {
 pub struct DeclaredStatus {
     pub id: String,
     pub user: Option<String>,
-    /// Whether the session is one of the site `user`.
+    /// Whether the session belongs to the site that `user` identifies.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_site: bool,
     /// Whether the client has connected since the session began.
     pub has_connected: bool,
     /// When the client left or the session began, in milliseconds of runtime time. `None` while connected.
     pub away_since_ms: Option<u64>,
-    /// When the session ends, in milliseconds of runtime time. Set while `usersFile` lacks the site's user.
+    /// When the session expires, in milliseconds of runtime time. Set while the site's user is not in
+    /// `usersFile`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
     pub queued: u64,
@@ -108,23 +112,25 @@ pub struct DeclaredStatus {
     /// The session's `queueBytesMax`, or less if all queues together would fill their storage earlier.
     pub queued_bytes_max: u64,
     pub dropped: u64,
-    /// The records that a restored snapshot had queued, until the operator accepts their loss.
+    /// The records that were queued in a restored snapshot, and are lost. Reported until the operator accepts
+    /// that.
     pub lost_in_restore: u64,
     /// The declared topics that the access list does not let the client read.
     pub unreadable: Vec<String>,
-    /// The last topic that the client has tried to write since it connected, and still may not.
+    /// The last topic to which the client was not allowed to publish on this connection, if that is still so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unwritable: Option<String>,
-    /// The last topic that the client has written since it connected, and that still has no receiver.
+    /// The last topic on which the client published without a receiver on this connection, if that is still
+    /// so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unrouted: Option<String>,
-    /// Why a login with this client id was last refused, during the present absence.
+    /// Why a login with this client id was last refused since the client disconnected.
     pub refusal: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rival: Option<RivalStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<SiteReport>,
-    /// When the report came, in milliseconds of runtime time.
+    /// When the site's report arrived, in milliseconds of runtime time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reported_ms: Option<u64>,
     /// Whether the newest report could not be read.

@@ -1,4 +1,4 @@
-//! A migration: the rename or the deletion of states for all ids, and how far it has come.
+//! A migration: the rename or the deletion of states for all ids, and its progress.
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub enum Action {
     /// Counts what [`Delete`](Self::Delete) would delete, and changes nothing.
     Count,
     Delete,
-    /// `to` is a state's name if the migration has one, and otherwise a function type.
+    /// `to` is the new state name if the migration has a `name`, and otherwise the new function type.
     Rename {
         to: String,
         replace: bool,
@@ -39,7 +39,7 @@ impl Migration {
         Some(Rename { function_type: self.function_type.clone(), name: self.name.clone(), to: to.clone() })
     }
 
-    /// The command that begins this migration, or follows it if it has begun.
+    /// The command that starts this migration, or shows its progress if it is already running.
     pub fn command(&self) -> String {
         let mut source = shell_quoted(&self.function_type);
         if let Some(name) = &self.name {
@@ -92,7 +92,7 @@ impl Rename {
         format!("module.yaml renames {self}, but the program has no {kind} `{}`", self.to)
     }
 
-    /// Whether the rename leaves nothing under this name.
+    /// Whether the rename moves all data away from this name.
     pub fn retires(&self, (function_type, name): (&str, Option<&str>)) -> bool {
         self.function_type == function_type && (self.name.is_none() || self.name.as_deref() == name)
     }
@@ -112,26 +112,26 @@ impl fmt::Display for Rename {
 #[serde(default)]
 pub struct RenameStatus {
     pub rename: Rename,
-    /// Whether the module has the rename. If not, the rename is done.
+    /// Whether the module still declares the rename. If it does not, the rename is done.
     pub is_declared: bool,
-    /// Why a declared rename was refused. Without a problem, it waits for the other boards.
+    /// Why a declared rename was refused. If this is `None`, the rename is waiting for the other boards.
     pub problem: Option<String>,
-    /// Unless this check has passed, it is the reason why the function waits.
+    /// If this check has not passed, it is the reason why the function waits.
     pub name_check: NameCheck,
 }
 
-/// Whether a function's program has the new name of a rename.
+/// Whether a function's program declares the new name of a rename.
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[serde(rename_all = "kebab-case", from = "String")]
 pub enum NameCheck {
-    /// The code has the name, or cannot tell.
+    /// The program declares the new name, or cannot report its names.
     #[default]
     Passed,
     Unanswered,
     Failed,
 }
 
-/// The reader of a status knows no enums, and takes a missing field for an empty string.
+/// Reads the check from a string, because the status reader passes an empty string for a missing field.
 impl From<String> for NameCheck {
     fn from(keyword: String) -> Self {
         match keyword.as_str() {
@@ -152,7 +152,7 @@ pub struct MigrationStatus {
     pub found: MigrationCounts,
     /// What the migration has moved or deleted since the node started.
     pub changed: MigrationCounts,
-    /// Why a migration that is running cannot go on, or why one that has ended was refused.
+    /// Why a running migration cannot continue, or why a finished one was refused.
     pub problem: Option<String>,
     /// Whether the migration has made a former name usable again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -160,7 +160,7 @@ pub struct MigrationStatus {
 }
 
 impl MigrationStatus {
-    /// How far the migration has come, in a few words.
+    /// The migration's progress, in a few words.
     pub fn progress(&self) -> String {
         let done = self.changed.entries;
         match self.found.entries {

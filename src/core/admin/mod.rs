@@ -83,7 +83,7 @@ pub enum AdminRequest {
     StateList { states: StateFilter, after: Option<String>, entries_max: u32 },
     /// Lists, in key order, the ids that have state or were called recently.
     IdList { ids: StateFilter, after: Option<String>, entries_max: u32 },
-    /// Returns calls from the journal, and the waiting messages if it names an id.
+    /// Returns calls from the journal. If the request has an id, it also returns that id's waiting messages.
     Why {
         function_type: Option<String>,
         id: Option<String>,
@@ -109,7 +109,8 @@ pub enum AdminRequest {
     },
     /// Deletes all entries of one state.
     StateDelete { function_type: String, id: String, name: String },
-    /// Begins to rename, delete or count states for all ids, or goes on with that if it has begun.
+    /// Starts to rename, delete or count states for all ids, or continues if that migration has already
+    /// started.
     Migrate { migration: Migration },
     /// Returns the migration that is running, or else the last one since the start.
     MigrationProgress,
@@ -117,13 +118,13 @@ pub enum AdminRequest {
     StoredStates { after: Option<String> },
     /// Sends built-in messages to objects of a class, and waits some seconds for their answers.
     Objects { function_type: String, asks: Vec<objects::ObjectAsk> },
-    /// Deletes all states and own timers of an id, without asking its function.
+    /// Deletes all states of an id and the timers that it has set, without calling its function.
     ObjectDelete { function_type: String, id: String },
     /// Cancels the timer with this key, which this function type and id have set.
     TimerCancel { function_type: String, id: String, key: String },
-    /// Counts the bindings of a function type, so 0 or 1.
+    /// Returns the count 1 if the function type is bound, and 0 otherwise.
     Binds { function_type: String },
-    /// Gives a record to each ingress that takes its topic, and counts these.
+    /// Passes a record to each ingress that subscribes to its topic, and counts those ingresses.
     RecordSend { topic: String, payload: String },
     /// Lists dead letters in key order.
     DeadLetterList { letters: DeadLetterFilter, after: Option<String>, entries_max: u32 },
@@ -135,17 +136,17 @@ pub enum AdminRequest {
     DeadLetterRetry { letters: DeadLetterFilter },
     /// Deletes dead letters.
     DeadLetterDrop { letters: DeadLetterFilter },
-    /// Makes a dead letter of the result that has been failing longest at an egress.
+    /// Turns the result that has been failing longest at an egress into a dead letter.
     DeadLetterAdd { egress: String },
     /// Counts the messages that wait for a function type, or for one of its ids.
     MessageCount { function_type: String, id: Option<String> },
-    /// Deletes as many of these waiting messages as one epoch holds, per address the oldest first.
+    /// Deletes waiting messages, as many as fit into one epoch. For each address, the oldest go first.
     MessageDrop { function_type: String, id: Option<String> },
-    /// Counts the records that the listener has queued for the site or the client id of this name.
+    /// Counts the records that the listener has queued for the site or client id `name`.
     ClientQueueCount { name: String },
-    /// Ends the listener's sessions of the site or the client id of this name, and counts their records.
+    /// Deletes the listener's sessions for the site or client id `name`, and counts their queued records.
     ClientQueueDrop { name: String },
-    /// Makes a dead letter of each id's first message, if a remote function has answered it with an error.
+    /// Turns each id's first message into a dead letter, if a remote function answered it with an error.
     MessageSetAside { function_type: String },
     /// Puts a message without a caller into an id's mailbox, to try its function.
     MessageSend { function_type: String, id: String, value: AdminValue },
@@ -158,7 +159,7 @@ pub enum AdminRequest {
     /// `cluster recover`: a majority of the boards is lost, and the cluster continues from this board.
     #[serde(rename = "begin-anew")]
     Recover,
-    /// Admits waiting boards beyond the number with which the cluster was started.
+    /// Admits waiting boards, even if the cluster then has more boards than it was started with.
     AddBoards,
     /// Removes the named boards from the cluster.
     RemoveBoards { names: Vec<String> },
@@ -170,12 +171,13 @@ impl AdminRequest {
         matches!(self, Self::Recover | Self::AddBoards | Self::RemoveBoards { .. })
     }
 
-    /// Whether the journal completes the workers' answer.
+    /// Whether the shell adds data from the journal to the workers' answer.
     pub fn is_of_journal(&self) -> bool {
         matches!(self, Self::Why { .. } | Self::JournalFlush | Self::JournalErase)
     }
 
-    /// Whether the answer need not wait while commits fail. The end of a migration must be committed.
+    /// Whether the node may answer with uncommitted data while commits fail. It may not for a migration,
+    /// whose end is reported only when it is committed.
     pub fn may_show_uncommitted(&self) -> bool {
         let is_of_migration =
             matches!(self, Self::Migrate { .. } | Self::MigrationProgress | Self::StoredStates { .. });
@@ -230,7 +232,7 @@ impl DeadLetterFilter {
 pub enum AdminAnswer {
     Status(Box<Status>),
     Reply(AdminReply),
-    /// A reply that has not waited for its commit, because commits fail for this reason.
+    /// A reply that was sent before its commit, because commits fail. The string is the reason.
     Uncommitted(AdminReply, String),
 }
 
@@ -275,7 +277,7 @@ pub enum AdminReply {
         #[serde(deserialize_with = "lenient::list")]
         answers: Vec<objects::ObjectAnswer>,
     },
-    /// The end of a migration is reported only when it is committed.
+    /// The status of a migration. Its end is reported only when it is committed.
     Migration {
         #[serde(default, deserialize_with = "lenient::field")]
         status: Option<Box<MigrationStatus>>,
@@ -290,7 +292,8 @@ pub enum AdminReply {
     Done {
         count: u64,
     },
-    /// These key groups are damaged. `rest` is the reply without them, unless the request concerns only them.
+    /// The key groups in `groups` are damaged. `rest` is the reply for the other groups, if the request has
+    /// any.
     Damaged {
         #[serde(deserialize_with = "lenient::list")]
         groups: Vec<u16>,
@@ -351,10 +354,10 @@ pub struct NodeStatus {
     pub write_blocked: Option<String>,
     /// Why the log is not folded into the base, if it is not.
     pub not_folded: Option<String>,
-    /// The log has reached twice its bound, so the node accepts no input until a fold has made room.
+    /// The log has reached twice its size limit, so the node accepts no input until a fold has made room.
     pub log_full: bool,
     pub clock: ClockState,
-    /// The downtime that the node has learnt only after its start. Runtime time does not include it.
+    /// Downtime that the node discovered only after it had started. Runtime time does not include it.
     pub late_downtime_ms: u64,
     /// Time from cut to commit, for epochs that were written.
     pub commit_latency: Histogram,
@@ -362,13 +365,13 @@ pub struct NodeStatus {
     pub committing_since_ms: Option<u64>,
 }
 
-/// The ids of one function type that wait, because a state, a message or a reply is above the limits.
+/// The ids of one function type that are blocked, because a state, a message or a reply exceeds a size limit.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct IdsTooLarge {
     pub function_type: String,
     pub ids: u64,
-    /// One of the ids, to which `reason` belongs.
+    /// One of the blocked ids. `reason` describes this id.
     pub id: String,
     pub reason: String,
 }
@@ -392,7 +395,7 @@ pub struct WorkerStatus {
     /// What timers and ticks wait for on this worker, while the node catches up after a downtime.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timers_wait_for: Option<String>,
-    /// Whether that catch-up holds a timer or tick that is due.
+    /// Whether the catch-up after a downtime is holding back a timer or tick that is due.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub timers_held: bool,
     /// Messages for function types that the module no longer binds, by type.
@@ -402,13 +405,14 @@ pub struct WorkerStatus {
     /// Records for a broker whose egress has no session: the node is stopped, or the module omits the egress.
     #[serde(skip_serializing_if = "is_zero")]
     pub records_without_session: u64,
-    /// The egresses of those records.
+    /// The egresses of the records that `records_without_session` counts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egresses_without_session: Vec<String>,
     /// Each id that stores offsets, with a hash of their topic. `doctor` compares a module with them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<(String, u64)>,
-    /// The unaccepted gaps of ingresses that do not run: the node is stopped, or the module omits them.
+    /// Unaccepted losses of records at ingresses that do not run, because the node is stopped or the module
+    /// omits them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -419,7 +423,7 @@ pub struct WorkerStatus {
     pub dead_letter_piles: Vec<DeadLetterSummary>,
     pub addresses_retrying: u64,
     pub calls_out: u64,
-    /// Addresses held until another address's call has revealed which states their function declares.
+    /// Addresses that wait until a call for another address shows which states their function declares.
     pub addresses_held: u64,
     pub endpoints: Vec<EndpointStatus>,
     pub operations_running: u64,
@@ -451,7 +455,7 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// What waits for the repair of a worker's damaged key groups.
+/// The work that is blocked until a worker's damaged key groups are repaired.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct Stopped {
@@ -460,7 +464,7 @@ pub struct Stopped {
     /// The ingresses and egresses that were not opened.
     #[serde(rename = "sessions")]
     pub connectors: Vec<String>,
-    /// A lower bound of the records that are stored for those egresses.
+    /// A lower bound of the number of records that are stored for the unopened egresses.
     pub results: u64,
 }
 
@@ -521,7 +525,7 @@ pub struct FunctionStatus {
     pub inflight_async_ops: u64,
     pub num_blocked_address: u64,
     pub num_backlog: u64,
-    /// How long the oldest of these messages has waited.
+    /// How long the oldest waiting message has waited.
     pub lag_seconds: u64,
     /// Ids in memory, which are those called recently.
     pub ids: u64,
@@ -554,7 +558,7 @@ pub struct EndpointStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
     pub in_flight: u64,
-    /// The limit of requests in flight. One function may use three quarters of it.
+    /// The limit of requests in flight. One function may use three quarters of this limit.
     pub places: u64,
     pub waiting: u64,
     /// Consecutive attempts that found the endpoint down; 0 if it is up.
@@ -567,12 +571,12 @@ pub struct EndpointStatus {
     pub failing: Vec<FailingFunction>,
     /// When the oldest unanswered call began, including earlier attempts that timed out.
     pub unanswered_since_ms: Option<u64>,
-    /// The address of that call.
+    /// The address of the oldest unanswered call.
     pub unanswered: Option<String>,
-    /// A call that waits because a proxy before the replicas refuses it.
+    /// A call that waits because a proxy in front of the replicas refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<FailedCall>,
-    /// When a program last answered a call with messages, in milliseconds of runtime time.
+    /// When a program last answered a call that contained messages, in milliseconds of runtime time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answered_ms: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -590,7 +594,7 @@ pub struct FailingFunction {
     /// In milliseconds of runtime time.
     pub since_ms: u64,
     pub error: String,
-    /// Whether the function answers a call without messages, so that the messages may be at fault.
+    /// Whether the function succeeds on a call without messages. If so, the messages may be at fault.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_bad_messages: bool,
 }
@@ -601,7 +605,7 @@ pub struct ConnectorStatus {
     pub name: String,
     /// The MQTT broker's `host:port`.
     pub broker: String,
-    /// The place of an ingress or egress that is not MQTT's.
+    /// The peer of an ingress or egress that does not use MQTT.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
     /// The ingress whose session this ingress or egress shares.
@@ -610,62 +614,63 @@ pub struct ConnectorStatus {
     pub connection: ConnectionStatus,
     /// Since when the session is not connected, in milliseconds of runtime time.
     pub away_since_ms: Option<u64>,
-    /// Since when a connected broker owes an answer, and no bytes move.
+    /// Since when a connected broker has left a packet unanswered, with no bytes transferred.
     pub silent_since_ms: Option<u64>,
     pub incarnation: u64,
     pub intake_open: bool,
     pub accepted_unfinished: u64,
     pub outbox_entries: u64,
     pub outbox_in_flight: u64,
-    /// Since when results wait at an egress and none has left, in milliseconds of runtime time.
+    /// Since when results have waited at an egress without any being sent, in milliseconds of runtime time.
     pub unmoved_since_ms: Option<u64>,
-    /// When a shared session's outbox has last made progress, or until when its `rate` holds it up.
+    /// When a shared session's outbox last made progress, or until when its `rate` limit pauses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_ms: Option<u64>,
-    /// How much of its storage an egress has filled, while its peer holds the results up.
+    /// How much of its storage an egress has filled with results that its peer does not accept yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_percent: Option<u64>,
-    /// The time until that storage is full, if it goes on filling as it has.
+    /// The time until the backlog's storage is full, if it keeps filling at the same rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_full_in_ms: Option<u64>,
     pub received: u64,
     pub published: u64,
     /// Records received with QoS 0, 1, 2.
     pub received_by_qos: [u64; 3],
-    /// The broker has yet to answer a subscription of this ingress on the current connection.
+    /// The broker has not yet answered a subscription of this ingress on the current connection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub subscribing: bool,
     /// Topic filters whose subscription the broker refused.
     pub subscriptions_refused: Vec<String>,
     pub last_error: Option<String>,
-    /// Whether `last_error` is the reason with which the broker has refused or ended the connection.
+    /// Whether `last_error` is the broker's reason for refusing or closing the connection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_refused: bool,
-    /// Whether that reason is about the client id, as when a hub keeps a site's session for another board.
+    /// Whether the broker refused the client id, as a hub does if another board holds the site's session.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_id_refused: bool,
     /// Whether `last_error` is a failed TLS handshake.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_tls_failed: bool,
-    /// Whether the egress connects only to send, and passes its peer's answers on in `problems`.
+    /// Whether the egress connects only when it has something to send. It reports its peer's errors in
+    /// `problems`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
-    /// Why the schedules trust the clock, or that they do not.
+    /// Why the schedules trust the wall clock, or a note that they do not trust it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleStatus>,
-    /// The offsets that a Kafka ingress has yet to read; absent until it has begun to read all partitions,
-    /// and while Kafka is away.
+    /// The number of offsets that a Kafka ingress has not read yet. `None` until it has begun to read all
+    /// partitions, and while Kafka is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
-    /// The records without a value that a Kafka ingress has passed over since the start, if any.
+    /// The records without a value that a Kafka ingress has skipped since the start, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tombstones_ignored: Option<u64>,
     /// Only the gateway to Flink has this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flink: Option<FlinkStatus>,
-    /// What is wrong with single topics, although the peer may be connected.
+    /// Problems that concern individual topics. They can occur while the peer is connected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ConnectorProblem>,
     /// Set in the entry of the listener.
@@ -686,7 +691,8 @@ pub struct ConnectorProblem {
 pub const LISTENER_NAME: &str = "fogfun/listener";
 
 impl ConnectorProblem {
-    /// The problem of an egress under whose id one of another kind has stored `count` results, if any.
+    /// Reports that an egress of another kind stored `count` results under this egress's id. `None` if
+    /// `count` is 0.
     pub fn of_other_kind(count: u64, since_ms: u64) -> Option<Self> {
         let text = format!("an egress of another kind stored {count} results under the same id");
         (count > 0).then(|| Self { kind: AlarmKind::OtherKind.into(), text, since_ms })

@@ -1,4 +1,4 @@
-//! What an operator can ask of an object, and what an application declares of its classes.
+//! The requests that an operator can send to an object, and what an application declares about its classes.
 //!
 //! docs/internals/protocols/objects.md is the protocol.
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The texts for some fields, by the names of their states. `None` empties a field.
 pub type FieldTexts = BTreeMap<String, Option<String>>;
 
-/// A built-in message. Its JSON is that of a call, with a name that no method of a class can have.
+/// A built-in message. It is encoded like a method call, with a name that no method of a class can have.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(tag = "method", content = "kwargs")]
 pub enum ObjectRequest {
@@ -25,7 +25,7 @@ pub enum ObjectRequest {
     /// Sets fields, and publishes those that change.
     #[serde(rename = "fogfun.import")]
     Import { values: FieldTexts },
-    /// Finds the first text that its field would not take. Any object of the class can answer this.
+    /// Finds the first text that is invalid for its field. Any object of the class can answer this request.
     #[serde(rename = "fogfun.check")]
     Check { rows: Vec<FieldTexts> },
     /// Publishes fields again, if the object exists.
@@ -47,18 +47,18 @@ pub struct ObjectAnswer {
     pub id: String,
     /// The number of the message in its mailbox.
     pub ticket: u64,
-    /// Why the object has not had the request. It never gets it later.
+    /// Why the request was not delivered to the object. It will not be delivered later either.
     pub unanswered: Option<String>,
-    /// Why the object has refused the request, which then has changed nothing.
+    /// Why the object refused the request. A refused request changes nothing.
     pub error: Option<String>,
-    /// The state that the error is about, and in a check its row.
+    /// The state that the error is about. For a `Check` request, `row` says in which row.
     pub state: Option<String>,
     pub row: usize,
     /// Whether the field does not hold what was `expected`.
     pub is_conflict: bool,
     /// Whether the object had no state before.
     pub is_new: bool,
-    /// The states to which an import has given another value.
+    /// The states whose value an import changed.
     pub changed: Vec<String>,
 }
 
@@ -66,19 +66,20 @@ pub struct ObjectAnswer {
 pub const OPERATOR_HEADER: &str = "operator";
 /// The type of an [`ObjectAnswer`], which an object sends to `fogfun/http` and its own id.
 pub const OBJECT_ANSWER_TYPENAME: &str = "fogfun.types/object-answer";
-/// A function that cancels this token is forgotten: its own timers end, and so do the states that the same
-/// call does not write.
+/// Cancelling this token removes the calling object. The node deletes the timers that the object has set, and
+/// all its states except those that the same call writes.
 pub const FORGET_TOKEN: &str = "fogfun.forget";
-/// A value of this type has an MQTT egress clear its sender's topic, and withdraw that topic's entities.
+/// A value of this type tells an MQTT egress to clear the sender's topic, and to withdraw that topic's
+/// entities.
 pub const FORGET_TYPENAME: &str = "fogfun.types/forget";
 
-/// The part of an application's kept declarations that the commands and the page use.
+/// The part of an application's stored declarations that the commands and the page use.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default)]
 pub struct Declarations {
     /// The namespace of the application.
     pub name: String,
-    /// Describes each class for an operator. Earlier versions have not written this.
+    /// Describes each class for an operator. Earlier versions did not write this field.
     pub objects: BTreeMap<String, Class>,
     /// The application's functions that are not classes.
     pub functions: Vec<String>,
@@ -107,7 +108,7 @@ pub struct Field {
     /// The stored bytes of the default in base64; `None` if the default is no value.
     pub default: Option<String>,
     pub topic: Option<String>,
-    /// Whether that topic is at a named broker.
+    /// Whether the field's topic is on a named broker.
     pub has_broker: bool,
 }
 
@@ -130,7 +131,8 @@ impl Class {
         }
     }
 
-    /// Says what a direct removal has left undone. `why` is the reason that the object was not asked.
+    /// The warning after an object was removed directly in storage, which leaves its retained topics in
+    /// place. `why` is the reason that the object was not called.
     pub fn uncleared(&self, why: &str) -> Option<String> {
         (!self.own_topics.is_empty())
             .then(|| format!("the retained topics and entities were not cleared, because {why}"))
@@ -142,7 +144,8 @@ impl Field {
         Some(self.topic.as_ref()?.replace("{id}", id))
     }
 
-    /// The check that a direct edit can make without the class. A `Decimal` is stored as any text.
+    /// Validates an edit that bypasses the class. Only a `Decimal` needs this, because it is stored as plain
+    /// text.
     pub fn check_text(&self, text: &str) -> Result<(), String> {
         if self.kind == "Decimal" && text.parse::<f64>().is_err() {
             return Err(format!("`{}` must be a `Decimal`, such as 12.50", self.name));
@@ -150,7 +153,8 @@ impl Field {
         Ok(())
     }
 
-    /// Says what a direct edit has left undone. `why` is the reason that the object was not asked.
+    /// The warning after a field was edited directly in storage, which neither validates nor publishes the
+    /// value. `why` is the reason that the object was not called.
     pub fn unchecked(&self, id: &str, why: &str) -> String {
         match self.topic_of(id) {
             Some(topic) => format!("the value was neither checked nor published to {topic}, because {why}"),

@@ -21,17 +21,19 @@ keywords! {
 }
 
 impl Platform {
-    /// Whether the tools and settings of the machine are out of the process's reach.
+    /// Whether the process runs in a container, and so cannot use the machine's tools and settings.
     pub fn is_contained(&self) -> bool {
         matches!(self, Self::Container | Self::Pod)
     }
 
-    /// Returns `words` that name a tool or a file of the machine, or nothing if those are out of reach.
+    /// Returns `words`, which mention a tool or a file of the machine. In a container it returns an empty
+    /// string.
     pub fn unless_contained(&self, words: &'static str) -> &'static str {
         if self.is_contained() { "" } else { words }
     }
 
-    /// Says where to follow `advice` that changes the machine.
+    /// Returns `advice` about the machine. In a container, it adds that the advice applies to the host
+    /// machine.
     pub fn on_machine(&self, advice: &str) -> String {
         match self {
             Self::Container | Self::Pod => format!("on the machine that runs this {self}, {advice}"),

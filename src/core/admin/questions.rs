@@ -1,4 +1,4 @@
-//! Questions, answers, and what a Python class waits for, in words and without their tickets.
+//! Describes questions, answers, and what a Python class waits for, as text without the tickets.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,49 +14,50 @@ pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The tokens of the questions' timers begin with this.
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
 
-/// The questions to one egress or function type that have lately ended in a failure.
+/// The questions to one egress or function type that recently failed.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FailedQuestions {
     pub asked: String,
     pub count: u64,
-    /// Why the last one has failed.
+    /// Why the last question failed.
     pub reason: String,
     /// In milliseconds of runtime time.
     pub last_ms: u64,
     pub cause: QuestionFailure,
-    /// Whether the last one has timed out at a server that has answered others.
+    /// Whether the last question timed out at a server that answered other questions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_crowded: bool,
 }
 
-/// What the end of a question means to the operator.
+/// How a question ended, classified for `status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuestionEnd {
-    /// The service has answered, or has declined for a reason of its business, as with 402.
+    /// The service answered, or declined for a business reason, as with status 402.
     Ordinary,
-    /// The service has found fault with the request, as with 400. That matters if most questions end so.
+    /// The service rejected the request as invalid, as with 400. This is reported if it happens to most
+    /// questions.
     Refused,
     Unanswered,
-    /// The question has timed out at a server that has answered others.
+    /// The question timed out at a server that answered other questions.
     Crowded,
-    /// The question has waited too long for its turn.
+    /// The question waited too long in the queue before it could be sent.
     Overload,
 }
 
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 #[serde(rename_all = "kebab-case")]
 pub enum QuestionFailure {
-    /// The service or the function has given no answer. Its next answer ends the notice.
+    /// The service or the function did not answer. The notice disappears with its next answer.
     #[default]
     Unanswered,
-    /// The questions have waited too long for their turn, while others were answered.
+    /// The questions waited too long in the queue, while other questions were answered.
     Overload,
-    /// The answers have come, and their askers could not read them.
+    /// The answers arrived, but the functions that asked could not read them.
     Unread,
 }
 
-/// Returns `None` for a value of another type. A long value may have been cut.
+/// Describes a value as text. Returns `None` for a value of another type. `bytes` may be truncated.
 pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {
     let json = || serde_json::from_slice::<Value>(bytes).ok();
     let (text, kind) = match typename {
@@ -91,7 +92,7 @@ fn answer(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// Reads an answer that was cut within its last field.
+/// Reads an answer that was truncated within its last field.
 fn beginning_of_answer(bytes: &[u8]) -> Option<RawAnswer> {
     let text = std::str::from_utf8(bytes).ok()?;
     let splits = [r#""body":""#, r#""base64":""#, r#""value":"#].map(|key| text.split_once(key));

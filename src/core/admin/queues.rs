@@ -1,4 +1,4 @@
-//! The ages of a node's queues, and the shares that its entrances and exits refuse.
+//! The ages of a node's queues, and the share of records that its ingresses, egresses and listener refuse.
 
 use serde::{Deserialize, Serialize};
 

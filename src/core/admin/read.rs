@@ -39,7 +39,7 @@ fn read_object(line: &[u8]) -> Result<Value, LineError> {
     Ok(value)
 }
 
-/// Why a line is no request, or no reply.
+/// Why a line is not a valid request or reply.
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! The reasons that code decides on, and the sentence that each of them is in JSON and in stored data.
+//! Typed reasons on which code branches, and the sentence that represents each in JSON and in stored data.
 //!
 //! The status, the marker files and the dead letters of released versions have no field for the kind of a
 //! reason, so its sentence is a format and must keep its wording. Producers build these types, and only
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub enum Exclusion {
     /// The other boards have all of this board's data.
     NothingToSave(String),
-    /// This board may have data that the other boards lack.
+    /// This board may have data that the other boards do not have.
     MayHaveOwnData(String),
 }
 
@@ -57,7 +57,7 @@ impl From<LinkFailure> for String {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(from = "String", into = "String")]
 pub struct FailedCall {
-    /// Names the address, the URL and the attempt. It is empty if a sentence that was read names no call.
+    /// Contains the address, the URL and the attempt. It is empty if the parsed sentence had no such part.
     pub call: String,
     pub cause: String,
 }
@@ -83,6 +83,6 @@ impl From<FailedCall> for String {
 pub(super) const NOTHING_TO_SAVE: &str = "which has no data that they lack";
 /// Ends the sentence of a [`LinkFailure::OtherKey`].
 pub const OTHER_KEY: &str = "it has another cluster key";
-/// Why Flink has no endpoint for a function. It ends with its remedy.
+/// Why Flink has no endpoint for a function, followed by the remedy.
 pub const NAMESPACE_NOT_IN_FLINK: &str =
     "Flink's module lacks this namespace: run `fogfun flink files`, and restart Flink from its checkpoint";

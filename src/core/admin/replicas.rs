@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct ReplicaStatus {
     pub url: String,
-    /// The calls that the replica has got since the node found it.
+    /// The calls that the replica has received since the node discovered it.
     pub calls: u64,
     pub in_flight: u64,
     /// How long the oldest call in flight has been at the replica.
     pub oldest_call_ms: Option<u64>,
     /// Whether the replica fails its probes.
     pub is_down: bool,
-    /// Why the replica gets no calls, or why its failures are not believed.
+    /// Why the replica gets no calls, or why the node does not blame messages for its failures.
     pub trouble: Option<String>,
     /// How long the trouble has lasted.
     pub trouble_ms: u64,

@@ -16,11 +16,11 @@ pub struct ScheduleStatus {
     /// The next tick in Unix milliseconds, if one is known.
     pub next_ms: Option<u64>,
     pub next: Option<String>,
-    /// The tick that is on its way to all ids.
+    /// The tick that is currently being sent to all ids.
     pub sending: Option<String>,
-    /// Whether the schedule fires nothing because the time is only a guess.
+    /// Whether the schedule is paused because the wall clock is not trusted.
     pub waits_for_clock: bool,
-    /// The time up to which the schedule has fired, if the clock was set back behind it.
+    /// The time up to which the schedule has already fired, if the clock was then set to an earlier time.
     pub ahead_of_clock: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Reads the sentences that released formats have in place of types.
+//! Parses the sentences that released formats contain instead of typed fields.
 //!
 //! The status, gossip, the receipts of Flink, marker files and dead letters hold some facts only as text.
 //! Boards of earlier versions write that text too, so its wording is fixed. The tests below pin it.
@@ -52,7 +52,8 @@ pub fn connection_cause<'a>(last_error: &'a str, peer: &str) -> &'a str {
     last_error.split_once(&format!(":{port}: ")).map_or(last_error, |(_, cause)| cause)
 }
 
-/// Splits why a program has ended into the cause and FogFun's `remedy`, if the sentence ends with that.
+/// Splits the text about a program's exit into the cause and FogFun's `remedy`, if the text ends with
+/// `remedy`.
 pub fn cause_and_remedy<'a>(ended: &'a str, remedy: &'a str) -> (&'a str, &'a str) {
     match ended.strip_suffix(remedy) {
         Some(cause) => (cause, remedy),
@@ -60,12 +61,13 @@ pub fn cause_and_remedy<'a>(ended: &'a str, remedy: &'a str) -> (&'a str, &'a st
     }
 }
 
-/// Reads what is damaged from the fault that a board gossips.
+/// Extracts the name of the damaged data from the fault text that a board gossips.
 pub fn damage(fault: &str) -> &str {
     fault.trim_start_matches("the base is damaged: ")
 }
 
-/// Splits Flink's refusal of a trial into what was tried and the rest, which begins with the colon.
+/// Splits Flink's refusal of a test state or timer into its subject and the rest, which begins with the
+/// colon.
 pub fn trial_and_rest(refusal: &str) -> (&str, &str) {
     refusal.split_at(refusal.find(": ").unwrap_or(0))
 }

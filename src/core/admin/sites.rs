@@ -1,6 +1,6 @@
 //! What a site reports to its hub, and what the hub's status says about its sites.
 //!
-//! A report travels as JSON. Site and hub may be of different versions, so it is read like a status.
+//! A report is sent as JSON. Site and hub may run different versions, so it is read leniently, like a status.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +12,9 @@ use super::lenient;
 pub struct SiteReport {
     /// The first line of the site's `status`.
     pub headline: String,
-    /// The problems that need the operator, the worst first.
+    /// The problems that need attention, the worst first.
     pub alarms: Vec<ReportedAlarm>,
-    /// Names a method of the site that has skipped all its recent records.
+    /// Identifies a method of the site that has skipped all its recent records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipping: Option<String>,
     pub fogfun_version: String,
@@ -34,18 +34,19 @@ pub struct ReportedAlarm {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct SitesStatus {
-    /// How long a site may be away before it needs the operator.
+    /// How long a site may be disconnected before `status` reports it as a problem.
     pub away_max_ms: u64,
     pub left_out: Vec<LeftOutSite>,
-    /// The latest topics of lost results that no declared session collects yet, the newest first.
+    /// The latest topics of lost results to which no declared session subscribes yet, the newest first.
     pub lost_results: Vec<LostResult>,
     /// The topic of a result that will be lost, unless a subscriber returns within the minute after a start.
     pub awaited_topic: Option<String>,
-    /// Whether the listener has no `accessFile`, so that a site can act as another.
+    /// Whether the listener has no `accessFile`, so that one site can impersonate another.
     pub lacks_access_list: bool,
 }
 
-/// A hub's last result of a topic that had QoS 1 or 2, and reached no site, subscriber or ingress.
+/// The last result on one topic that a hub published with QoS 1 or 2 and that reached no site, subscriber or
+/// ingress.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct LostResult {
@@ -62,31 +63,31 @@ pub struct LeftOutSite {
     pub why: String,
 }
 
-/// A second client that has come for a site's session while the first was alive. Times are in milliseconds
-/// of runtime time.
+/// A second client that tried to use a site's session while the first client was still connected. Times are
+/// in milliseconds of runtime time.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct RivalStatus {
     pub address: String,
-    /// The address of the client that had the session then.
+    /// The address of the first client, which held the session.
     pub holder_address: String,
     pub first_refused_ms: u64,
     pub last_refused_ms: u64,
-    /// When the session has last passed from one of the two clients to the other.
+    /// When the session last passed from one of the two clients to the other.
     pub taken_ms: Option<u64>,
 }
 
 impl SiteReport {
     /// The size of a packet that holds any [bounded](Self::bounded) report.
     pub const PACKET_BYTES_MAX: usize = 4_096;
-    /// Says what a payload that [`decode`](Self::decode) refuses is.
+    /// Describes a payload that [`decode`](Self::decode) refuses.
     pub const INVALID: &str = "a report that is not JSON of at most 4 KiB with a `headline`";
 
     pub fn encode(&self) -> String {
         serde_json::to_value(self).unwrap_or_default().to_string()
     }
 
-    /// Returns `None` for a payload that is too large, or is no JSON object with a headline.
+    /// Returns `None` for a payload that is too large, or is not a JSON object with a headline.
     pub fn decode(payload: &[u8]) -> Option<Self> {
         if payload.len() > Self::PACKET_BYTES_MAX {
             return None;
@@ -95,7 +96,8 @@ impl SiteReport {
         (!report.headline.is_empty()).then(|| report.bounded())
     }
 
-    /// Shortens the list and the texts. Kinds and versions become plain words, since they label metrics.
+    /// Truncates the list and the texts. Kinds and versions are reduced to plain words, because they label
+    /// metrics.
     #[must_use]
     pub fn bounded(&self) -> Self {
         let alarm = |alarm: &ReportedAlarm| ReportedAlarm {
@@ -114,17 +116,17 @@ impl SiteReport {
 }
 
 impl RivalStatus {
-    /// Whether the rival keeps trying.
+    /// Whether the second client keeps trying to connect.
     pub fn persists(&self, now_ms: u64) -> bool {
         self.last_refused_ms.saturating_sub(self.first_refused_ms) >= RIVAL_GRACE_MS && !self.has_left(now_ms)
     }
 
-    /// Whether both clients have recently had the session.
+    /// Whether the session recently passed from one of the two clients to the other.
     pub fn has_taken(&self, now_ms: u64) -> bool {
         self.taken_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < TAKEN_SHOWN_MS)
     }
 
-    /// Whether the rival has stopped trying.
+    /// Whether the second client has stopped trying to connect.
     pub fn has_left(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.last_refused_ms) >= RIVAL_SILENCE_MS
     }
@@ -145,15 +147,17 @@ fn word(text: &str) -> String {
     text.chars().filter(is_plain).take(WORD_BYTES_MAX).collect()
 }
 
-/// Chosen: the headline counts all alarms, and a report takes less than 2 KB of the hub's memory.
+/// The most alarms in a report. Chosen: the headline counts all alarms, and a report uses less than 2 KB of
+/// the hub's memory.
 const ALARMS_MAX: usize = 5;
 const LINE_BYTES_MAX: usize = 240;
 const WORD_BYTES_MAX: usize = 40;
-/// Chosen: a site of three boards has two clients for a few seconds, when one takes over.
+/// How long a second client is tolerated. Chosen: a site with three boards has two clients for a few seconds
+/// during a takeover.
 const RIVAL_GRACE_MS: u64 = 5_000;
-/// Chosen: a refused FogFun tries again within 30 s.
+/// After this long without an attempt, the second client counts as gone. Chosen: FogFun retries within 30 s.
 const RIVAL_SILENCE_MS: u64 = 45_000;
-/// How long `status` names a site whose session two boards have had (chosen).
+/// How long `status` reports that a site's session passed between two boards (chosen).
 const TAKEN_SHOWN_MS: u64 = 600_000;
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ keywords! {
     pub enum ProgramState {
         Starting = "starting",
         Serving = "serving",
-        /// The process has ended, and the node waits before it starts another.
+        /// The process exited, and the node waits before it starts another.
         Away = "away",
     }
 }
@@ -50,7 +50,7 @@ keywords! {
 }
 
 keywords! {
-    /// What a full group of dead letters does, by the module's `whenFull`.
+    /// What happens when a dead-letter group is full, as set by the module's `whenFull`.
     pub enum FullGroup {
         Drops = "drops",
         Waits = "waits",
@@ -58,7 +58,7 @@ keywords! {
 }
 
 keywords! {
-    /// How far the move to Flink has come.
+    /// The current step of the move to Flink.
     pub enum FlinkStep {
         /// No move has begun.
         Here = "here",

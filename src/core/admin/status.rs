@@ -1,4 +1,4 @@
-//! The status of a node: one value that the page, the metrics, the judgement and the commands share.
+//! The status of a node: one value that the page, the metrics, the health assessment and the commands share.
 //!
 //! It becomes JSON only at the admin socket, and `tests/operation/status_shape.rs` pins that shape. A command
 //! may talk to a node of another version, so decoding ignores unknown fields and gives missing ones their
@@ -59,8 +59,8 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.connectors)
     }
 
-    /// Gives each member of a shared session the state of that connection, which only its owner's worker
-    /// knows.
+    /// Copies the connection state of each shared session from its owner to its members. Only the owner's
+    /// worker knows that state.
     pub fn share_connections(&mut self) {
         let is_owner =
             |it: &&ConnectorStatus| self.connectors().any(|other| other.shares.as_ref() == Some(&it.name));
@@ -85,7 +85,7 @@ impl Status {
         self.node.cluster.is_some() && self.workers.is_empty()
     }
 
-    /// Describes records that an ingress has missed, until the operator accepts that loss.
+    /// Describes records that an ingress has missed. It is reported until the operator accepts the loss.
     pub fn gap(&self) -> Option<&String> {
         let running = self.first_problem(AlarmKind::KafkaGap);
         running.or_else(|| self.workers.iter().find_map(|worker| worker.gaps.first()))
@@ -118,7 +118,8 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.dead_letter_piles)
     }
 
-    /// Returns each queue once. It is as old, and as far behind, as at its worst worker.
+    /// Merges the workers' queues by kind and name. Lengths are added, and age and lag are those of the worst
+    /// worker.
     pub fn queues(&self) -> Vec<QueueStatus> {
         let mut merged = BTreeMap::<_, QueueStatus>::new();
         for queue in self.workers.iter().flat_map(|worker| &worker.queues) {
@@ -143,8 +144,7 @@ impl Status {
         self.received() + served.accepted + served.replied + without_ingress
     }
 
-    /// Records that have left through all egresses, as HTTP replies and from client to client since the
-    /// start.
+    /// Records sent since the start: through egresses, as HTTP replies, and between the listener's clients.
     pub fn records_out(&self) -> u64 {
         let served = &self.node.http.served;
         // Only a session at an MQTT broker counts a record as published before it is confirmed.
@@ -197,7 +197,7 @@ pub struct HostStatus {
     pub failpoints: bool,
     /// False on a standby, and while the node starts or stops.
     pub serving: bool,
-    /// What storage has lost, until the operator accepts it.
+    /// Describes the data that storage has lost. It is reported until the operator accepts the loss.
     pub degraded: Option<String>,
     pub store: Option<StoreSummary>,
     pub snapshots: Option<SnapshotsStatus>,
@@ -220,7 +220,7 @@ pub struct HostStatus {
     /// Whether the node is still comparing the stored states with the functions.
     pub is_surveying_states: bool,
     pub http: HttpStatus,
-    /// Set while clients of the listener do not get in.
+    /// Set while clients cannot connect to the listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shut_out: Option<ShutOut>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -258,7 +258,7 @@ impl HostStatus {
         (seconds >= 60).then(|| (store.bytes_written / seconds).saturating_mul(24 * 3_600))
     }
 
-    /// The damage that other boards repair, even if this one is stopped.
+    /// Describes damage that the other boards can repair. It is reported even if this board is stopped.
     pub fn needs_copy(&self) -> Option<&str> {
         self.store.as_ref()?.needs_copy.as_deref()
     }
@@ -288,15 +288,15 @@ pub struct StoreSummary {
     pub needs_copy: Option<String>,
 }
 
-/// What the listener's sockets show while clients do not get in.
+/// What the listener's sockets show while clients cannot connect.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct ShutOut {
-    /// The time from the first evidence to the last. No CONNECT was answered in it.
+    /// The time between the first and the last sign of the problem. No CONNECT was answered during that time.
     pub for_ms: u64,
-    /// The listener has not begun to take connections.
+    /// The listener has not started to accept connections.
     pub is_closed: bool,
-    /// Why the node turns connections away, if it does.
+    /// Why the node refuses connections, if it does.
     pub refusal: Option<String>,
 }
 
@@ -310,7 +310,8 @@ pub struct SnapshotsStatus {
     pub error: Option<String>,
 }
 
-/// A session that module.yaml no longer names, and that the node has not yet been able to end.
+/// A session that was removed from module.yaml, and that the node has not yet been able to delete at its
+/// broker.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FormerSessionStatus {
@@ -332,7 +333,7 @@ pub struct ProgramStatus {
     /// Time in this state.
     pub for_ms: Option<u64>,
     pub starts: u64,
-    /// Set until the program first serves in this process of the node.
+    /// Set until the program first serves after the node's start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_never_served: bool,
     /// Set until this version of the program has served once on this data directory.
@@ -340,31 +341,31 @@ pub struct ProgramStatus {
     pub is_unproven: bool,
     /// How often the node has replaced the program as hung since it last answered a call.
     pub hangs_in_a_row: u32,
-    /// Why the program last ended.
+    /// Why the program last exited.
     pub ended: Option<String>,
-    /// The delay before the restart that followed.
+    /// The delay between that exit and the restart.
     pub pause_ms: Option<u64>,
-    /// Why the program last ended, if it keeps ending soon after it has begun to serve.
+    /// Why the program last exited, if it keeps exiting soon after it has begun to serve.
     pub keeps_ending: Option<String>,
-    /// The ends of processes that were sent messages, since the program last answered one.
+    /// How often a process exited after it was sent messages, since the program last answered a message.
     pub ends_without_answer: u32,
-    /// Set during the first start after an end or a hang that a message may have caused.
+    /// Set during the first restart after an exit or a hang that a message may have caused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restarts_after_message: bool,
-    /// FogFun's own advice, with which `ended` and `keeps_ending` end. It may be empty.
+    /// FogFun's own advice, which is the suffix of `ended` and `keeps_ending`. It may be empty.
     pub remedy: String,
     pub output: Vec<String>,
 }
 
 impl ProgramStatus {
-    /// Whether replacing the program has not helped. Between the hangs that one bad message causes, the
-    /// program answers probes.
+    /// Whether the program still hangs after it was replaced. A single bad message does not cause this,
+    /// because the program answers probes between its hangs.
     pub fn keeps_hanging(&self) -> bool {
         self.hangs_in_a_row >= 3
     }
 
-    /// Whether the program ends at every message. One bad message ends it about six times before it is given
-    /// up, so this takes twice as many ends.
+    /// Whether the program crashes on every message. One bad message crashes it about six times before it
+    /// becomes a dead letter, so the threshold is twice that number.
     pub fn ends_at_every_message(&self) -> bool {
         self.ends_without_answer >= 12 && self.keeps_ending.is_some()
     }
@@ -410,7 +411,7 @@ pub struct HttpServerStatus {
     /// Where and why the last request or connection was refused; empty if none was.
     pub last_refusal: String,
     pub last_refusal_age_ms: u64,
-    /// Has each port that has had a request.
+    /// One entry for each port that has received a request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<RefusalStatus>,
     /// Records whose client had disconnected before the commit.
@@ -449,14 +450,15 @@ pub struct ClusterStatus {
     pub own_name: String,
     /// The active board.
     pub serves: Option<String>,
-    /// What this board waits for, if no board is active or it has not joined yet.
+    /// What this board waits for, if no board is active or this board has not joined yet.
     pub waits: Option<String>,
-    /// This board has only just started, and may not have heard the others yet.
+    /// This board has only just started, and may not have heard from the others yet.
     pub starting: bool,
     /// This board was asked to stop. It may still wait until the others can continue without it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
-    /// This board fetches a copy of the state, because the active board's log does not reach back to its own.
+    /// This board is fetching a full copy of the state, because the active board's log no longer contains the
+    /// entries that this board needs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub copying: bool,
     /// The voters, in the same order on every board.
@@ -477,7 +479,8 @@ pub struct ClusterStatus {
     pub refused: Vec<String>,
     /// Boards that run a different module.
     pub other_module: Vec<String>,
-    /// Members that keep the limits on sizes below this board's, with less memory or an older release.
+    /// Members whose size limits are lower than this board's, because they have less memory or an older
+    /// release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lower_limits: Vec<String>,
     /// Connected boards whose vote is restricted, because their log has lost entries.
@@ -493,12 +496,12 @@ pub struct ClusterStatus {
     pub joins: bool,
     /// This board waits because that cluster is complete.
     pub spare: bool,
-    /// Set while a member is unreachable, and a new board waits for its place.
+    /// Set while a member is unreachable, and a new board waits to replace it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
     /// Why this board is excluded from the cluster.
     pub outside: Option<Exclusion>,
-    /// This board is excluded because it brings its own state.
+    /// This board is excluded because it has state from outside the cluster.
     pub brings: bool,
     /// How the boards disagree about `--boards`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -506,7 +509,7 @@ pub struct ClusterStatus {
     /// Boards that are shut out, because they run with a copy of a member's data directory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub twins: Vec<TwinStatus>,
-    /// How many active boards have followed each other within seconds, if they are too many.
+    /// The number of takeovers that followed each other within seconds. Set only if there were too many.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub takeovers: Option<u64>,
     /// Directories with discarded state from a mistaken `cluster recover`.
@@ -527,12 +530,13 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// Whether the other members have removed or replaced this board, which still takes itself for a member.
+    /// Whether the other members have removed or replaced this board, although its own data still lists it as
+    /// a member.
     pub fn is_removed(&self) -> bool {
         self.outside.is_some() && self.majority > 0
     }
 
-    /// Whether a board could not serve.
+    /// Whether any board reports a problem that would keep it from serving.
     pub fn has_obstacles(&self) -> bool {
         self.boards.iter().any(|board| !board.obstacles.is_empty())
     }
@@ -559,42 +563,44 @@ impl ClusterStatus {
 #[serde(default)]
 pub struct BoardStatus {
     pub name: String,
-    /// How long this board has had no link to that one.
+    /// How long the reporting board has had no link to this member.
     pub away_ms: Option<u64>,
-    /// Boards that still reach it, if this one does not.
+    /// The boards that still reach this member, if the reporting board does not.
     pub heard_by: Option<Vec<String>>,
     pub synced: Option<u64>,
-    /// On a standby: the committed entries that this board lacks, as the active board sees it.
+    /// On a standby: the number of committed entries that this board is missing, as the active board sees it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lacks: Option<u64>,
-    /// Set if that board lacks committed entries, and has long stored none although it was connected.
+    /// Set if this member is missing committed entries, and has stored none for a long time although it is
+    /// connected.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stuck: bool,
     pub folded: Option<u64>,
     pub version: Option<String>,
     pub faults: Vec<FaultStatus>,
-    /// How many committed entries the board has given up because the others had lost them.
+    /// How many committed entries this member discarded because the other boards had lost them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub given_up: Option<u64>,
     /// What would keep this board from serving.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<FaultStatus>,
-    /// The binary and the programs in which this board differs from the one that was asked.
+    /// The binary and the programs in which this member differs from the reporting board.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_code: Vec<String>,
-    /// Set if this board's module has the listener, and that board is not known to read its keys.
+    /// Set if the reporting board's module has the listener, and this member is not known to support its
+    /// data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_listener: bool,
-    /// Set if that board's version could not finish a migration.
+    /// Set if this member's version could not finish a migration.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_migrations: bool,
-    /// Set if that board's version could not finish the rename of a state, which may be one of windows.
+    /// Set if this member's version could not finish the rename of a state that holds windows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_window_renames: bool,
-    /// Set if that board's file of users for the listener differs from that of the board that was asked.
+    /// Set if this member's users file for the listener differs from the reporting board's.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_other_users: bool,
-    /// Why that board does not reach the active board's listener, or one of its HTTP ports.
+    /// Why this member cannot reach the active board's listener, or one of its HTTP ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -605,7 +611,8 @@ pub struct BoardStatus {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct ComputeStatus {
-    /// A fingerprint of module and program. The active board uses only boards that have its own.
+    /// A fingerprint of module and program. The active board sends calls only to boards with the same
+    /// fingerprint.
     pub program: String,
     pub cores: u64,
     pub busy_percent: u64,
@@ -631,7 +638,7 @@ pub struct FaultStatus {
     pub text: String,
 }
 
-/// The active board's plan to give an unreachable member's place to a board with an empty data directory.
+/// The active board's plan to replace an unreachable member with a board that has an empty data directory.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct Replacement {
@@ -639,16 +646,16 @@ pub struct Replacement {
     pub new: String,
     /// Whether the new board runs under the lost one's name, as after the loss of a disk.
     pub has_returned: bool,
-    /// The rest of `--replace-after`. It is zero while the new board gets its copy.
+    /// The time left of `--replace-after`. It is zero while the new board receives its copy.
     pub in_seconds: u64,
 }
 
-/// A board that is shut out, because another one continues with its identity.
+/// A board that the cluster refuses, because another board runs with the same identity.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct TwinStatus {
     pub name: String,
-    /// The board that continues.
+    /// The board with the same identity that stays in the cluster.
     pub of: String,
 }
 
@@ -693,7 +700,7 @@ impl From<Value> for Status {
     }
 }
 
-/// A line is no status.
+/// A line is not a valid status.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read the node's status: {0}")]
 pub struct StatusError(#[from] serde_json::Error);

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The ids that have a state of this name, or without a name any state of this function type.
+/// Counts the ids that have a state of this name. Without a name, it counts those with any state of the
+/// function type.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct StoredStates {
@@ -19,7 +20,8 @@ pub struct UnusedStates {
     /// The state that the function does not declare. `None` if there is no such function.
     pub name: Option<String>,
     pub ids: u64,
-    /// The program that has said so. `None` if the module does not bind the function type.
+    /// The program that reported the state or function as unknown. `None` if the module does not bind the
+    /// type.
     pub program: Option<String>,
 }
 

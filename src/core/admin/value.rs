@@ -11,7 +11,7 @@ use crate::value::request::{REQUEST_TYPENAME, without_secrets};
 use crate::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::value::{Builtin, TypedValue, Value};
 
-/// Bytes kept of a value, topic or reason in lists. A device's typical JSON fits.
+/// The most bytes of a value, topic or reason that a list shows. A device's typical JSON fits.
 const SHOWN_BYTES_MAX: usize = 1_024;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -74,7 +74,7 @@ impl AdminValue {
     }
 }
 
-/// Returns at most the first [`SHOWN_BYTES_MAX`], without a character that the cut has split.
+/// Returns at most the first [`SHOWN_BYTES_MAX`], without a character that the truncation would split.
 fn first(bytes: &[u8]) -> &[u8] {
     let Some(first) = bytes.get(..SHOWN_BYTES_MAX) else { return bytes };
     match std::str::from_utf8(first) {
@@ -90,7 +90,7 @@ fn masked<'a>(typename: &str, bytes: &'a [u8]) -> Cow<'a, [u8]> {
     }
 }
 
-/// The operator's text is no value of the type.
+/// The operator's text is not a valid value of the type.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a valid {typename}")]
 pub struct InvalidValue {

@@ -1,4 +1,4 @@
-//! The state and the messages of windows in words, without the values that only the windows need.
+//! Describes the state and the messages of windows as text, without their internal fields.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ pub const TOKEN_PREFIX: &str = "windows-";
 
 /// Returns `None` for a value of another type. `time` formats Unix milliseconds.
 pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Option<String> {
-    // A long value may have been cut.
+    // A long value may have been truncated.
     let json = || serde_json::from_slice::<Value>(bytes).ok();
     match typename {
         STATE_TYPENAME => {

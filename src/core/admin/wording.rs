@@ -17,7 +17,7 @@ pub fn with_data_in(text: &impl ToString, data: &Path) -> String {
     text.to_string().replace(&format!("`{ACCEPT}`"), &format!("`{}`", with_data(ACCEPT, data)))
 }
 
-/// Returns `word` as a shell must read it.
+/// Returns `word`, quoted for a shell if necessary.
 pub fn shell_quoted(word: &str) -> String {
     let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "_./:@%+-".contains(letter));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
@@ -57,7 +57,7 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// Says that this program lacks a part, and how to get it.
+/// The message that this program was built without a feature, and how to add it.
 pub fn lacks_feature(feature: &str) -> String {
     format!(
         "this program was built without the feature `{feature}`; add it to the `features` of `fogfun` in Cargo.toml"

@@ -46,8 +46,9 @@ impl AdminRequest {
         }
     }
 
-    /// Merges replies, given in the order of workers: lists are joined and counts added. Any error spoils a
-    /// list, but not a count above zero. Statuses are not merged; the first one is returned.
+    /// Merges replies, given in the order of workers: lists are joined and counts added. One worker's error
+    /// replaces the merged reply, unless that reply is a count above zero. Statuses are not merged; the first
+    /// one is returned.
     pub fn merge(&self, answers: Vec<AdminReply>) -> AdminReply {
         let entries_max = match self {
             Self::StateList { entries_max, .. }
@@ -89,16 +90,16 @@ fn merge(answers: Vec<AdminReply>, entries_max: usize) -> AdminReply {
     AdminReply::Damaged { groups: lacks.groups.into_iter().collect(), rest: rest.map(Box::new) }
 }
 
-/// What one or more replies lack: damaged key groups, or their commit.
+/// Records why replies are incomplete: key groups are damaged, or the replies were not committed.
 #[derive(Default, Debug)]
 pub struct Lacks {
     groups: BTreeSet<u16>,
-    /// Why a reply has not waited for its commit.
+    /// Why commits fail, if a reply was sent before its commit.
     pub commit_failure: Option<String>,
 }
 
 impl Lacks {
-    /// Notes what a reply leaves out, and returns the rest of it.
+    /// Records the damaged key groups of a reply, and returns the rest of the reply.
     pub fn take(&mut self, reply: AdminReply) -> Option<AdminReply> {
         let AdminReply::Damaged { groups, rest } = reply else { return Some(reply) };
         self.groups.extend(groups);

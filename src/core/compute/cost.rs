@@ -1,4 +1,4 @@
-//! Estimates what an invocation of a function costs, and whether a helper is worth the trip.
+//! Estimates what an invocation of a function costs, and whether sending it to a helper pays off.
 
 /// A moving average of the time that a function's invocations take.
 #[derive(Clone, Copy, Default, Debug)]
@@ -11,7 +11,8 @@ pub struct Cost {
 
 impl Cost {
     pub fn observe(&mut self, took_us: u64) {
-        // One invocation during which the process was suspended must not cross the line.
+        // Caps the sample, so that one invocation during a suspension of the process cannot make the cost
+        // high.
         let took_us = took_us.min(LINE_US * WINDOW / 2 + 4 * self.average_us());
         self.sum_us = (self.sum_us - self.sum_us.div_ceil(WINDOW)).saturating_add(took_us);
         self.samples += 1;
@@ -40,9 +41,10 @@ impl Cost {
     }
 }
 
-/// From this cost of an invocation on, `--compute auto` uses helpers (chosen with benches/compute.rs).
+/// `--compute auto` uses helpers if an invocation costs at least this much (chosen with benches/compute.rs).
 pub const LINE_US: u64 = 250;
-/// A helper begins no further invocation of a call after this time, so a backlog delays no other address.
+/// After this time, a helper starts no further invocation of a call, so that one address's backlog does not
+/// delay other addresses.
 pub const BATCH_US: u64 = 10_000;
 /// The most messages in one call.
 const BATCH_MESSAGES_MAX: usize = 64;

@@ -1,8 +1,8 @@
 //! What a helper does with a request: it invokes the function for each message, on the request's copy of the
 //! state.
 //!
-//! Each invocation sees the changes of those before it. If the function reads something that the copy lacks,
-//! the read fails, and the helper discards the invocation and asks for that part.
+//! Each invocation sees the changes of those before it. If the function reads something that is not in the
+//! copy, the read fails, and the helper discards the invocation and asks for that part.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -81,7 +81,7 @@ impl Helper {
         clock_us: &dyn Fn() -> u64,
     ) -> Step {
         let result = self.run(from, address, envelope, state, clock_us);
-        // The function may have ignored the failed read, so its result does not count.
+        // After a failed read the result is discarded, because the function may have ignored the error.
         match (state.missed.take(), result) {
             (Some(read), _) => Step::Needs(read),
             (None, Ok(took_us)) => Step::Invoked(took_us, Effect::all_of(&self.effects)),
@@ -166,7 +166,7 @@ pub struct StateCopy {
     /// The wall clock of the call, in Unix milliseconds.
     pub wall_ms: u64,
     sizes: SizeLimits,
-    /// Whether the address has no other states.
+    /// Whether the copy contains all states of the address.
     is_whole: bool,
     states: BTreeMap<SmolStr, KnownEntries>,
     /// The first read of the running invocation that the copy could not answer.
@@ -177,14 +177,14 @@ pub struct StateCopy {
 struct KnownEntries {
     /// `None` is an entry that is known to be absent.
     entries: BTreeMap<Payload, Option<StateValue>>,
-    /// Whether all other entries are absent too.
+    /// Whether the copy contains all entries, so that any other entry is known to be absent.
     is_whole: bool,
     /// The end of a buffer before the call, if the request carries it.
     last: Option<Option<Payload>>,
 }
 
 impl StateCopy {
-    /// An empty state of which nothing is missing.
+    /// Creates an empty state that is complete, so that no read fails.
     pub fn whole(now_ms: u64) -> Self {
         Self {
             now_ms,
@@ -267,5 +267,5 @@ impl StateAccess for StateCopy {
     }
 }
 
-/// The part of an error's text that a response carries, beyond the room for the effects.
+/// The most bytes of an error's text in a response. They do not count towards the limit on the effects.
 const ERROR_BYTES_MAX: usize = 2048;

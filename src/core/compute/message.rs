@@ -15,7 +15,7 @@ pub enum Message {
     Reply(#[n(0)] Ticket, #[n(1)] Outcome),
 }
 
-/// Asks a board whether it computes, and which calls it holds.
+/// Asks a board whether it runs helpers, and which calls it has running or queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Probe {
     #[n(0)]
@@ -34,7 +34,7 @@ pub struct Offer {
     pub probe: Probe,
     #[n(1)]
     pub module: u64,
-    /// How many helpers take calls; 0 while all are stalled, or none can start.
+    /// How many helpers accept calls; 0 while all are stalled, or none can start.
     #[n(2)]
     pub helpers: u16,
     /// The numbers of the dispatcher's calls that are running or queued.
@@ -53,7 +53,7 @@ pub struct Ticket {
     pub number: u64,
 }
 
-/// What a helper made of a request.
+/// The outcome of a request to a helper.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Outcome {
     /// Carries an encoded response.

@@ -54,7 +54,7 @@ impl std::str::FromStr for Mode {
     }
 }
 
-/// No [`Mode`] has the name.
+/// The text is not the name of a [`Mode`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected `leader`, `all` or `auto`")]
 pub struct UnknownMode;

@@ -27,7 +27,7 @@ pub struct Request {
     /// The leader's wall clock, which all invocations see. The helper's own may not be set yet.
     #[n(6)]
     pub(super) wall_ms: u64,
-    /// The leader's limits, which the helper's board may not have.
+    /// The leader's size limits. They apply even if the helper's board has different limits.
     #[n(7)]
     pub sizes: SizeLimits,
 }

@@ -25,7 +25,7 @@ pub enum Step {
     /// The function returned this error, or panicked.
     #[n(1)]
     Failed(#[n(0)] String),
-    /// The function read something that the request lacks.
+    /// The function read state that the request does not contain.
     #[n(2)]
     Needs(#[n(0)] Read),
     /// The effects of the first message take this many bytes, which is more than the request allows.

@@ -22,7 +22,7 @@ impl fmt::Display for BrokerAddress {
     }
 }
 
-/// A topic that an ingress reads, with the way from its payloads to values.
+/// A topic that an ingress reads, with the settings that convert its payloads to values.
 #[derive(Clone, Copy)]
 pub struct Source<'a> {
     pub topic: &'a str,

@@ -1,8 +1,8 @@
 //! The ages of results, for `giveUpAfter` and for the timeouts of questions.
 //!
-//! Runtime time never jumps, but misses a downtime if the board starts without a clock. The wall clock knows
-//! that downtime once it is trusted. So a result expires as soon as either says so, and results from before
-//! the start wait a little for a trusted clock.
+//! Runtime time never jumps, but it misses a downtime if the board starts without a clock. The wall clock
+//! includes that downtime once it is trusted. So a result expires as soon as it is too old by either clock,
+//! and results from before the start wait a little for a trusted wall clock.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ pub struct Expiry {
     /// `None` without `giveUpAfter`.
     age_max_ms: Option<u64>,
     start: Instant,
-    /// The last trusted reading.
+    /// The last trusted reading of the wall clock.
     clock: Option<WallClock>,
     /// Whether the last reading was only a guess.
     is_guessed: bool,
     /// Whether a result from before the start may be older than runtime time says.
     needs_clock: bool,
-    /// No result expires earlier, apart from those in flight.
+    /// The time of the next sweep. No result expires earlier, apart from those in flight.
     due: Instant,
-    /// Whether a sweep has passed over a result, because its sender had a request in flight.
+    /// Whether a sweep skipped an expired result, because its sender had a request in flight.
     has_spared: bool,
 }
 
-/// When a function has sent a result.
+/// When a function sent a result.
 #[derive(Clone, Copy, Debug)]
 pub struct SentAt {
     pub runtime_ms: u64,
@@ -52,7 +52,7 @@ impl SentAt {
     }
 }
 
-/// What decides when a record expires.
+/// The send time and the timeout, which decide when a record expires.
 #[derive(Clone, Copy)]
 pub struct Age {
     pub sent: Option<SentAt>,
@@ -81,7 +81,8 @@ impl Expiry {
         }
         self.clock = Some(clock);
         self.needs_clock = false;
-        // The reading may be later than the caller's next `now`, and no request must start before the sweep.
+        // Sweep at once, before any request starts. The reading's own time may be later than the caller's
+        // next `now`.
         if self.due < Instant::MAX {
             self.due = self.start;
         }
@@ -92,14 +93,14 @@ impl Expiry {
         SentAt { runtime_ms: now.as_millis(), unix_ms }
     }
 
-    /// Dates a question that may have been on its way since `asked_unix_ms`, in a channel or in Kafka.
+    /// Returns the send time of a question. It may have been in a channel or in Kafka since `asked_unix_ms`.
     pub fn asked_at(&self, now: Instant, asked_unix_ms: Option<u64>) -> SentAt {
         let sent = self.sent_at(now);
         let asked_unix_ms = if self.is_guessed { None } else { asked_unix_ms };
         SentAt { unix_ms: sent.unix_ms.into_iter().chain(asked_unix_ms).min(), ..sent }
     }
 
-    /// Notes a result that waits.
+    /// Registers a waiting result, so that a sweep is due when it expires.
     pub fn watch(&mut self, age: Age) {
         let Some(deadline) = self.deadline(age) else { return };
         self.due = self.due.min(deadline);
@@ -111,7 +112,8 @@ impl Expiry {
         self.clock.is_none() && age.sent.is_some_and(|sent| sent.unix_ms.is_some())
     }
 
-    /// Until this time results wait for a trusted clock, and so do questions that may be older.
+    /// Until this time, the egress holds back results, and questions that may have expired, to wait for a
+    /// trusted clock.
     pub fn held_until(&self) -> Instant {
         if self.needs_clock { self.start + CLOCK_WAIT_MAX } else { Instant::MIN }
     }
@@ -139,7 +141,8 @@ impl Expiry {
         has_expired
     }
 
-    /// An expired result stays until its sender's request has ended, since the server may be taking it.
+    /// Notes that a sweep skipped an expired result. The result stays until its sender's request has
+    /// finished, because the server may be accepting it.
     pub fn spare(&mut self) {
         self.has_spared = true;
     }
@@ -150,7 +153,8 @@ impl Expiry {
         }
     }
 
-    /// A result that was stored without `giveUpAfter` has no time, and ages from the start.
+    /// Returns when a result expires. One that was stored without `giveUpAfter` has no send time, so its age
+    /// counts from the node's start.
     pub fn deadline(&self, Age { sent, timeout_ms }: Age) -> Option<Instant> {
         let age_max_ms = self.age_max_ms.into_iter().chain(timeout_ms).min()?;
         let mut deadline_ms = sent.map_or(self.start.as_millis(), |it| it.runtime_ms) + age_max_ms;
@@ -167,5 +171,6 @@ const UNIX: &str = "sent-unix";
 /// The range of `giveUpAfter`.
 pub const AGE_MIN: std::time::Duration = std::time::Duration::from_secs(1);
 pub const AGE_MAX: std::time::Duration = std::time::Duration::from_secs(365 * 86_400);
-/// How long a start waits for a trusted clock. Chosen: time for a board to reach a time server.
+/// How long a node waits for a trusted clock after its start. Chosen: time for a board to reach a time
+/// server.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);

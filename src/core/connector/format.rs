@@ -8,8 +8,8 @@
 //! | `json` | the bytes, which must be JSON | a built-in as JSON; else JSON bytes |
 //!
 //! - A byte order mark before JSON is removed, and `nan` in a device's JSON is replaced by `null`.
-//! - Bytes in JSON that are not UTF-8 are taken for Windows-1252, as a device's `°` usually is.
-//! - An absent value leaves as an empty payload in every format.
+//! - Bytes in JSON that are not UTF-8 are read as Windows-1252, as a device's `°` usually is.
+//! - An absent value is sent as an empty payload in every format.
 //! - Apart from that, a conversion never guesses.
 
 use std::fmt::Write as _;
@@ -105,7 +105,7 @@ impl Format {
 }
 
 fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
-    // A function that names its own type may not expect `null`, so it gets only what the device wrote.
+    // A function with a custom value type may not expect `null`, so `nan` is not replaced for it.
     let has_own_type = value_type.is_some_and(|name| ![JSON_TYPENAME, RECORD_TYPENAME].contains(&name));
     let no_numbers = if has_own_type { NoNumbers::Refused } else { NoNumbers::Null };
     device_json::check(payload, no_numbers).map_err(not_json)
@@ -190,8 +190,8 @@ pub enum DecodeError {
     PointerNotId { pointer: String },
     #[error("there is no user property `{name}`")]
     PropertyMissing { name: String },
-    /// The pattern lacks the capture. Loading module.yaml rejects this, so only a hand-built configuration
-    /// can cause it.
+    /// The topic pattern does not contain the capture. Loading module.yaml rejects this, so only a hand-built
+    /// configuration can cause it.
     #[error("the topic has no capture `{name}`")]
     CaptureMissing { name: String },
 }

@@ -1,6 +1,7 @@
 //! Finds the ids in a record: that of its target, and the message id by which a repeat is recognised.
 //!
-//! A JSON number is an id only if it is whole and exact: two other numbers could yield the same text.
+//! A JSON number can be an id only if it is an exact integer. Otherwise two different numbers could yield the
+//! same text.
 
 use smol_str::{SmolStr, SmolStrBuilder, ToSmolStr};
 

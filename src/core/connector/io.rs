@@ -17,7 +17,8 @@ use crate::value::{Address, TypeName};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectorIndex(pub usize);
 
-/// An input for a connector, from its worker or from the shell. A connector ignores what it has no use for.
+/// An input for a connector, from its worker or from the shell. A connector ignores inputs that do not
+/// concern it.
 #[derive(Debug)]
 pub enum ConnectorInput {
     /// The shell opened a socket (and finished TLS) for a [`SocketRequest::Connect`] or `Open`.
@@ -29,11 +30,11 @@ pub enum ConnectorInput {
         connection: ConnectionNumber,
         bytes: Bytes,
     },
-    /// The link is slow, but bytes still cross it. Comes at most once a second.
+    /// The link is slow, but bytes are still being transferred. The shell sends this at most once a second.
     Moved {
         connection: ConnectionNumber,
     },
-    /// Precedes `Disconnected` if this node has ended the connection, because its bytes did not move.
+    /// Precedes `Disconnected` if this node closed the connection because no bytes were transferred.
     TimedOut {
         connection: ConnectionNumber,
     },
@@ -52,8 +53,8 @@ pub enum ConnectorInput {
     },
     /// The worker opens or closes the intake, which is open at first.
     Intake(Intake),
-    /// Another session of this node at the same broker gives way to another node. A new session does the
-    /// same.
+    /// Another session of this node at the same broker stays disconnected, because another node uses its
+    /// client id. A new session must stay disconnected too.
     GiveWay {
         until: Instant,
     },
@@ -68,7 +69,7 @@ pub enum ConnectorInput {
     Left,
     /// Answers [`FunctionApi::list_ids`](super::FunctionApi::list_ids).
     Ids(IdPage),
-    /// The operator asks for the record of this name now.
+    /// The operator asks to fire the schedule of this name now.
     Trigger(String),
     Notice(Notice),
     /// Stop accepting records. Disconnect cleanly once all committed records are acknowledged, or at
@@ -86,7 +87,8 @@ pub enum SocketRequest {
     Connect {
         connection: ConnectionNumber,
     },
-    /// Like `Connect`, for a connector that chooses its peers, and that a deposed leader cannot disturb.
+    /// Like `Connect`, but without the leadership check. It is for a connector that chooses its own peers,
+    /// and whose connections do no harm if a deposed leader opens them.
     Open {
         connection: ConnectionNumber,
         peer: Box<Peer>,
@@ -103,7 +105,7 @@ pub enum SocketRequest {
     Read {
         is_wanted: bool,
     },
-    /// Whether the connector reaches its peer. If it does not, another board may.
+    /// Reports whether the connector can reach its peer. If it cannot, another board may take over.
     Reached {
         is_reached: bool,
     },
@@ -117,7 +119,7 @@ pub struct Peer {
     pub tls: Option<TlsFiles>,
     /// The path of the request, if the connection carries MQTT over WebSocket.
     pub web_socket_path: Option<String>,
-    /// The protocol to name in the TLS handshake.
+    /// The ALPN protocol to offer in the TLS handshake.
     pub alpn: Option<String>,
     /// The idle time after which the connector itself asks whether the peer is alive, if it does.
     pub keep_alive: Option<Duration>,
@@ -162,18 +164,20 @@ pub enum Notice {
     /// Comes at the start and then each second, if a connector
     /// [follows the clock](super::ConnectorConfig::follows_clock).
     Clock(WallClock),
-    /// The operator has run `doctor --accept`.
+    /// The operator ran `doctor --accept`.
     LossAccepted,
-    /// The intake has closed or opened for the records that connectors post to an ingress, or from an egress.
+    /// The intake closed or opened for the records that other connectors post to this ingress, or that this
+    /// egress posts.
     Intake { of: ConnectorIndex, is_closed: bool },
     /// The [listener](super::ConnectorRole::Listener) has begun to admit clients.
     ExchangeServes,
-    /// The engine to which the functions have moved has fallen silent, or answers again.
+    /// Flink, to which the functions have moved, stopped answering or answers again.
     Functions { are_away: bool },
-    /// The worker catches up after a downtime, or has finished. Only the connectors of that worker hear it.
+    /// The worker started or finished catching up after a downtime. Only that worker's connectors get this
+    /// notice.
     Hold(Hold),
-    /// The worker has not run for seconds, so the records in its sockets may be old. Only the connectors of
-    /// that worker hear it.
+    /// The worker has not run for seconds, so the records in its sockets may be old. Only that worker's
+    /// connectors get this notice.
     Frozen,
 }
 
@@ -182,10 +186,10 @@ pub enum Notice {
 pub enum Hold {
     #[default]
     Nothing,
-    /// The records of the downtime come first.
+    /// All timers and ticks wait until the records from the downtime are handled.
     Everything,
-    /// Those wait that were due after this runtime time, in milliseconds. It is negative for a tick that was
-    /// due before runtime time began.
+    /// Timers and ticks wait if they were due after this runtime time, in milliseconds. It is negative for a
+    /// tick that was due before runtime time began.
     After(i64),
 }
 
@@ -216,7 +220,8 @@ pub enum ClockSource {
     OnceSynchronised,
     /// A hardware clock shows the same time.
     Battery,
-    /// The machine is no small board and has never reported a synchronisation, like many virtual machines.
+    /// The machine is not a small board, and has never reported a synchronisation. Many virtual machines do
+    /// not.
     Host,
     /// Nothing suggests that the clock is right.
     Guess,
@@ -225,7 +230,7 @@ pub enum ClockSource {
 /// Asks for the next addresses of a function.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IdQuery {
-    /// Tells the connector's lists apart. Each has one query at a time.
+    /// Identifies one of the connector's listings. Each listing has one query at a time.
     pub number: usize,
     pub function_type: TypeName,
     pub ids: Ids,
@@ -233,10 +238,10 @@ pub struct IdQuery {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ids {
-    /// Those that have state, behind the `next` of the page before; empty for the first page. A cursor stays
-    /// valid across restarts.
+    /// The ids that have state, after this cursor. The cursor is the `next` of the previous page, or empty
+    /// for the first page. It stays valid across restarts.
     After(Vec<u8>),
-    /// The list of this one id has had its only page. The answer is empty.
+    /// Only this id, to which the connector has already sent its message. The answer is an empty page.
     Only(SmolStr),
 }
 
@@ -245,7 +250,7 @@ pub struct IdPage {
     pub number: usize,
     /// May be empty although more pages follow.
     pub addresses: Vec<Address>,
-    /// The damaged key groups that this page has passed over.
+    /// The damaged key groups that this page skipped.
     pub damaged: Vec<u16>,
     /// `None` after the last page.
     pub next: Option<Vec<u8>>,
@@ -257,7 +262,7 @@ pub enum Intake {
     Open,
     /// Records wait for the next cut.
     Paused,
-    /// Records wait until memory or storage is free. Those without a guarantee may be dropped.
+    /// Records wait until memory or storage is free. Records without a delivery guarantee may be dropped.
     Closed,
 }
 
@@ -266,8 +271,8 @@ pub enum Intake {
 pub enum SessionStart {
     /// The store contains everything that the session has told the broker.
     Resume,
-    /// Like [`Resume`](Self::Resume), on a board that the cluster has chosen. The previous user of the client
-    /// id is about to stop, so the session never gives way.
+    /// Like [`Resume`](Self::Resume), on a board that the cluster has elected. The previous user of the
+    /// client id is about to stop, so the session always reconnects instead of leaving the id to that user.
     TakeOver,
     /// The store has lost state that brokers have seen. An egress starts clean and accepted ids are
     /// forgotten, so repeats are possible. A session entry records this before the first frame; otherwise a

@@ -7,7 +7,7 @@
 //! The frame of the epoch that pushes an entry stores it, under a key of kind `Outbox` or `Accepted`. A
 //! record that needs no stored entry is *passed*: only its commit is tracked.
 //!
-//! - Numbers have no gaps, and ascend from the one that the connector starts the ledger with. A connector
+//! - Numbers have no gaps, and ascend from the first number, which the connector chooses. A connector
 //!   whose peer cannot lose a session has only incarnation 0.
 //! - Entries leave from the front. The connector decides when their stored copies are deleted.
 
@@ -29,7 +29,8 @@ pub struct Ledger<T> {
     cut: u64,
     /// Entries below this number are durable.
     committed: u64,
-    /// The number of passed records. `passed_cut` is its value at the last cut.
+    /// The number of records added by `pass`, which have no stored entry. `passed_cut` is its value at the
+    /// last cut.
     passed: u64,
     passed_cut: u64,
     cuts: VecDeque<Cut>,
@@ -48,7 +49,7 @@ struct Cut {
 #[derive(Debug)]
 pub struct Committed {
     pub entries: Range<u64>,
-    /// The total number of passed records up to this commit.
+    /// The total number of records without a stored entry, up to this commit.
     pub passed: u64,
 }
 
@@ -75,8 +76,8 @@ impl<T> Ledger<T> {
         self.next() - 1
     }
 
-    /// Adds an entry that a start has found in the store. It gets the number [`next`](Self::next), so the
-    /// caller must skip no number of the stored keys.
+    /// Adds an entry that recovery found in the store. It gets the number [`next`](Self::next), so the caller
+    /// must add the stored entries in order and without gaps.
     pub fn push_recovered(&mut self, entry: T) {
         self.cut = self.push(entry) + 1;
         self.committed = self.cut;
@@ -97,13 +98,15 @@ impl<T> Ledger<T> {
         self.cut = self.cut.max(self.first);
     }
 
-    /// Has the next frame delete these stored entries, each given as incarnation and number.
+    /// Schedules these stored entries for deletion in the next frame. Each is given as incarnation and
+    /// number.
     pub fn delete(&mut self, entries: impl IntoIterator<Item = (u64, u64)>) {
         self.deleted.extend(entries);
     }
 
     /// Ends the working epoch of the connector `id`, and writes its deletes and new entries into `frame`.
-    /// `encoder` returns what writes an entry's value, or `None` if the entry needs no stored copy any more.
+    /// `encoder` returns a closure that writes an entry's value, or `None` if the entry needs no stored copy
+    /// any more.
     pub fn cut<'a, E: FnOnce(&mut Vec<u8>)>(
         &'a mut self,
         epoch: Epoch,
@@ -167,7 +170,7 @@ impl<T> Ledger<T> {
         self.cut < self.next() || self.passed_cut < self.passed
     }
 
-    /// Returns whether the next frame deletes entries. Until its commit, a crash repeats them.
+    /// Returns whether the next frame deletes entries. A crash before its commit brings those entries back.
     pub fn has_deletes(&self) -> bool {
         !self.deleted.is_empty()
     }

@@ -1,7 +1,8 @@
 //! The hook through which a kind of connector looks after stored keys that no running connector uses.
 //!
-//! At a start the worker collects such keys by name, and each kind gets its own as a [`Leftover`]. The worker
-//! then does what the kind's [`Retired`] says, and reads none of the values.
+//! At a start the worker groups such keys by connector name, and passes each kind of connector its keys as a
+//! [`Leftover`]. The worker then follows the [`Retired`] that the kind returns. It decodes none of the values
+//! itself.
 
 use std::sync::Arc;
 
@@ -20,14 +21,14 @@ pub struct Leftover<'a> {
     pub module: &'a [Arc<dyn ConnectorConfig>],
 }
 
-/// What becomes of a stored session that `module.yaml` no longer names.
+/// What to do with a stored session that was removed from `module.yaml`.
 #[derive(Default)]
 pub struct Retired {
     /// The number of records in its outbox. While there are any, the session stays as it is.
     pub unsent: u64,
     /// The value for its `Session` key, if that must change now.
     pub marked: Option<Vec<u8>>,
-    /// What the shell must end at the peers, and the value for the `Session` key afterwards.
+    /// The sessions that the shell must delete at the peers, and the value for the `Session` key afterwards.
     pub farewell: Option<(Parcel, Vec<u8>)>,
     pub kept: Option<Box<dyn KeptKeys>>,
     /// The feature without which this program cannot read some of the keys.
@@ -35,7 +36,7 @@ pub struct Retired {
 }
 
 impl Retired {
-    /// Retires a connector that has nothing at its peer: only its outbox matters.
+    /// Retires a connector that has no session at its peer, so that only its outbox matters.
     pub fn of_outbox(leftover: Leftover<'_>) -> Self {
         let keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         Self {
@@ -44,7 +45,7 @@ impl Retired {
         }
     }
 
-    /// Adds what another kind has left under the same name.
+    /// Merges in what another kind of connector left under the same name.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -64,6 +65,6 @@ pub trait KeptKeys {
 
     fn add_status(&self, status: &mut WorkerStatus);
 
-    /// The operator has run `doctor --accept`. Returns the entries to write.
+    /// Handles `doctor --accept`, and returns the entries to write.
     fn accept_loss(&mut self) -> StoredEntries;
 }

@@ -1,7 +1,7 @@
-//! The seam between a worker and its ingresses and egresses, and what all kinds of them share.
+//! The interface between a worker and its ingresses and egresses, and the code that all kinds of them share.
 //!
-//! A *connector* is the state machine of one ingress or egress. It knows a protocol, and no function.
-//! The worker knows functions, and no protocol:
+//! A *connector* is the state machine of one ingress or egress. It knows its protocol, but nothing about
+//! functions. The worker knows the functions, but no protocol:
 //!
 //! ```text
 //!  shell ── bytes, parcels ──▶ ┌───────────┐ ── WorkerApi: records, dead letters ▶ ┌────────┐
@@ -15,7 +15,7 @@
 //! | [`WorkerApi`] | targets, routers, repeats, dead letters, the backlog, and other roles | the worker |
 //! | [`format`](mod@format), [`id`], [`ledger`] | payload formats, ids in records, the outbox | this module |
 //!
-//! Invariant: a connector sends and acknowledges nothing of an epoch before that is committed.
+//! Invariant: a connector sends and acknowledges nothing of an epoch before the epoch is committed.
 //!
 //! docs/internals/CONTRIBUTING.md has the steps for a new kind,
 //! docs/internals/decisions/0018-one-seam-for-connectors.md the reasons.
@@ -57,22 +57,22 @@ use crate::state::value::Envelope;
 use crate::value::credentials::TlsFiles;
 use crate::value::{Address, TypeName};
 
-/// The settings of one ingress or egress. The worker, the shell and the commands ask them all that depends
-/// on the kind. Only the first four methods have no default.
+/// The settings of one ingress or egress. The worker, the shell and the commands get everything that depends
+/// on the kind of connector from this trait. Only the first four methods have no default.
 pub trait ConnectorConfig: Any + Debug + Send + Sync {
     /// The `id` in `module.yaml`.
     fn name(&self) -> &TypeName;
 
     fn role(&self) -> ConnectorRole;
 
-    /// Where records come from or go to, such as `10.0.0.7:9000`. Alarms name it.
+    /// Where records come from or go to, such as `10.0.0.7:9000`. Alarms show it.
     fn place(&self) -> String;
 
     /// Creates the connector, on the thread of its worker.
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector>;
 
     /// Creates the connector although its key group is damaged, if it can do some of its work without stored
-    /// keys. It must then read and write none, and stay [closed](Condition::is_closed).
+    /// keys. It must then neither read nor write keys, and must stay [closed](Condition::is_closed).
     fn open_without_storage(self: Arc<Self>, _opening: Opening<'_>) -> Option<Box<dyn Connector>> {
         None
     }
@@ -101,8 +101,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress keeps only the order of each sender. The worker then bounds each sender's
-    /// [part of the outbox](Connector::queue_of), and lets other senders pass one that has reached the bound.
+    /// Whether the egress preserves order only per sender. The worker then limits each sender's
+    /// [part of the outbox](Connector::queue_of), and other senders may overtake a sender that has reached
+    /// its limit.
     fn orders_by_sender(&self) -> bool {
         false
     }
@@ -120,22 +121,25 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     }
 
     /// Whether the egress's peer may drop repeats by their message ids. Each start then skips some ids at
-    /// random, so that a copy of the data directory gives its new results other ids than the original.
+    /// random, so that a copy of the data directory does not reuse the original's ids for new results.
     fn skips_message_ids(&self) -> bool {
         false
     }
 
-    /// Whether the egress [answers](FunctionApi::answer) each question. The worker rejects those for others.
+    /// Whether the egress [answers](FunctionApi::answer) questions. The worker rejects questions to other
+    /// egresses.
     fn answers_questions(&self) -> bool {
         false
     }
 
-    /// Whether the egress takes an `HttpRequest`. The worker makes a dead letter of one for any other.
+    /// Whether the egress accepts an `HttpRequest`. If it does not, the worker turns such a value into a dead
+    /// letter.
     fn takes_requests(&self) -> bool {
         false
     }
 
-    /// The lists under the keys `targets`, in the document's order. The start checks that they are bound.
+    /// The function types under each `targets` key, in the document's order. The node checks at its start
+    /// that they are bound.
     fn targets(&self) -> Vec<ServedTypes> {
         Vec::new()
     }
@@ -150,12 +154,13 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         None
     }
 
-    /// The addresses for which an undecoded record was meant, as far as it shows them.
+    /// The addresses for which an undecoded record was meant, as far as they can be read from it.
     fn addressees(&self, _undecoded: &Envelope) -> Vec<Address> {
         Vec::new()
     }
 
-    /// Whether the connector gets this entry of its home id. Another connector with that id may get the rest.
+    /// Whether this stored entry belongs to the connector. Another connector with the same home id may own
+    /// the others.
     fn uses(&self, _key: &[u8], _value: &[u8]) -> bool {
         true
     }
@@ -168,7 +173,8 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         None
     }
 
-    /// Checks the content of a secret file that the document names. The error follows the file's name.
+    /// Validates the content of a secret file in the connector's settings. The error is printed after the
+    /// file's name.
     fn check_secret(&self, _secret: &str) -> Result<(), String> {
         Ok(())
     }
@@ -194,7 +200,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         0
     }
 
-    /// The topics of an ingress whose records have the header `offset`. `replay` decodes those anew.
+    /// The topics of an ingress whose records have the header `offset`. `replay` decodes those records again.
     fn sources(&self) -> Vec<Source<'_>> {
         Vec::new()
     }
@@ -204,8 +210,8 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Names peer and user, if the boards of a cluster compare whether their [probes](Self::probes) log in.
-    /// The connector then reports [`Reached`](io::SocketRequest::Reached).
+    /// Identifies the peer and the user, if the boards of a cluster compare whose [probes](Self::probes) can
+    /// log in. The connector then reports [`Reached`](io::SocketRequest::Reached).
     fn login(&self) -> Option<String> {
         None
     }
@@ -214,7 +220,8 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// A connector with an [HTTP port](Self::http_port) gets a `free_port`, since a service may have its own.
+    /// Returns what replaces the connector in a dry run. A connector with an [HTTP port](Self::http_port)
+    /// gets a `free_port`, because a running node may be using the configured port.
     fn stand_in(&self, _free_port: Option<SocketAddr>) -> StandIn {
         if self.role() == ConnectorRole::Egress { StandIn::Printer } else { StandIn::Same }
     }
@@ -227,17 +234,18 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     }
 }
 
-/// What a connector is to the rest of the module. All but an ingress have an outbox, which the worker bounds.
+/// The role of a connector in the module. Every role but `Ingress` has an outbox, whose size the worker
+/// limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConnectorRole {
     /// Passes records to functions.
     Ingress,
-    /// Takes values from functions and routers, which name it.
+    /// Accepts the values that functions and routers send to its name.
     Egress,
-    /// Passes records between its own clients and other connectors, by [posting](PostApi::post) them. No
-    /// function can name it. It keeps its clients' queues under keys of its own.
+    /// Passes records between its own clients and other connectors, by [posting](PostApi::post) them.
+    /// Functions cannot send to it directly. It stores its clients' queues under separate keys.
     Listener,
-    /// Carries all messages once the application has [moved](moving). No function can name it.
+    /// Carries all messages once the application has [moved](moving). Functions cannot send to it directly.
     Gateway,
 }
 
@@ -293,7 +301,8 @@ pub trait Connector {
     /// Passes all pending outputs to the worker.
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {}
 
-    /// Notes in the headers of a new value what must not change while it waits in the backlog.
+    /// Adds headers to a new value, such as its send time, that must not change while it waits in the
+    /// backlog.
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {}
 
     /// Whether the first value of an [expiring backlog](ConnectorConfig::has_expiring_backlog) has waited for
@@ -317,8 +326,8 @@ pub trait Connector {
         Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()))
     }
 
-    /// Takes a value of one of the [posted types](ConnectorConfig::posted_types) from another connector. The
-    /// value waits in the backlog while the connector is closed or its outbox is full.
+    /// Handles a value of one of the [posted types](ConnectorConfig::posted_types) from another connector.
+    /// The value waits in the backlog while the connector is closed or its outbox is full.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {}
 
     /// Accepts a record that this ingress has given to [`WorkerApi::accept`] undecoded: a dead letter that is
@@ -332,13 +341,13 @@ pub trait Connector {
         Condition::default()
     }
 
-    /// Whether the peer may still resend old records. The worker keeps their message ids meanwhile.
+    /// Whether the peer may still resend old records. While it may, the worker keeps their message ids.
     fn expects_repeats(&self, now: Instant) -> bool {
         false
     }
 
-    /// What the connector still expects of the records that waited for the node's start, in words for
-    /// `status`. Timers and ticks are [held](io::Hold) meanwhile, unless its peer stays away.
+    /// Describes for `status` which records from the downtime the connector still expects. Until they arrive,
+    /// timers and ticks are [held](io::Hold), unless the peer stays unreachable.
     fn awaited(&self) -> Option<&'static str> {
         None
     }
@@ -359,16 +368,16 @@ pub trait Connector {
         0
     }
 
-    /// The records that have entered the outbox since the oldest that waits, including that one. Only an
-    /// outbox whose records overtake each other needs to say so.
+    /// The number of records added to the outbox since the oldest waiting record, including that record. Only
+    /// an outbox whose records can overtake each other needs to implement this.
     fn records_since_oldest(&self) -> u64 {
         0
     }
 
-    /// Adds the queues and entrances that the connector has beside its outbox.
+    /// Adds the connector's queues other than its outbox, and its counts of refused records, to the status.
     fn add_progress(&self, now: Instant, status: &mut WorkerStatus) {}
 
-    /// How many more records the outbox takes now, if more than its share of memory limits that.
+    /// How many more records the outbox accepts now, if it has a limit besides its share of memory.
     fn room(&self) -> Option<usize> {
         None
     }
@@ -388,19 +397,19 @@ pub trait Connector {
         0
     }
 
-    /// The records that a listener has queued for the site or the client id of this name.
+    /// The number of records that a listener has queued for the site or client id `name`.
     fn queued_for(&self, name: &str) -> u64 {
         0
     }
 
-    /// Ends the sessions that have those records, for `messages drop`.
+    /// Deletes the listener's sessions for the site or client id `name`, for `messages drop`.
     fn end_queues(&mut self, now: Instant, name: &str, worker: &mut dyn WorkerApi) -> Result<(), String> {
         Ok(())
     }
 
-    /// The entry under `sessions` in `status`. `general` has what the worker knows of every connector.
-    /// An egress that waits on purpose sets `unmoved_since_ms` to the end of that wait, and one on a slow
-    /// link to the time of its last progress.
+    /// The entry under `sessions` in `status`. `general` contains the fields that the worker fills for every
+    /// connector. An egress that pauses on purpose sets `unmoved_since_ms` to the end of the pause. An egress
+    /// on a slow link sets it to the time of its last progress.
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         Some(general)
     }
@@ -420,7 +429,7 @@ pub struct Outgoing<'a> {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct SenderQueue {
     pub bytes: usize,
-    /// Whether the last attempt has finished a record. False before the first attempt has ended.
+    /// Whether the last attempt finished a record. False until the first attempt is over.
     pub is_moving: bool,
 }
 
@@ -428,8 +437,8 @@ pub struct SenderQueue {
 pub enum SendError {
     /// The value waits in the egress's backlog, and is sent again when the outbox has room.
     NoRoom {
-        /// The Unix time, in milliseconds, if the egress has dated the value. The value returns with it as
-        /// its `Envelope::time_ms`, however long it has waited.
+        /// The send time in Unix milliseconds, if the egress has set one. When the value leaves the backlog,
+        /// it still has this time as its `Envelope::time_ms`.
         time_ms: Option<u64>,
     },
     /// The egress cannot send the value, for this reason. It becomes a dead letter.
@@ -439,16 +448,16 @@ pub enum SendError {
 /// Why an ingress refuses a function's value.
 pub const NOT_AN_EGRESS: &str = "an ingress takes no records from functions";
 
-/// What the worker needs to know of a connector. The default is that of one without state.
+/// What the worker needs to know about a connector. The default describes a stateless connector.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Condition {
     pub bytes: MemoryUse,
     /// Whether the working epoch has changes of the connector, and so needs a commit.
     pub is_dirty: bool,
-    /// Whether the peer is out of reach. `status` then raises an alarm, and values beyond the outbox's share
+    /// Whether the peer is unreachable. `status` then raises an alarm, and values beyond the outbox's share
     /// of memory enter the backlog.
     pub is_away: bool,
-    /// Whether the connector takes no values yet. They enter the backlog, and stay there.
+    /// Whether the connector accepts no values yet. Values wait in the backlog until it does.
     pub is_closed: bool,
     /// Whether a stopping node must still wait for the connector.
     pub delays_stop: bool,
@@ -460,6 +469,7 @@ pub struct MemoryUse {
     pub all: usize,
     /// The part of `all` that is records waiting for the intake.
     pub held: usize,
-    /// The records that wait for the peer. They are part of `all`, unless another connector has them.
+    /// The bytes of the records that wait for the peer. They are part of `all`, unless another connector
+    /// holds them.
     pub outbox: usize,
 }

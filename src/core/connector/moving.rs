@@ -21,8 +21,9 @@ const NAME: &str = "fogfun/flink";
 /// The gateway's key whose value begins with the [`Phase`]. Without it the phase is `Here`.
 pub const PHASE_KEY: Key<'static> = Key::Accepted { id: NAME, incarnation: u64::MAX, number: u64::MAX };
 
-/// The gateway stores this key unless the phase is `Here`. It stops versions that know no phase, which would
-/// run the functions on outdated state: their start fails at an operation of no function, and quotes the key.
+/// The gateway stores this key unless the phase is `Here`. It keeps older versions, which know no phases,
+/// from running the functions on outdated state. They read the key as an operation of an invalid function
+/// type, so their start fails with an error that quotes it.
 pub const FENCE_KEY: Key<'static> =
     Key::AsyncOperation { id: NAME, function_type: " has moved to Flink: run a newer FogFun ", number: 0 };
 
@@ -31,7 +32,7 @@ pub fn is_phase_key(key: &[u8]) -> bool {
     key.ends_with(&[u8::MAX; 8]) && Key::decode(key) == Some(PHASE_KEY)
 }
 
-/// Where the functions run, and what a worker does therefore.
+/// Where the functions run, which determines what a worker does with messages and timers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[repr(u8)]
 pub enum Phase {
@@ -46,7 +47,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Reads the value of [`PHASE_KEY`]. A phase of a later version keeps the ingresses closed.
+    /// Reads the value of [`PHASE_KEY`]. An unknown phase from a later version keeps the ingresses closed.
     pub fn decode(value: &[u8]) -> Self {
         match value.first() {
             None | Some(0) => Self::Here,
@@ -97,7 +98,7 @@ impl Phase {
 pub enum Query {
     /// Every worker enters this phase, and then counts what it holds.
     Census(Phase),
-    /// Asks for the state entries behind this key. The first page is behind the empty key.
+    /// Asks for the state entries after this key. The empty key asks for the first page.
     States(Vec<u8>),
 }
 
@@ -106,7 +107,7 @@ pub enum Report {
     Census(Census),
     /// Unexpired entries by key, and the key for the next query; `None` after the last page.
     States(Vec<(Vec<u8>, StateValue)>, Option<Vec<u8>>),
-    /// What keeps a worker from handing over all that it has.
+    /// Why a worker cannot hand over all its data.
     Obstacle(String),
 }
 
@@ -122,7 +123,7 @@ pub struct Census {
     pub received: u64,
 }
 
-/// The parcel by which the shell of a cluster tells the gateway which boards could not go on with a move.
+/// The parcel by which the shell of a cluster tells the gateway which boards could not continue a move.
 #[derive(Debug)]
 pub struct LaggingBoards(pub Vec<String>);
 
@@ -130,8 +131,8 @@ pub struct LaggingBoards(pub Vec<String>);
 #[derive(Debug)]
 pub struct FunctionsLeft;
 
-/// The type of a message that goes to the gateway in place of its target, which becomes its caller. The
-/// bytes are those of an unsent message.
+/// The type of a message that is sent to the gateway instead of its target. The original target is stored as
+/// the caller. The bytes are those of an unsent message.
 pub const RELAYED: &str = "fogfun.types/relayed";
 /// The type of a timer for the gateway: its due time (u64 BE), then the bytes of a delayed message.
 pub const TIMER: &str = "fogfun.types/timer";
@@ -146,6 +147,6 @@ const MOVING: &str = "the application is moving to Flink: wait, or run `fogfun f
 pub const IS_MOVING: &str = "the application is moving to Flink";
 /// The beginning of the reason why a node does not start with a module that Flink cannot run.
 pub const HAS_MOVED: &str = "this application has moved to Flink";
-/// Why a node does not start.
+/// Why a node that has moved does not start without the document for Flink.
 pub const NO_GATEWAY: &str = "this application has moved to Flink, or is moving, but module.yaml has no \
     document of kind `fogfun.flink.v1/cluster`: restore that document";

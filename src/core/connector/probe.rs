@@ -1,4 +1,4 @@
-//! How a connector's settings are tried once at their peer, by `doctor` and by the boards of a cluster.
+//! Tests a connector's settings against its peer, for `doctor` and for the boards of a cluster.
 
 use super::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 use crate::admin::Status;
@@ -6,7 +6,7 @@ use crate::admin::Status;
 /// A state machine that logs in at a peer and changes nothing there. The shell runs it on real sockets, and
 /// answers each `Transmit` with the next bytes of the peer.
 pub trait PeerProbe {
-    /// The probe has ended when it has no requests, and awaits no answer.
+    /// Returns the pending socket requests. The probe is finished when it has none, and awaits no answer.
     fn take_requests(&mut self) -> Vec<SocketRequest>;
 
     fn handle_input(&mut self, input: ConnectorInput);

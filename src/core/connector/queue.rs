@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// Makes room for a push. A ring buffer touches all of its capacity, so doubling would waste real memory.
+/// Makes room for a push in small steps. A ring buffer touches all of its capacity, so doubling would waste
+/// physical memory.
 pub(super) fn grow<T>(queue: &mut VecDeque<T>) {
     if queue.len() >= KEPT_CAPACITY && queue.len() == queue.capacity() {
         queue.reserve_exact(queue.len() / 8);

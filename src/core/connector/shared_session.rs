@@ -7,15 +7,16 @@
 //! function ─▶ member: backlog ── results, posted at once ─▶ owner: outbox ─▶ peer
 //!                             ◀─ refusals, and news ───────
 //! ```
-//! Posts are messages, which a crash does not lose. [`News`] is never stored: each start sends it anew.
+//! Posts are messages, which a crash does not lose. [`News`] is never stored: each start sends it again.
 
 use super::io::ConnectorIndex;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum News {
-    /// From an egress to the owner, which connects only when no egress finishes a former session of its own.
+    /// From an egress to the owner. The owner connects only after every egress has finished the separate
+    /// session that it had before.
     FormerSession { of: ConnectorIndex, is_finished: bool },
-    /// From the owner to a member, whenever it changes.
+    /// The state of the session, which the owner sends to a member whenever it changes.
     Session(SessionView),
 }
 
@@ -26,9 +27,9 @@ pub struct SessionView {
     /// Whether the session may publish.
     pub is_ready: bool,
     pub incarnation: u64,
-    /// The member's results that the owner has got.
+    /// The member's results that the owner has received.
     pub taken: Amount,
-    /// The member's results in the outbox, which may be older than the start.
+    /// The member's results in the outbox, including any from before the start.
     pub unsent: Amount,
     /// The number of the member's results that have left the outbox.
     pub finished: u64,
@@ -52,6 +53,6 @@ impl Amount {
     }
 }
 
-/// The type name of a result that is posted to the owner. The worker does not take it for a record of that
-/// ingress.
+/// The type name of a result that is posted to the owner. The worker does not treat it as an incoming record
+/// of that ingress.
 pub const RESULT_TYPENAME: &str = "fogfun.mqtt/result";

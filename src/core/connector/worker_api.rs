@@ -43,8 +43,9 @@ pub trait WorkerApi {
     /// Routes a record whose sender waits for the outcome, and can try again.
     fn offer(&mut self, record: Decoded<'_>) -> Taken;
 
-    /// Makes a dead letter of this ingress or egress. A [refused](DeadLetterKind::Refused) result drops no
-    /// other one: if they are full, the worker holds it, and passes it to the egress again as a new value.
+    /// Stores a dead letter for this ingress or egress. A [refused](DeadLetterKind::Refused) result never
+    /// displaces another dead letter. If its group is full, the worker holds the result, and later passes it
+    /// to the egress again as a new value.
     fn dead_letter(&mut self, letter: Envelope, reason: Reason);
 
     /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
@@ -87,14 +88,15 @@ pub trait PeerApi {
     /// by `deadline`, and then answered by `Synced` with its `number`.
     fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>);
 
-    /// Like [`WorkerApi::dead_letter`], for a refusal that concerns all results of a topic. A held result
-    /// then keeps its message id, and later ones [of its topic](super::Connector::topic_of) wait behind it.
+    /// Like [`WorkerApi::dead_letter`], for a refusal that concerns all results of a topic. If the worker
+    /// holds the result, it keeps its message id, and later results
+    /// [of its topic](super::Connector::topic_of) wait behind it.
     fn refuse_topic(&mut self, letter: Envelope, reason: Reason, topic: RefusedTopic<'_>);
 
     /// Passes `GiveWay` to all connectors of the node that have the same peer as this one.
     fn give_way(&mut self, until: Instant);
 
-    /// Has the shell end these former sessions at their peers. Answered by `Left` on success.
+    /// Asks the shell to delete these former sessions at their peers. Answered by `Left` on success.
     fn leave(&mut self, formers: Parcel);
 }
 
@@ -104,11 +106,11 @@ pub trait KeyApi {
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8>;
 
     /// Returns the first `count` remembered keys that have `prefix` and are greater than `after`, with their
-    /// data. This is no use of them, so it postpones no expiry.
+    /// data. Reading them this way does not postpone their expiry.
     fn recall(&self, prefix: &[u8], after: &[u8], count: usize) -> Vec<(Vec<u8>, Vec<u8>)>;
 
-    /// Writes or deletes a key that the worker does not hand over at the start. It goes into the next frame,
-    /// but causes none without [`commit`](PostApi::commit).
+    /// Writes or deletes a key that the worker does not pass to the connector at the start. The change goes
+    /// into the next frame, but only [`commit`](PostApi::commit) causes a frame.
     fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>);
 
     /// Visits, in order, the newest values of the written keys that have `prefix` and are greater than
@@ -121,11 +123,11 @@ pub trait KeyApi {
     ) -> Result<(), BaseError>;
 }
 
-/// For an ingress that addresses all ids of a function or paces itself by the functions, and for an egress
-/// that answers them.
+/// For an ingress that sends to all ids of a function or adapts its pace to the functions, and for an egress
+/// that answers their questions.
 pub trait FunctionApi {
-    /// Asks for a page of addresses. `Ids` answers once the functions have taken most of the messages that
-    /// were sent to the page before.
+    /// Asks for a page of addresses. The input `Ids` answers once the functions have handled most of the
+    /// messages that were sent to the previous page.
     fn list_ids(&mut self, query: IdQuery);
 
     /// The number of messages that wait for the worker's functions, in memory or on storage.
@@ -134,15 +136,16 @@ pub trait FunctionApi {
     /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
     fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd);
 
-    /// False while the states are on their way to another engine. An `Intake` follows each change.
+    /// Whether functions can receive answers. It is false while the states are being moved to Flink. An
+    /// `Intake` input follows each change.
     fn takes_answers(&self) -> bool;
 }
 
-/// For connectors that exchange records with each other. They keep no ledger, so they follow the worker's
-/// epoch and its room themselves.
+/// For connectors that exchange records with each other. They have no ledger, so they must track the worker's
+/// epoch and its free memory themselves.
 pub trait PostApi: WorkerApi {
-    /// Sends a value to another connector with a home, as a message without a caller. That one gets it in
-    /// `handle_posted`; on this worker perhaps before this call returns.
+    /// Sends a value to another connector that has a home id, as a message without a caller. The receiver
+    /// gets it in `handle_posted`. If it is on this worker, that may happen before this call returns.
     fn post(&mut self, to: ConnectorIndex, value: TypedValue);
 
     /// Passes news to all connectors of the node. A crash loses it.
@@ -154,11 +157,12 @@ pub trait PostApi: WorkerApi {
     /// The epoch whose commit makes all that has happened so far durable; `None` if it is durable.
     fn uncommitted(&self) -> Option<Epoch>;
 
-    /// Returns the [uncommitted](Self::uncommitted) epoch for an output that will wait for its commit. That
-    /// epoch is then not cut late.
+    /// Returns the [uncommitted](Self::uncommitted) epoch for an output that will wait for its commit. The
+    /// coordinator then does not defer the cut of that epoch.
     fn await_commit(&mut self) -> Option<Epoch>;
 
-    /// Whether the worker has room for another record right now. A commit or an `Intake` follows if not.
+    /// Whether the worker has room for another record right now. If it has none, the connector later gets a
+    /// commit or an `Intake` input.
     fn is_intake_open(&self) -> bool;
 
     /// Whether memory, epoch and log have room for writes that finish work which is already accepted.
@@ -171,17 +175,19 @@ pub trait SharedApi {
     /// So the caller must bound what it posts.
     fn post_at_once(&mut self, to: ConnectorIndex, value: TypedValue);
 
-    /// Passes news to another connector, behind what was posted at once. A crash loses it.
+    /// Passes news to another connector, in order after earlier calls of `post_at_once`. A crash loses the
+    /// news.
     fn tell(&mut self, to: ConnectorIndex, news: News);
 
-    /// Whether every board of the cluster can read the posts. A change flushes all connectors.
+    /// Whether every board of the cluster supports shared sessions. When this changes, the worker flushes all
+    /// connectors.
     fn is_supported(&self) -> bool;
 }
 
 /// For the gateway, through which an application [moves](super::moving).
 pub trait GatewayApi {
-    /// Asks the workers. A parcel with a [`Report`](super::moving::Report) answers. The gateway has one query
-    /// at a time.
+    /// Sends a query to the workers. The answer is a parcel with a [`Report`](super::moving::Report). The
+    /// gateway has one query at a time.
     fn ask(&mut self, query: Query);
 
     /// Delivers a message for an egress or a waiting client, or one of type
@@ -197,7 +203,7 @@ pub struct Decoded<'a> {
     pub id: Option<SmolStr>,
     pub value: TypedValue,
     pub headers: Option<Arc<Headers>>,
-    /// If set, a record whose key is remembered is counted and not routed.
+    /// If set, a record whose key was seen before is counted as a repeat and not routed.
     pub repeat_key: Option<RepeatKey>,
     /// The address to which targets reply, of type [`REPLY_TYPE`].
     pub reply_to: Option<Address>,
@@ -206,7 +212,7 @@ pub struct Decoded<'a> {
 /// Why a record is not routed.
 #[derive(Debug)]
 pub enum Undecodable {
-    /// The settings leave the record out. It is counted under this name.
+    /// The ingress's settings say to ignore the record. It is counted under this name.
     Ignored(Counter),
     /// The record becomes a dead letter.
     Invalid(Reason),
@@ -218,11 +224,11 @@ impl From<DecodeError> for Undecodable {
     }
 }
 
-/// The outcome of [`WorkerApi::offer`]. It holds once the working epoch is committed.
+/// The outcome of [`WorkerApi::offer`]. It is final once the working epoch is committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Taken {
     Accepted,
-    /// The record's repeat key is remembered.
+    /// The record is a repeat: its repeat key was seen before.
     Repeated,
     /// The record was refused for this reason. A retry may succeed.
     Refused(String),
@@ -241,7 +247,7 @@ impl Reason {
     }
 }
 
-/// A topic that the peer refuses, and the result that has shown it.
+/// A topic that the peer refuses, and the result at which the peer refused it.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedTopic<'a> {
     pub name: &'a str,
@@ -258,5 +264,5 @@ pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
 pub const REFUSAL_TYPENAME: &str = "fogfun.types/request-refused";
 /// The type name of an undecoded payload.
 pub const UNDECODED_TYPENAME: &str = "fogfun.types/payload";
-/// What is remembered and used, but not changed, is rewritten once in this time, to postpone its expiry.
+/// A remembered entry that is used but not changed is rewritten once in this period, to postpone its expiry.
 pub const RENEWAL_MS: u64 = 24 * 60 * 60 * 1000;

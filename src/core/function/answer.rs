@@ -9,16 +9,16 @@ use crate::value::device_json::{self, NoNumbers};
 use crate::value::question::RawAnswer;
 use crate::value::text::without_bom;
 
-/// How a question of [`Context::ask`](crate::Context::ask) has ended, for
+/// The outcome of a question from [`Context::ask`](crate::Context::ask), for
 /// [`Handlers::on_answer`](crate::Handlers::on_answer).
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Answer<T> {
-    /// The ticket that the function has given its question.
+    /// The ticket that the function gave its question.
     pub ticket: String,
     /// The HTTP status, if the service has answered.
     pub status: Option<u16>,
-    /// The body, read as JSON. A `String` takes any text, and `()` an empty body.
+    /// The body, read as JSON. A `String` accepts any text, and `()` accepts an empty body.
     pub result: Result<T, Failed>,
 }
 
@@ -27,18 +27,18 @@ pub struct Answer<T> {
 #[error("{reason}")]
 #[non_exhaustive]
 pub struct Failed {
-    /// What has happened, in words for people.
+    /// What happened, as text for people.
     pub reason: String,
     /// Whether the question is known to have had no effect. After a timeout that is unknown.
     pub is_rejected: bool,
     /// The HTTP status, if a web service has answered.
     pub status: Option<u16>,
-    /// What the service has said; empty if it has not answered.
+    /// The body of the service's response; empty if it did not answer.
     pub body: Vec<u8>,
 }
 
 impl<T: DeserializeOwned> Answer<T> {
-    /// Reads a message, for a function without [`Handlers`](crate::Handlers). Returns `None` if it is no
+    /// Reads a message, for a function without [`Handlers`](crate::Handlers). Returns `None` if it is not an
     /// answer.
     #[must_use]
     pub fn of(message: &TypedValue) -> Option<Self> {

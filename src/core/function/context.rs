@@ -79,7 +79,7 @@ pub struct Context<'a> {
     sizes: SizeLimits,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
-    /// Lent by the function object, because a list for each invocation would allocate.
+    /// The function object lends this list to each invocation, to avoid an allocation per call.
     pub(super) kinds: Option<StateKinds>,
     remark: Option<Remark>,
 }
@@ -89,9 +89,9 @@ pub struct Context<'a> {
 pub enum Remark {
     /// The function could not read the answer of this egress or function type.
     Unread { asked: String, reason: String },
-    /// This task has failed, or has not ended in time.
+    /// The task `asked` failed, or did not finish in time.
     Unanswered { asked: String, reason: String },
-    /// The function has had no use for the message, for this reason.
+    /// The function skipped the message, for this reason.
     Skipped(String),
 }
 
@@ -243,8 +243,8 @@ impl<'a> Context<'a> {
         self.delay(delay, target, value.into(), Some(token))
     }
 
-    /// Sends `value` to `target` at `time`, or at once if that has passed. The time becomes a delay from
-    /// [`now`](Self::now), so the message follows no later step of the wall clock.
+    /// Sends `value` to `target` at `time`, or at once if that has passed. The time is converted to a delay
+    /// from [`now`](Self::now), so later changes of the wall clock do not affect the message.
     ///
     /// # Errors
     /// As [`send_after`](Self::send_after).
@@ -272,8 +272,9 @@ impl<'a> Context<'a> {
         self.send_after_with_token(self.delay_until(time.into()), target, value, token)
     }
 
-    /// Cancels the delayed message that waits under `token`. Nothing happens if none does. On a node, a
-    /// message to the sender itself waits until its call begins, and any other until it enters its mailbox.
+    /// Cancels the delayed message with this `token`, if there is one. On a node, a message to the sender
+    /// itself can be cancelled until its call begins. Any other message can be cancelled until it enters its
+    /// mailbox.
     ///
     /// # Errors
     /// If the token is empty or too long.
@@ -381,7 +382,7 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Zero for a time that has passed.
+    /// The delay until `time`, or zero if that has passed.
     fn delay_until(&self, time: Timestamp) -> Duration {
         Duration::try_from(self.wall_time().duration_until(time)).unwrap_or(Duration::ZERO)
     }

@@ -33,7 +33,8 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Adds to each delay what an SDK may have cut off, because the protocol has only whole milliseconds.
+    /// Lengthens each delay by the fraction that an SDK may have truncated, because the protocol has only
+    /// whole milliseconds.
     #[doc(hidden)]
     pub fn round_delays_up(&mut self) {
         for effect in &mut self.delayed {

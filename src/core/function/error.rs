@@ -48,7 +48,7 @@ impl FunctionError {
     }
 
     /// A failure that another attempt cannot fix, such as an impossible reading. The message becomes a dead
-    /// letter at once, and the next message of its address follows.
+    /// letter at once, and its address continues with the next message.
     #[must_use]
     pub fn terminal(text: impl Into<String>) -> Self {
         Self::new(text).into_terminal()
@@ -67,7 +67,7 @@ impl FunctionError {
         self.0.is_terminal
     }
 
-    /// A failure of what `text` names, caused by `source`. It is terminal if `source` is.
+    /// A failure caused by `source`, where `text` says what failed. It is terminal if `source` is.
     #[must_use]
     pub fn caused_by(text: impl Into<String>, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         let source = source.into();
@@ -148,8 +148,8 @@ impl From<String> for FunctionError {
     }
 }
 
-/// A single implementation for every `Error` would overlap with `From<T> for T`, since `FunctionError` is
-/// one.
+/// A blanket implementation for every `Error` would overlap with `From<T> for T`, because `FunctionError` is
+/// itself an `Error`.
 macro_rules! from_errors {
     ($($error:ty,)*) => {$(
         impl From<$error> for FunctionError {

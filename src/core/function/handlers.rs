@@ -60,7 +60,7 @@ type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> +
 ///    that has all fields of a type, but a wrong value in one, does not go to a smaller type instead.
 /// 4. All else goes to the [`fallback`](Self::fallback).
 ///
-/// A message that no handler takes becomes a dead letter at once, and so does one that is malformed.
+/// A message that no handler accepts becomes a dead letter at once, and so does a malformed message.
 #[derive(Clone, Default)]
 pub struct Handlers {
     typed: Vec<Handler>,
@@ -70,7 +70,7 @@ pub struct Handlers {
     /// By the name of the egress.
     answers: BTreeMap<String, Arc<Call>>,
     fallback: Option<Arc<Call>>,
-    /// Why some messages fail whatever they hold, for `check`.
+    /// Mistakes in the setup that make some messages always fail, for `check`.
     mistakes: Vec<String>,
 }
 
@@ -135,8 +135,8 @@ impl Handlers {
         self
     }
 
-    /// Adds the handler that gets each of these windows when it closes. The windows need it for their timer
-    /// too. If windows of one name have two handlers, their messages fail.
+    /// Adds the handler that gets each of these windows when it closes. Without it, the timer that closes the
+    /// windows fails too. If two handlers are added for windows of one name, their messages fail.
     #[must_use]
     pub fn on_window<A: Serialize + DeserializeOwned + 'static>(
         mut self,
@@ -182,7 +182,7 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for the messages that no other handler takes.
+    /// Sets the handler for the messages that no other handler accepts.
     #[must_use]
     pub fn fallback(
         mut self,
@@ -233,7 +233,8 @@ impl Handlers {
         let json_handlers = self.json_handlers().count();
         if is_plain(&message.typename) && json_handlers > 0 {
             return match self.json_handlers().next() {
-                // The only candidate reads the JSON once, and says itself what does not fit.
+                // With only one candidate, skip the matching: the handler parses the JSON once, and reports
+                // any mismatch.
                 Some(only) if json_handlers == 1 && self.fallback.is_none() && !is_null(message) => {
                     Ok(&*only.call)
                 }
@@ -326,7 +327,7 @@ fn read<T: Value>(message: &TypedValue) -> Result<T, ValueError> {
     }
 }
 
-/// Returns the handler whose type has each of the message's fields that another's has, and more.
+/// Returns the one handler whose type covers all of the message's fields that any of the handlers knows.
 ///
 /// serde ignores unknown fields, so a record `{tool, days}` also fits a timer's struct with only `tool`.
 fn most_specific<'a>(handlers: &[&'a Handler], message: &TypedValue) -> Option<&'a Handler> {
@@ -339,9 +340,11 @@ fn most_specific<'a>(handlers: &[&'a Handler], message: &TypedValue) -> Option<&
     }
 }
 
-/// Fails if the message has all fields of a larger type than the chosen one, but could not be read as that.
+/// Fails if the message contains all fields of a type that is larger than the chosen type, but could not be
+/// read as that larger type.
 ///
-/// Such a record is a faulty one of the larger type. It would otherwise count as another event.
+/// Such a record is a malformed value of the larger type. Without this check, it would be handled as a
+/// different event.
 fn refuse_faulty(
     chosen: &Handler,
     failures: Vec<(&Handler, ValueError)>,
@@ -374,12 +377,13 @@ fn field_names(json: &[u8]) -> BTreeSet<String> {
     }
 }
 
-/// A unit struct, which is the usual timer, fits `null`. A device must not be able to fire that timer.
+/// Whether the JSON is `null`. A timer is usually a unit struct, which fits `null`, and a device must not be
+/// able to fire that timer.
 fn is_null(message: &TypedValue) -> bool {
     message.bytes().trim_ascii() == b"null"
 }
 
-/// Another attempt would read the same bytes.
+/// The error is terminal, because another attempt would read the same bytes.
 #[cold]
 fn unreadable(error: ValueError) -> FunctionError {
     FunctionError::from(error).into_terminal()

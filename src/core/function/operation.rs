@@ -72,7 +72,7 @@ pub enum OperationOutcome {
     Success(TypedValue),
     /// The operation failed or panicked with this message.
     Failure(String),
-    /// The process ended before the outcome was durable.
+    /// The node stopped or crashed before the outcome was durable.
     Unknown,
 }
 

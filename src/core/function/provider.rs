@@ -1,4 +1,4 @@
-//! [`IntoFunction`]: the forms in which an application can give a function to a module or a harness.
+//! [`IntoFunction`]: the forms in which an application can pass a function to a module or a harness.
 
 use std::marker::PhantomData;
 

@@ -54,7 +54,8 @@ pub struct Downstream<'a> {
 }
 
 impl<'a> Downstream<'a> {
-    /// Lets `router` append the messages of `record` to `messages`; if it fails, it appends none.
+    /// Runs `router` on `record`, and appends its messages to `messages`. If the router fails, nothing is
+    /// appended.
     ///
     /// # Errors
     /// If the router fails.
@@ -75,7 +76,7 @@ impl<'a> Downstream<'a> {
         result
     }
 
-    /// Sends `value` to `target`. The record's headers go along.
+    /// Sends `value` to `target`. The record's headers are sent with it.
     ///
     /// # Errors
     /// If no function is bound to the target's type or the value is too long.

@@ -12,7 +12,7 @@ use crate::function::{Context, Expiration, FunctionError};
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError};
 
-/// A map per id. Getting and setting one entry touches that entry only; each expires by itself.
+/// A map per id. Getting and setting one entry touches that entry only; each entry expires separately.
 ///
 /// Entries come in the order of their keys' bytes, which for the key types here is the order of the keys.
 ///

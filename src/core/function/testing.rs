@@ -282,7 +282,8 @@ impl OwnMessages {
             if let DelayedEffect::Send { delay, message, token } = effect
                 && message.target == *sender
             {
-                // A timer that renews itself without a delay must not stop the clock.
+                // A timer takes at least 1 ms, so that one that renews itself without a delay cannot stop the
+                // clock.
                 let delay_ms_min = if is_of_windows(message) { 0 } else { 1 };
                 let due_ms = now_ms.saturating_add(milliseconds(*delay).max(delay_ms_min));
                 self.0.push(WaitingMessage { due_ms, token: token.clone(), message: message.clone() });

@@ -10,7 +10,7 @@ use crate::value::json::{JSON_TYPENAME, is_plain};
 use crate::value::message::{Headers, Message};
 use crate::value::{Address, TypedValue};
 
-/// The header that tells a tick from a record.
+/// The header that distinguishes a tick from a record.
 const SCHEDULE: &str = "schedule";
 
 /// A tick of a schedule in `module.yaml`, for [`Handlers::on_tick`](crate::Handlers::on_tick).
@@ -22,7 +22,7 @@ pub struct Tick {
     /// When the tick was due, with the offset that the schedule's time zone had then. After a downtime that
     /// is earlier than [`Context::now`].
     pub time: ZonedDateTime,
-    /// How many ticks just before this one got no message, because the node was down.
+    /// How many ticks just before this one were skipped, because the node was down.
     pub missed: u64,
 }
 

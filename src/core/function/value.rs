@@ -33,7 +33,7 @@ pub struct PersistedValue<T> {
 
 impl<T: Value> PersistedValue<T> {
     /// Declares a state without expiration. Keep its name once it is in use: stored data depends on it. Its
-    /// type may change if the new one names the [earlier form](crate::json_value#an-earlier-form).
+    /// type may change if the new one declares the [earlier form](crate::json_value#an-earlier-form).
     ///
     /// # Panics
     /// If the name is empty or longer than 64 bytes. In a `const` this fails at compile time.
@@ -80,7 +80,7 @@ impl<T: Value> PersistedValue<T> {
         self.put(context, &value)
     }
 
-    /// Sets the value to what `change` makes of it, and returns it.
+    /// Replaces the value with the result of `change`, and returns the new value.
     ///
     /// # Errors
     /// As [`get`](Self::get) and [`set`](Self::set).
@@ -120,8 +120,7 @@ pub(crate) fn decode<T: Value>(value: &StateValue) -> Result<T, ValueError> {
     T::decode_named(&value.typename, &value.value).or_else(|error| widened(value).ok_or(error))
 }
 
-/// Reads a stored number as a wider one. A message is not read so, since handlers tell messages by their
-/// type.
+/// Reads a stored number as a wider type. Messages are not widened, because their type selects the handler.
 #[cold]
 fn widened<T: Value>(value: &StateValue) -> Option<T> {
     let bytes = &value.value;
@@ -141,7 +140,7 @@ pub(super) fn decode_state<T: Value>(name: &str, value: &StateValue) -> Result<T
     decode(value).map_err(|error| unreadable::<T>(name, error))
 }
 
-/// The usual cause is a struct that has changed, so the error of a serde type names the remedy.
+/// The usual cause is a struct that has changed, so the error of a serde type includes the remedy.
 #[cold]
 fn unreadable<T: Value>(name: &str, error: ValueError) -> FunctionError {
     let remedy = if matches!(error, ValueError::OtherType { .. }) {
@@ -153,10 +152,10 @@ fn unreadable<T: Value>(name: &str, error: ValueError) -> FunctionError {
     if T::IS_JSON { error.with_remedy(remedy) } else { error }
 }
 
-/// Encodes a value of the state `name`, unless no later invocation could read it.
+/// Encodes a value of the state `name`. Fails if a later invocation could not decode it.
 ///
-/// serde_json writes `null` for NaN and infinity, but reads no number from that. So JSON with a `null` is
-/// read back once.
+/// serde_json writes `null` for NaN and infinity, but cannot read `null` as a number. So JSON that contains
+/// `null` is decoded once as a check.
 #[inline]
 pub(super) fn encode<T: Value>(name: &str, value: &T) -> Result<Payload, FunctionError> {
     let bytes = value.encode();

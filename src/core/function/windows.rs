@@ -6,17 +6,18 @@
 //!                   timer
 //! ```
 //!
-//! Each id has a *clock* of its own: the latest time of its readings, but no later than the node's time. A
-//! window closes when that clock reaches its end plus the lateness. While the id is silent, the timer moves
-//! the clock on at the speed of real time. So a backlog, or a device with a slow clock, fills windows as live
-//! readings do.
+//! Each id has its own *clock*: the latest time of its readings, but no later than the node's time. A window
+//! closes when that clock reaches the window's end plus the lateness. While the id sends nothing, a timer
+//! advances the clock at the speed of real time. So a backlog, or a device with a slow clock, fills windows
+//! as live readings do.
 //!
-//! Two kinds of evidence are weak. Silence may be an outage, so the timer first waits for a grace. A reading
-//! that leaps ahead may be a stray, so the clock follows only the reading after it.
+//! Two things do not advance the clock at once. Silence may be an outage, so the timer first waits for a
+//! grace period. A reading whose time jumps ahead may be an outlier, so the clock follows only when the next
+//! reading confirms the jump.
 //!
-//! A closed window travels as a message, so that a failure of its handler holds up no reading and no other
-//! window. This file checks readings and makes the effects. `state` decides what closes, and `calendar` where
-//! windows begin. `src/python/fogfun/_windows` follows the same rules.
+//! A closed window is sent as a message, so that a failure of its handler blocks neither readings nor other
+//! windows. This file checks readings and makes the effects. `state` decides what closes, and `calendar`
+//! where windows begin. `src/python/fogfun/_windows` follows the same rules.
 
 mod calendar;
 mod open_window;
@@ -53,7 +54,7 @@ const TIME_MS_MIN: i64 = 978_307_200_000;
 
 /// Adds up the readings of each id by time. Like [`PersistedValue`], this handle holds no data.
 ///
-/// The handler that [`Handlers::on_window`](crate::Handlers::on_window) names gets each window once, when it
+/// The handler added with [`Handlers::on_window`](crate::Handlers::on_window) gets each window once, when it
 /// closes. `A` is what a window holds: a [`Summary`] of numbers, or a serde type of your own for
 /// [`reduce`](Self::reduce). `fogfun::reference` has the rules.
 ///
@@ -118,7 +119,7 @@ pub enum WindowError {
     /// The reading's number is not finite, or its time is impossible. No window has changed.
     #[error("{0}")]
     Unusable(String),
-    /// The state or an effect has failed. The handler must return this error.
+    /// Reading or writing the state failed, or an effect failed. The handler must return this error.
     #[error(transparent)]
     Failed(#[from] FunctionError),
 }
@@ -151,7 +152,7 @@ impl<A> Windows<A> {
     /// fails at compile time.
     #[must_use]
     pub const fn sliding(name: &'static str, size: Duration, step: Duration) -> Self {
-        // A constant function cannot drop the checked name, which owns no memory.
+        // Only validates the name. A `const fn` cannot drop the result, and forgetting it leaks no memory.
         std::mem::forget(state_name(name));
         let calendar = Calendar::new(milliseconds(size), milliseconds(step));
         Self { name, calendar, lateness_ms: 0, silence_ms: GRACE_MS, is_weighted: false, holds: PhantomData }
@@ -173,7 +174,7 @@ impl<A> Windows<A> {
         Self { lateness_ms, ..self }
     }
 
-    /// Lets a device that sends its times pause for `silence`, before a timer goes on to close its windows.
+    /// Sets how long a device that sends timestamps may be silent before a timer starts to close its windows.
     /// The default is two minutes. A later reading still closes a window at once.
     ///
     /// # Panics
@@ -183,7 +184,7 @@ impl<A> Windows<A> {
         Self { silence_ms: milliseconds(silence), ..self }
     }
 
-    /// Lets the windows begin `offset` later by the local clock. With 6 hours, windows of 8 hours begin at
+    /// Shifts the start of the windows by `offset` in local time. With 6 hours, windows of 8 hours begin at
     /// 06:00, 14:00 and 22:00, and windows of a day at 06:00.
     ///
     /// # Panics
@@ -214,7 +215,7 @@ impl Windows<Summary> {
         self.count_number(context, None, number)
     }
 
-    /// Counts a number at the time at which the device has measured it.
+    /// Counts a number at the time at which the device measured it.
     ///
     /// # Errors
     /// If the reading is late, or the number or its window's sum is not finite. If the time is before 2001,
@@ -266,8 +267,8 @@ impl<A: Serialize + DeserializeOwned + Default> Windows<A> {
 impl<A: Serialize + DeserializeOwned> Windows<A> {
     /// Reads a device's time, for [`add_at`](Windows::add_at) or [`reduce_at`](Windows::reduce_at).
     ///
-    /// A time without an offset is meant in the zone of [`Context::now`]. In the hour that repeats at the end
-    /// of summer time, it means the occurrence that is nearer to the id's latest reading.
+    /// A time without an offset is interpreted in the zone of [`Context::now`]. In the hour that repeats at
+    /// the end of summer time, it means the occurrence that is nearer to the id's latest reading.
     ///
     /// # Errors
     /// If the text is neither ISO 8601 nor Unix seconds.
@@ -287,8 +288,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         }
     }
 
-    /// Replaces the value of each window at `time` by what `update` makes of it and of the reading's time.
-    /// `held` is the reading's number if the windows are weighted.
+    /// Replaces the value of each window that contains `time` with the result of `update`, which gets the old
+    /// value and the reading's time. `held` is the reading's number if the windows are weighted.
     fn count(
         &self,
         context: &mut Context<'_>,
@@ -323,7 +324,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         state.hold(held, time_ms);
         let waiting = state.timer();
         let clock_ms = state.believed_time_ms(time_ms.min(now_ms), self.calendar.step_ms(), now_ms);
-        // A backlog without times counts in later windows, so waiting for it would gain nothing.
+        // Delayed readings without timestamps count in later windows anyway, so there is no need to wait for
+        // them.
         let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
         let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
         Ok(self.apply(context, state, closed, waiting)?)
@@ -366,7 +368,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         Ok(None)
     }
 
-    /// Stores the state, sends the closed windows, and sets the state's timer unless it is `waiting` already.
+    /// Stores the state and sends the closed windows. Sets the state's timer, unless it equals the `waiting`
+    /// timer.
     fn apply(
         &self,
         context: &mut Context<'_>,
@@ -381,7 +384,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
             context.send(address.clone(), self.message(Some(window), None))?;
         }
         if let Some(Timer { due_ms, .. }) = new_timer {
-            // All function types share the tokens of an id, and a type's name may be too long for a token.
+            // All function types share the tokens of an id, so the token must contain the type. It contains a
+            // hash, because the type's name may be too long.
             let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
             let token = format!("windows-{}-{function:08x}", self.name);
             let due = Timestamp::from_millisecond(due_ms)?;
@@ -400,7 +404,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
     }
 }
 
-// Deriving these traits would demand them of `A`.
+// Deriving these traits would require `A` to implement them.
 impl<A> Clone for Windows<A> {
     fn clone(&self) -> Self {
         Self { holds: PhantomData, ..*self }

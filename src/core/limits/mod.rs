@@ -1,4 +1,4 @@
-//! The bounds that several modules share, each with its unit and reason. Most others stand beside their code.
+//! The bounds that several modules share, each with its unit and reason. Most others are next to their code.
 //!
 //! A bound that differs between boards is a field of `BoardProfile`, or of [`SizeLimits`]. The constants here
 //! hold on every board. Their relations are assertions at compile time, so a bad edit does not build.
@@ -48,7 +48,8 @@ const _: () = assert!(ID_BYTES_MAX <= 255 && FUNCTION_TYPE_BYTES_MAX <= 255 && S
 const _: () = assert!(WORKERS_MAX <= KEY_GROUPS as usize);
 
 /// Bytes of the base that the store audits after each step of a fold. 64 pages take about 50 ms on a slow SD
-/// card (chosen), and cover a base of 100 MB in 400 steps. More finds damage sooner but delays commits.
+/// card (chosen), and cover a base of 100 MB in 400 steps. A larger value finds damage sooner but delays
+/// commits.
 pub const AUDIT_BYTES: usize = 256 * 1024;
 /// Bytes of keys and values after which a fold commits its transaction. LMDB copies them to the heap, rounded
 /// up to pages. A smaller bound costs more syncs, two per transaction (chosen).
@@ -123,8 +124,8 @@ pub const DEAD_LETTER_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The oldest dead letters of a group, which newer ones never displace: they show how the problem began.
 pub const DEAD_LETTERS_FIRST: usize = 10;
 
-// The first ones, the newest, and room for one more.
+// The byte limit must hold the oldest dead letters, the newest one, and one more.
 const _: () = assert!((DEAD_LETTERS_FIRST + 2) * VALUE_BYTES_DEFAULT <= DEAD_LETTER_BYTES_MAX);
 
-/// A board that lacks at most this many entries counts as up to date.
+/// A board that is missing at most this many entries counts as up to date.
 pub const ENTRIES_UNDER_WAY: u64 = 100;

@@ -6,8 +6,8 @@
 //! | 128 MiB to 1 GiB | a 128th of it | a 32nd of it | a 16th of it |
 //! | above 1 GiB | 8 MiB | 32 MiB | 64 MiB |
 //!
-//! A limit is checked when data is written. Data that was stored under a higher limit stays whole, and its
-//! address waits.
+//! A limit is checked when data is written. Data that was stored under a higher limit stays intact, but its
+//! address is blocked until the limit is raised.
 
 use std::fmt;
 
@@ -68,7 +68,8 @@ impl SizeLimits {
         TooLarge::check(bytes, self.value_bytes, Self::HIGHEST.value_bytes)
     }
 
-    /// Checks the argument of a message, which the node may have wrapped around a value that was allowed.
+    /// Checks the argument of a message. It allows extra bytes, because the node may have wrapped a valid
+    /// value.
     #[inline]
     pub fn check_argument(&self, bytes: usize) -> Result<(), TooLarge> {
         if bytes <= self.value_bytes + WRAPPING_BYTES { Ok(()) } else { self.check_value(bytes) }
@@ -80,7 +81,7 @@ impl SizeLimits {
     }
 }
 
-/// A size above its limit. Its text continues a sentence such as "the value has", and names the remedy.
+/// A size above its limit. Its text continues a sentence such as "the value has", and includes the remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooLarge {
     bytes: usize,
@@ -115,11 +116,12 @@ pub const MEMORY_SETTING: &str =
 pub const VALUE_BYTES_DEFAULT: usize = 256 * 1024;
 /// 4 MiB: 16 of the largest values.
 pub const EFFECTS_BYTES_DEFAULT: usize = 16 * VALUE_BYTES_DEFAULT;
-/// Twice the default of `memory_bytes`, so that small changes to a board file change no limit.
+/// The memory from which the limits rise. It is twice the default of `memory_bytes`, so that small changes to
+/// a board file change no limit.
 const MEMORY_BYTES_RAISING: u64 = 128 * 1024 * 1024;
 /// With this memory, a body may have StateFun's default of 32 MiB.
 const MEMORY_BYTES_HIGHEST: usize = 1024 * 1024 * 1024;
-/// More than the encoding of a text, or the result of an operation, adds to a value.
+/// An upper bound of the bytes that a text's encoding, or an operation's result, adds to a value.
 const WRAPPING_BYTES: usize = 4096;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Limits that are tiny in unit tests, so that a few records reach them.
 //!
-//! The compiler's flag `test` cannot choose them, because it is off in every crate but the tested one. A
-//! feature would also reach the binary that the system tests run. So each crate's test program chooses the
-//! tiny limits for its whole process, before `main`. No limit changes while a state machine exists.
+//! `cfg(test)` cannot select them, because it is off in every crate but the tested one. A feature would also
+//! reach the binary that the system tests run. So each crate's test program chooses the tiny limits for its
+//! whole process, before `main`. No limit changes while a state machine exists.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

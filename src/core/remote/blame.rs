@@ -1,10 +1,11 @@
-//! The rule that says whose fault a failed call is. A worker and `fogfun serve` both follow it.
+//! Decides whether the endpoint, the function or a message caused a failed call.
 //!
 //! A message becomes a dead letter only if it appears to have caused the failure. The evidence is the
 //! function's replies to other addresses, and a *probe*: a request without messages, which every SDK answers
 //! without running the function. docs/internals/protocols/remote-functions.md describes the rule.
 //!
-//! This module only judges. The callers send the probes, wait, and split batches.
+//! This module only decides. Its callers, the worker and `fogfun serve`, send the probes, wait, and split
+//! batches.
 
 use embassy_time::Instant;
 
@@ -13,12 +14,13 @@ use super::config::RetryPolicy;
 use super::health::Health;
 use super::outcome::AttemptResult;
 
-/// Who has made the call. The rule differs only in the arms of this module that name a caller.
+/// Who made the call. The rule is the same for both, except where this module matches on the caller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caller {
     /// A node keeps a message and its count of attempts for as long as it needs.
     Node,
-    /// `fogfun serve` must answer Flink's request in time, and counts anew when Flink repeats it.
+    /// `fogfun serve` must answer Flink's request in time, and restarts its count when Flink repeats the
+    /// request.
     Serve,
 }
 
@@ -27,7 +29,7 @@ pub enum Caller {
 pub enum Fault {
     /// The endpoint is down. The messages wait, and no attempt counts.
     Endpoint,
-    /// The function fails without any message too. The messages wait, but not forever.
+    /// The function also fails on a request without messages. The messages wait, but not forever.
     Function,
     /// The attempt counts against the messages.
     Messages,
@@ -39,10 +41,11 @@ impl Caller {
         let Err(probe) = probe else { return Fault::Messages };
         let is_probe_lost = probe.kind.is_down() || probe.kind == CallFailure::Broken;
         match self {
-            // The endpoint has just answered the call, so it may be one that drops probes.
+            // The endpoint just answered the call, so it is up. A failed probe may only mean that it drops
+            // probes.
             Self::Node if failure.has_response() => Fault::Function,
             _ if is_probe_lost => Fault::Endpoint,
-            // Any response shows that the endpoint is back, and that the probe does not end it.
+            // Any response shows that the endpoint is back, and that the probe does not crash it.
             Self::Node => Fault::Messages,
             Self::Serve => Fault::Function,
         }
@@ -61,14 +64,16 @@ impl Caller {
     }
 }
 
-/// Whether the function itself seems broken: another address fails too, and none has had a reply `since`.
+/// Whether the function itself seems broken: another address fails too, and no call succeeded after `since`.
 pub fn fails_for_all(health: &Health, others_fail: bool, since: Instant) -> bool {
     others_fail && !health.has_answered_since(since)
 }
 
-/// The fewest attempts at a message whose endpoint has ended, because another address may have ended it.
+/// The fewest attempts at a message whose endpoint crashed, because another address may have caused the
+/// crash.
 const ENDS_MIN: u32 = 2;
-/// The most attempts at a message that hangs its program. Chosen: each may stop all its functions for `call`.
+/// The most attempts at a message that hangs its program. Chosen: each attempt may block all the program's
+/// functions for the `call` timeout.
 const HANGS_MAX: u32 = 3;
 
 #[cfg(test)]

@@ -56,12 +56,12 @@ pub enum CallOutcome {
         content_type: Option<String>,
         /// The body, decompressed; never longer than the call allows.
         body: Bytes,
-        /// The wall clock that the function was told, if the transport tells it.
+        /// The wall clock time that was passed to the function, if the transport passes one.
         unix_us: Option<u64>,
     },
     Failed {
         failure: CallFailure,
-        /// The cause, for the operator. It names neither URL nor function.
+        /// The cause, for the operator. It contains neither the URL nor the function.
         text: String,
     },
 }
@@ -72,11 +72,11 @@ pub enum CallOutcome {
 pub enum CallFailure {
     /// Connecting failed, or the response has a status which says that the endpoint is down.
     Unreachable,
-    /// A proxy before the replicas has refused this request, for example for its size, and passes others.
+    /// A proxy in front of the replicas refused this request, for example for its size, but forwards others.
     Refused,
     /// The response was not complete in time.
     TimedOut,
-    /// A [`CallKind::Suspect`] timed out in a program that was sound before, and the node replaces the
+    /// A [`CallKind::Suspect`] timed out in a program that was healthy before, and the node replaces the
     /// program.
     Hung,
     /// The connection broke before the response was complete. The message may have crashed the endpoint.

@@ -53,7 +53,7 @@ impl EndpointConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServedTypes {
     Function(TypeName),
-    /// Every type of this namespace that has no endpoint or binding of its own.
+    /// Every function type of this namespace that has no separate endpoint or binding.
     Namespace(String),
 }
 
@@ -88,8 +88,8 @@ impl UrlTemplate {
         }
     }
 
-    /// Returns the URL for this type, or `None` if its name has characters that are invalid in a URL. Of a
-    /// program, it is that of the first process.
+    /// Returns the URL for this type, or `None` if its name has characters that are invalid in a URL. For a
+    /// program, it returns the URL of the first process.
     pub fn url(&self, function_type: &TypeName) -> Option<Arc<Url>> {
         self.url_at(ProcessIndex(0), function_type)
     }

@@ -1,8 +1,8 @@
 //! Asks a program which states a function declares, without running the function.
 //!
-//! The request has no states and no messages, so an SDK answers that all declared states are missing. An SDK
-//! has no answer for a function that it lacks, except an error that may mean anything. So the request begins
-//! with a field that SDKs skip, and that `fogfun.serve` answers:
+//! The request has no states and no messages, so an SDK answers that all declared states are missing. For a
+//! function that it does not have, an SDK returns only an unspecific error. So the request begins with a
+//! field that SDKs skip, and that `fogfun.serve` answers:
 //!
 //! ```text
 //! ToFunction     1100 describe, true · 100 invocation

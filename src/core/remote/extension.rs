@@ -29,7 +29,7 @@ pub struct NamedZone {
     pub rules: Vec<u8>,
 }
 
-/// The encoded field that ends each request to an endpoint; by default no bytes.
+/// The encoded field that is appended to each request to an endpoint. It is empty by default.
 #[derive(Clone, Default, Debug)]
 pub struct Extension {
     /// The fields that never change.
@@ -46,7 +46,7 @@ pub struct StateLimits {
 }
 
 impl Extension {
-    /// A program may reply in part, and learns the zone.
+    /// The extension for a program. It allows partial replies, and passes the time zone.
     pub fn for_program(zone: Option<&NamedZone>) -> Self {
         let mut fields = Vec::new();
         put_bool(TAKES_PARTIAL_REPLY, true, &mut fields);
@@ -64,7 +64,7 @@ impl Extension {
             put_bytes(ZONE_RULES, &zone.rules, &mut fields);
         }
         let mut encoded = Vec::new();
-        // Leaves out a field without bytes.
+        // `put_bytes` omits the field if it is empty.
         put_bytes(EXTENSION, &fields, &mut encoded);
         Self { fields, limits: None, encoded }
     }
@@ -146,8 +146,8 @@ impl Stop {
     }
 }
 
-/// Reads how many of the `handled` messages the function has skipped, because they lack a field that it
-/// needs.
+/// Reads how many of the `handled` messages the function has skipped, because a field that it needs is
+/// missing.
 pub fn skipped(body: &[u8], handled: u32) -> u32 {
     let field = Reader::new(body).map_while(Result::ok).find(|field| field.number == SKIPS);
     let count = field.and_then(|field| u32::try_from(field.varint().ok()?).ok());
@@ -159,12 +159,12 @@ pub fn skipped(body: &[u8], handled: u32) -> u32 {
 pub struct Skip {
     pub method: SmolStr,
     pub reason: SmolStr,
-    /// Whether the record is a site's, and every method has skipped it. The node then keeps it.
+    /// Whether the record came from a site, and every method skipped it. The node then keeps the record.
     pub is_kept: bool,
 }
 
 /// Reads for each of the `handled` messages whether and why it was skipped. The list is empty if the reply
-/// names no skipped message. An older Python module names none, and only says how many it has [`skipped`].
+/// lists no skipped message. An older Python module lists none, and reports only how many it has [`skipped`].
 pub fn skips(body: &[u8], handled: u32) -> Vec<Option<Skip>> {
     let mut skips = Vec::new();
     for encoded in repeats(body, SKIP) {
@@ -182,12 +182,13 @@ pub fn skips(body: &[u8], handled: u32) -> Vec<Option<Skip>> {
     skips
 }
 
-/// Reads the stored attributes that the function's dataclasses lack, each as the state's name and its own.
+/// Reads the stored attributes that the function's dataclasses no longer declare, as pairs of state name and
+/// attribute name.
 pub fn unused_attributes(body: &[u8]) -> impl Iterator<Item = (String, String)> {
     repeats(body, UNUSED_ATTRIBUTE).map(|encoded| (text(encoded, STATE), text(encoded, ATTRIBUTE)))
 }
 
-/// An answer that has come, and in place of which the function has got a failure.
+/// An answer that arrived but could not be read, so that the function got a failure instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unread {
     /// The position of the message in its batch.

@@ -2,9 +2,9 @@
 //! none.
 //!
 //! A message becomes a dead letter only while the function succeeds for others, or no other message fails. A
-//! run of bad messages also looks like a broken function. So that it cannot block the function forever, one
-//! message is given up from time to time anyway. If the messages were at fault, a good one then succeeds, and
-//! each message is judged individually again.
+//! run of bad messages also looks like a broken function. To keep such a run from blocking the function
+//! forever, one message becomes a dead letter from time to time anyway. If the messages were at fault, a good
+//! one then succeeds, and each message is judged individually again.
 
 use embassy_time::{Duration, Instant};
 

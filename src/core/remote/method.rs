@@ -15,7 +15,7 @@ use crate::value::question::QUESTION_TYPENAME;
 
 pub const CALL_TYPENAME: &str = "fogfun.types/call";
 
-/// Returns the method of a record. A record from Kafka names none, so its topic stands for the method.
+/// Returns the method of a record. A record from Kafka has no method, so its topic is used instead.
 pub fn of_record(record: &Envelope) -> Option<&str> {
     let headers = record.headers.as_ref()?;
     match headers.text("method") {

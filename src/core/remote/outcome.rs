@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::call::{CallFailure, CallOutcome, Failure};
 use super::config::RetryPolicy;
 
-/// The result of an attempt. It has all that a caller needs to know of the [`CallOutcome`].
+/// The result of an attempt. It contains all that a caller needs from the [`CallOutcome`].
 pub type AttemptResult = Result<EncodedReply, Failure>;
 
 /// The reply of a function, which has not been read yet.
@@ -23,7 +23,7 @@ pub type AttemptResult = Result<EncodedReply, Failure>;
 pub struct EncodedReply {
     /// A `FromFunction` message.
     pub body: Bytes,
-    /// The wall clock that the function was told, if the transport tells it.
+    /// The wall clock time that was passed to the function, if the transport passes one.
     pub unix_us: Option<u64>,
 }
 

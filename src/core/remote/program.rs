@@ -22,13 +22,15 @@ pub struct Program {
 pub struct ProcessIndex(pub usize);
 
 impl ProcessIndex {
-    /// The one of `count` processes that serves a key group. A worker owns adjacent groups, so it uses all.
+    /// Which of `count` processes serves a key group. A worker owns adjacent groups, so it uses all
+    /// processes.
     pub fn of(group: KeyGroup, count: usize) -> Self {
         Self(group.index() % count)
     }
 }
 
-/// One of a program's processes. It has its own calls, restarts and blame, like a program of its own.
+/// One of a program's processes. Its calls, restarts and failures are tracked as if it were a separate
+/// program.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Process {
     pub program: Arc<Program>,

@@ -46,7 +46,7 @@ pub enum Reply {
 
 /// Adds the effects in `body` to `context`, which must have none yet. `specs` are the function type's states.
 ///
-/// The lifetime of every set state that expires after a call restarts, even if the state is unchanged.
+/// Every state that has a value and expires after a call gets a new expiry time, even if it is unchanged.
 pub fn apply_reply(body: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<Reply, ReplyError> {
     let applied = apply(body, specs, context);
     if applied.is_err() {
@@ -75,7 +75,7 @@ pub fn results_by_message(body: &[u8], handled: u32) -> Option<impl Iterator<Ite
     (results.clone().count() == handled as usize).then(|| results.map(|field| field.raw))
 }
 
-/// Adds to `context` the effects of one of the [`results_by_message`]. It restarts no lifetime.
+/// Adds to `context` the effects of one of the [`results_by_message`]. It renews no expiry time.
 pub fn read_result(result: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     send_all(result, context)?;
     mutate_all(result, specs, context)
@@ -91,7 +91,8 @@ fn mutate_all(parts: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<
     each(parts, INVOCATION_RESULT, STATE_MUTATIONS, |message| mutate(message, specs, context))
 }
 
-/// The effective arm of a `FromFunction`: the last one given, from its first part after any other arm.
+/// The `oneof` member of a `FromFunction` that applies, which is the last one in the message. The slice
+/// starts at its first occurrence after any other member.
 enum Arm<'a> {
     Neither,
     Result(&'a [u8]),
@@ -213,7 +214,7 @@ fn egress(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
         .map_err(|source| ReplyError::Egress { egress: egress.as_str().into(), source })
 }
 
-/// Restarts the lifetime of the states that expire after a call.
+/// Renews the expiry time of the states that expire after a call.
 fn refresh(specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     for spec in specs.iter().filter(|spec| matches!(spec.expiration, Expiration::AfterCall(_))) {
         let refreshed = context.read(&spec.name, &Payload::EMPTY, spec.expiration, |_| Ok(()));
@@ -255,7 +256,7 @@ fn mutate(message: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<()
     staged.map_err(|source| ReplyError::State { name, source })
 }
 
-/// Hands the fields of a message to `take`; an error names the message.
+/// Passes the fields of a protobuf message to `take`. An error includes the message's name.
 fn read<'a>(
     within: &'static str,
     message: &'a [u8],

@@ -10,7 +10,7 @@ use crate::state::value::{Envelope, StateValue};
 use crate::value::protobuf::{Reader, WireError, put_bool, put_bytes, put_length};
 use crate::value::{Address, TypedValue};
 
-/// A request that borrows from its bytes. Its messages are checked at once, and decoded one at a time.
+/// A request that borrows from its bytes. All its messages are validated up front, and decoded one at a time.
 #[derive(Default, Debug)]
 pub struct Request<'a> {
     pub target: WireAddress<'a>,
@@ -131,7 +131,8 @@ impl Response {
         put_bytes(2, &field, &mut self.fields);
     }
 
-    /// Sends a delayed message. It replaces the one with its token, which would otherwise fail Flink's job.
+    /// Sends a delayed message. It first cancels any message with the same token, because a duplicate token
+    /// would fail Flink's job.
     pub fn send_after(
         &mut self,
         delay_ms: u64,
@@ -200,5 +201,5 @@ fn put_number(number: u32, value: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// Messages in one request; each takes 16 bytes here. Flink sends all that have gathered at an address.
+/// The most messages in one request; each uses 16 bytes here. Flink sends all that are queued for an address.
 const INVOCATIONS_MAX: usize = 1_000_000;

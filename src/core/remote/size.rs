@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-/// How many messages have a response within the size limit, which cannot be predicted.
+/// Estimates how many messages a batch may have so that its response stays within the size limit.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSize {
     most: u32,
@@ -73,7 +73,7 @@ impl TimedSize {
     }
 }
 
-/// Sends the messages of a batch that failed in smaller batches.
+/// After a batch has failed, makes the worker resend its messages in smaller batches.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Split {
     /// The messages that are not consumed yet.
@@ -87,7 +87,8 @@ impl Split {
         (self.left > 0).then_some(self.size)
     }
 
-    /// Has the first `messages` go `size` at a time, and with them the rest of an earlier split.
+    /// Splits the first `messages` into batches of `size`. The same size applies to the rest of an earlier
+    /// split.
     pub fn begin(&mut self, messages: u32, size: u32) {
         *self = Self { left: self.left.max(messages), size };
     }
@@ -100,7 +101,8 @@ impl Split {
 /// A call should take a quarter of its timeout, and at most this long. Chosen: a batch's results appear only
 /// at its end, and `status` reports a call that takes 10 s.
 const AIM_MAX: Duration = Duration::from_secs(5);
-/// One quick message proves little about the next thousand. Chosen: the fifth call may have 1,000 messages.
+/// The most that a batch grows per call, because one quick message says little about the next thousand.
+/// Chosen: the fifth call may have 1,000 messages.
 const GROWTH: u64 = 8;
 /// Full batches before the size grows (chosen: wastes one invocation in sixteen if only single messages fit,
 /// and far fewer otherwise).

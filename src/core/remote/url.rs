@@ -121,7 +121,7 @@ fn absolute(path: &str) -> String {
     if path.starts_with('/') { path.to_owned() } else { format!("/{path}") }
 }
 
-/// Why a text is no URL.
+/// Why a text is not a valid URL.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     #[error("a URL must begin with a scheme such as `http://`")]

@@ -22,7 +22,8 @@ use crate::value::{TypedValue, UnknownFields};
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct WireValue<'a> {
     pub typename: &'a str,
-    /// Whether there is a value. An empty `value` does not tell: 0, `false` and `""` have no bytes either.
+    /// Whether there is a value. An empty `value` does not mean absent: 0, `false` and `""` have no bytes
+    /// either.
     pub has_value: bool,
     pub value: &'a [u8],
     pub unknown_fields: Vec<u8>,

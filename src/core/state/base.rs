@@ -16,8 +16,8 @@ pub trait BaseRead {
 
     /// Visits entries in order, from the first key not below `from`, until `visit` breaks or the base ends.
     ///
-    /// When the seek comes to a later key group that is damaged, `visit` sees the group's number as a key,
-    /// with an empty value. The seek fails only if `visit` then continues.
+    /// If the seek reaches a later key group that is damaged, `visit` gets the group's number as a key, with
+    /// an empty value. The seek fails only if `visit` then continues.
     fn seek(
         &self,
         from: &[u8],
@@ -35,7 +35,7 @@ pub trait BaseRead {
         })
     }
 
-    /// Compares a key group with its sum, unless that was done recently. This reads the whole group.
+    /// Verifies a key group against its checksum, unless that was done recently. This reads the whole group.
     fn check(&self, _group: KeyGroup) -> Result<(), BaseError> {
         Ok(())
     }
@@ -45,8 +45,9 @@ pub trait BaseRead {
         false
     }
 
-    /// Like [`seek`](Self::seek), but may omit the check, and may end with the group and kind of `from`. So
-    /// entries may be missing or old: the caller must not act on them before the group has passed its check.
+    /// Like [`seek`](Self::seek), but may omit the check, and may stop after the keys with the group and kind
+    /// of `from`. So entries may be missing or old: the caller must not act on them before the group has
+    /// passed its check.
     fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
         self.seek(from, visit)
     }
@@ -73,7 +74,7 @@ pub enum BaseError {
     Full(String),
     #[error("the base failed: {0}")]
     Failed(String),
-    /// What is stored is sound, but the module cannot start on it.
+    /// The stored data is intact, but the module cannot start on it.
     #[error("{0}")]
     Conflict(String),
 }
@@ -87,7 +88,7 @@ pub fn group_in(key: &[u8]) -> KeyGroup {
     group
 }
 
-/// The least key that [`group_in`] assigns to a group, and to the next one.
+/// The smallest key that [`group_in`] assigns to a group, and the smallest key of the next group.
 pub fn bounds_of(group: KeyGroup) -> (Vec<u8>, Option<Vec<u8>>) {
     let least = |number: u16| if number == 0 { vec![0] } else { number.to_be_bytes().to_vec() };
     (least(group.number()), KeyGroup::from_number(group.number() + 1).map(|next| least(next.number())))

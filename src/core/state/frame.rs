@@ -22,7 +22,7 @@ pub struct FrameBuilder {
 /// One record in the arena: the key, then the value.
 #[derive(Clone, Copy, Debug)]
 struct Record {
-    /// The key's first bytes, big-endian: most comparisons end there.
+    /// The key's first bytes, big-endian. They decide most comparisons.
     head: u64,
     key_start: usize,
     value_start: usize,

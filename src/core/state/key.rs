@@ -118,8 +118,8 @@ pub enum Direction {
     Out = 1,
 }
 
-/// The kind of connector that has written a key. Connectors of two kinds may have had the same name, so the
-/// kinds divide the incarnations among them.
+/// The kind of connector that wrote a key. Connectors of two kinds may have had the same name, so each kind
+/// uses a separate range of incarnation numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writer {
     /// Incarnation 0: a kind whose peer cannot lose a session, such as a schedule.
@@ -133,7 +133,8 @@ pub enum Writer {
 }
 
 /// The incarnation in the outbox of an HTTP egress. It is not 0, because an MQTT egress uses that until its
-/// first connection. Versions without this egress take it for Kafka's, and keep its keys unread.
+/// first connection. Versions without this egress treat its keys as Kafka's, and keep them without reading
+/// them.
 pub const HTTP_OUTBOX: u64 = u64::MAX - 1;
 
 /// The first incarnation that is a hash instead of a count. `Accepted` keys from here on may be offsets.
@@ -274,7 +275,7 @@ impl<'a> Key<'a> {
         session.or_else(|| self.address().map(of_address))
     }
 
-    /// `None` unless the key is among those that a connector starts with.
+    /// The kind of connector that wrote the key. `None` unless a connector receives the key when it opens.
     pub fn writer(&self) -> Option<Writer> {
         match *self {
             Key::Session { .. } | Key::Progress { .. } => Some(Writer::Mqtt),
@@ -337,8 +338,8 @@ impl<'a> Key<'a> {
     }
 }
 
-/// Names the entry with this key for an operator. An id that does not belong to its group is damaged, and
-/// is not quoted.
+/// Describes the entry with this key for an operator. An id that does not belong to the key's group is
+/// damaged, so it is not shown.
 pub fn describe(bytes: &[u8]) -> String {
     let Some(key) = Key::decode(bytes) else { return "an entry with a damaged key".to_owned() };
     let what = match key {
@@ -360,7 +361,7 @@ pub fn describe(bytes: &[u8]) -> String {
     key.owner().map_or_else(|| what.to_owned(), |owner| format!("{what} of {owner}"))
 }
 
-/// The number in a key's first two bytes, at most that of the last group. An empty key has the first.
+/// The group number in a key's first two bytes, clamped to the last group. An empty key is in group 0.
 pub fn group_number(key: &[u8]) -> u16 {
     key.first_chunk().copied().map_or(0, u16::from_be_bytes).min(crate::limits::KEY_GROUPS - 1)
 }
@@ -399,7 +400,7 @@ pub fn id_prefix(kind: Kind, id: &str, incarnation: Option<u64>) -> Vec<u8> {
     out
 }
 
-/// Where the keys of an id begin that [outlast its connector](Key::outlasts_connector).
+/// The prefix of an id's keys that [outlast its connector](Key::outlasts_connector).
 pub fn lasting_prefix(id: &str) -> Vec<u8> {
     id_prefix(Kind::Accepted, id, Some(HASHED_INCARNATIONS))
 }

@@ -1,4 +1,4 @@
-//! The stored form of a migration that has begun to change data, and has not ended, and of former names.
+//! The stored form of an unfinished migration that has begun to change data, and of former names.
 
 use minicbor::{Decode, Encode};
 
@@ -6,15 +6,17 @@ use super::key::Key;
 use super::value::to_cbor;
 use crate::admin::{Action, MIGRATION_ID, Migration, Rename};
 
-/// The key of the migration. It also stops versions that know no migrations, which would run the functions on
-/// a part of their states: their start fails at an operation of no function, and quotes the key.
+/// The key of the migration. It also keeps older versions, which know no migrations, from running the
+/// functions on partly migrated states. They read the key as an operation of an invalid function type, so
+/// their start fails with an error that quotes it.
 pub const MIGRATION_KEY: Key<'static> = Key::AsyncOperation {
     id: MIGRATION_ID,
     function_type: " has an unfinished state rename or delete: run a newer FogFun ",
     number: 0,
 };
 
-/// The key of all former names. It stops versions that would run old code under such a name.
+/// The key of all former names. It also keeps older versions from starting, because they would run old code
+/// under a former name.
 pub const FORMER_NAMES_KEY: Key<'static> = Key::AsyncOperation {
     id: MIGRATION_ID,
     function_type: " has states that module.yaml has renamed: run a newer FogFun ",
@@ -28,7 +30,7 @@ pub fn is_migration_key(key: &[u8]) -> bool {
         && matches!(Key::decode(key), Some(MIGRATION_KEY | FORMER_NAMES_KEY))
 }
 
-/// The stages of a migration, in their order. All workers end one before any begins the next.
+/// The stages of a migration, in their order. All workers finish a stage before any begins the next.
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
 pub enum Stage {

@@ -65,7 +65,7 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// When the node took the record, in Unix milliseconds, if it has noted that.
+    /// When the node accepted the record, in Unix milliseconds, if it recorded that time.
     pub fn time_ms(&self) -> Option<u64> {
         self.headers.as_ref()?.time_ms()
     }
@@ -138,7 +138,8 @@ pub fn encode_marked_envelope(letter: &Envelope, mark: Option<TimerMark>, out: &
 
 /// Returns the mark of an encoded message, if it has one.
 pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerMark> {
-    // A start asks this of every waiting message, and the number of fields rules most of them out.
+    // Recovery calls this for every waiting message. The number of fields rules out most of them without
+    // decoding.
     let fields = minicbor::Decoder::new(bytes).array().ok()??;
     if fields <= TIMER_MARK_FIELD {
         return None;
@@ -210,8 +211,9 @@ pub fn decode_remembered(bytes: &[u8]) -> (Option<u64>, &[u8]) {
     marked.map_or((None, bytes), |(time, data)| (Some(u64::from_be_bytes(*time)), data))
 }
 
-/// Follows an expiry time, which values of released versions lack. Those versions read the time and the mark
-/// as two old ids or as an outdated announcement, so they can share a cluster with this one.
+/// Marks that a value begins with an expiry time, which values of released versions do not have. Those
+/// versions read the time and the mark as two old ids or as an outdated announcement, so they can share a
+/// cluster with this version.
 const EXPIRY_MARK: [u8; 8] = [0xFF; 8];
 
 pub fn encode_counter(next: u64, out: &mut Vec<u8>) {

@@ -72,7 +72,7 @@ impl TypeName {
     }
 }
 
-/// Lets `&NAME` stand wherever a name is asked for as text, as in the expectations of a test.
+/// Allows `&NAME` wherever a `&str` is expected, as in the expectations of a test.
 impl Deref for TypeName {
     type Target = str;
 

@@ -169,7 +169,7 @@ pub enum Builtin<'a> {
 }
 
 impl<'a> Builtin<'a> {
-    /// `None` if the type is no built-in, `Some(Err(_))` if the bytes are not of that type.
+    /// `None` if the type is not built in, `Some(Err(_))` if the bytes are not of that type.
     pub fn decode(typename: &str, bytes: &'a [u8]) -> Option<Result<Self, ValueError>> {
         Some(match typename {
             bool::TYPENAME => bool::decode(bytes).map(Self::Bool),

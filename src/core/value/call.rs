@@ -8,7 +8,8 @@ pub fn call_text(bytes: &[u8]) -> Option<String> {
     text_of_built_in(&call).or_else(|| text_of_call(&call))
 }
 
-/// Describes an operator's message to an object. A check has the values of other objects, so it shows none.
+/// Describes an operator's message to an object. A check contains other objects' values, so they are not
+/// shown.
 fn text_of_built_in(call: &Value) -> Option<String> {
     let argument = |name: &str| call["kwargs"][name].as_str();
     Some(match call["method"].as_str()?.strip_prefix("fogfun.")? {

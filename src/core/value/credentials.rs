@@ -26,7 +26,7 @@ pub enum CertificateUse {
 pub struct Secret(pub String);
 
 impl Secret {
-    /// Takes a file's content without a byte order mark and the final line ending. `None` if that is empty,
+    /// Reads a file's content without a byte order mark and the final line ending. `None` if that is empty,
     /// or neither UTF-8 nor UTF-16.
     pub fn of_file(bytes: Vec<u8>) -> Option<Self> {
         let text = decode_unicode(&bytes)?;

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError, json};
 
-/// A type that travels as JSON under a name of its own.
+/// A type that is encoded as JSON, and has its own type name.
 pub trait JsonType: Serialize + DeserializeOwned {
     /// The type name, `namespace/name`.
     const TYPENAME: &'static str;
@@ -57,13 +57,14 @@ impl<T: JsonType> Value for Json<T> {
     }
 }
 
-/// A type that travels as CBOR under a name of its own.
+/// A type that is encoded as CBOR, and has its own type name.
 pub trait CborType: minicbor::Encode<()> + for<'bytes> minicbor::Decode<'bytes, ()> {
     /// The type name, `namespace/name`.
     const TYPENAME: &'static str;
 }
 
-/// A value as CBOR: small, and with numbered fields it may grow new ones while old state stays readable.
+/// A value encoded as CBOR, which is compact. Fields are numbered, so you can add some and still read old
+/// state.
 ///
 /// ```
 /// # use fogfun_core as fogfun;

@@ -1,5 +1,7 @@
-//! Reads JSON as a device or a web service has meant it: without a byte order mark, with bytes that are not
-//! UTF-8 as Windows-1252, and with `nan` or `inf` for a missing value.
+//! Reads the imperfect JSON that devices and web services send.
+//!
+//! It removes a byte order mark, reads bytes that are not UTF-8 as Windows-1252, and treats `nan` and `inf`
+//! as missing values.
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
@@ -17,8 +19,8 @@ pub(crate) enum NoNumbers {
 pub(crate) fn check(payload: &[u8], no_numbers: NoNumbers) -> Result<Option<Bytes>, serde_json::Error> {
     let read = |json: &[u8]| serde_json::from_slice::<IgnoredAny>(json);
     let unmarked = without_bom(payload);
-    // The parser does not check the strings that it skips. A dead letter would cost the record's other
-    // fields, which a function may read without ever looking at the string.
+    // The parser does not validate the strings that it skips, so invalid UTF-8 is recoded here. Rejecting the
+    // record would also lose its other fields, although a function may never look at the string.
     let recoded = str::from_utf8(unmarked).is_err().then(|| utf8_or_windows_1252(unmarked));
     let json = recoded.as_ref().map_or(unmarked, String::as_bytes);
     let Err(error) = read(json) else {

@@ -1,4 +1,4 @@
-//! Asks a type's `Deserialize` for the names of its fields, which serde tells only to a deserializer.
+//! Asks a type's `Deserialize` for the names of its fields, which serde reveals only to a deserializer.
 
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};

@@ -41,8 +41,8 @@ const HTTP_TYPENAME: &str = "application/json";
 /// ```
 ///
 /// # An earlier form
-/// With `from`, a type names its earlier form. States, timers and waiting messages of that form are converted
-/// with [`From`] when a function reads them. The earlier form may have an earlier one in turn.
+/// With `from`, a type declares its earlier form. States, timers and waiting messages of that form are
+/// converted with [`From`] when a function reads them. The earlier form may have an earlier one in turn.
 ///
 /// ```
 /// # use fogfun_core as fogfun;

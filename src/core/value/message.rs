@@ -30,13 +30,13 @@ pub struct Message {
 /// Reserved names: `topic`, `retained` (`true` or `false`), `qos`, `response-topic`, `correlation-data`; a
 /// capture `{id}` is `capture.id`, an MQTT 5 user property `p` is `property.p` (repeated properties repeat,
 /// in order). Over HTTP a header `fogfun-property-p` is `property.p`, and so is a field `p` of the query
-/// string beside a body that is no form. Of the other headers these few come through:
-/// `header.idempotency-key`, `header.traceparent`, `header.tracestate`, `header.x-request-id`.
-/// A message for a function in a `program` also has `time`: when the node took the record, in Unix
-/// milliseconds. The tick of a schedule has `schedule`, with the schedule's name. A Kafka record has
-/// `partition`, `offset` and, if Kafka has a time for it, `timestamp` in Unix milliseconds. Its header `p` is
-/// `property.p`, with the bytes unchanged. A [queued](Self::is_queued) record has `queued`. If the
-/// ingress names a method for the record, `method` has it.
+/// string beside a body that is not a form. Only these other HTTP headers are passed on:
+/// `header.idempotency-key`, `header.traceparent`, `header.tracestate`, `header.x-request-id`. A message for
+/// a function in a `program` also has `time`: when the node accepted the record, in Unix milliseconds. The
+/// tick of a schedule has `schedule`, with the schedule's name. A Kafka record has `partition`, `offset` and,
+/// if Kafka has a time for it, `timestamp` in Unix milliseconds. Its header `p` is `property.p`, with the
+/// bytes unchanged. A [queued](Self::is_queued) record has `queued`. If the ingress routes the record to a
+/// method, `method` contains its name.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Headers(Vec<(SmolStr, Payload)>);
 
@@ -69,9 +69,9 @@ impl Headers {
         self.0.iter().map(|(name, value)| (name.as_str(), &**value))
     }
 
-    /// Whether the record has waited at its broker, in Kafka or in its client while the node was away.
+    /// Whether the record waited at its broker, in Kafka or in its client while the node was disconnected.
     ///
-    /// MQTT does not mark the end of a queue, so the first live records behind it count as queued too.
+    /// MQTT does not mark the end of a queue, so the first live records after it count as queued too.
     #[must_use]
     pub fn is_queued(&self) -> bool {
         self.text(QUEUED) == Some("true")
@@ -82,12 +82,12 @@ impl Headers {
         self.push(QUEUED, b"true".as_slice());
     }
 
-    /// When the node took the record, in Unix milliseconds.
+    /// When the node accepted the record, in Unix milliseconds.
     pub(crate) fn time_ms(&self) -> Option<u64> {
         self.text(TIME)?.parse().ok()
     }
 
-    /// Notes when the node took the record.
+    /// Records when the node accepted the record.
     #[doc(hidden)]
     pub fn stamp(headers: &mut Option<Arc<Self>>, time_ms: u64) {
         let headers = Arc::make_mut(headers.get_or_insert_default());
@@ -111,7 +111,7 @@ pub struct IngressRecord {
     /// The id that the ingress's configuration finds in the record (a capture, a JSON pointer, a property),
     /// if it names one.
     pub id: Option<SmolStr>,
-    /// The payload as the ingress's format and value type make it.
+    /// The payload, converted according to the ingress's format and value type.
     pub value: TypedValue,
     /// The record's metadata.
     pub headers: Arc<Headers>,
@@ -132,7 +132,7 @@ const TIME: &str = "time";
 pub const QUEUED: &str = "queued";
 #[doc(hidden)]
 pub const METHOD: &str = "method";
-/// Marks a record that a hub has got from one of its sites.
+/// Marks a record that a hub received from one of its sites.
 #[doc(hidden)]
 pub const OF_SITE: &str = "site";
 

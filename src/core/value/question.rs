@@ -19,13 +19,13 @@ use crate::limits::{DELAY_MS_MAX, TOKEN_BYTES_MAX, VALUE_BYTES_DEFAULT};
 pub const QUESTION_TYPENAME: &str = "fogfun.types/question";
 pub const ANSWER_TYPENAME: &str = "fogfun.types/answer";
 
-/// The longest body of an answer. Chosen: as a text in JSON it may double, and must still fit a message on
-/// the smallest board.
+/// The longest body of an answer. Chosen: escaping it in JSON may double its size, and it must still fit into
+/// a message on the smallest board.
 pub const BODY_BYTES_MAX: usize = 120 * 1024;
 /// How much of a question and of a failure an answer repeats, in bytes.
 const QUOTE_BYTES_MAX: usize = 120;
 const FAILURE_BYTES_MAX: usize = 1_000;
-/// JSON may write one byte of a ticket, a quote or a failure as six.
+/// The most bytes of an answer's ticket, quote and failure. JSON may escape one byte as six.
 const TEXTS_BYTES_MAX: usize = 6 * (TOKEN_BYTES_MAX + QUOTE_BYTES_MAX + FAILURE_BYTES_MAX);
 const _: () = assert!(2 * BODY_BYTES_MAX + TEXTS_BYTES_MAX + 1024 < VALUE_BYTES_DEFAULT);
 
@@ -39,7 +39,8 @@ pub struct Question {
     /// How the node decodes the body of the answer. The default is text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer_format: Option<AnswerFormat>,
-    /// serde cannot read raw JSON in a flattened field, so [`parse`](Self::parse) reads this apart.
+    /// serde cannot read raw JSON in a flattened field, so [`parse`](Self::parse) reads this field
+    /// separately.
     #[serde(flatten, skip_deserializing)]
     pub request: HttpRequest,
     /// Only a question for an object has this.
@@ -50,11 +51,11 @@ pub struct Question {
 #[derive(Serialize, Deserialize, Default, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum AnswerFormat {
-    /// The bytes, whatever charset the service names.
+    /// The raw bytes, whatever charset the service declares.
     Raw,
     #[default]
     Text,
-    /// Text that is corrected as a device's JSON is.
+    /// JSON, with the same corrections as for a device's JSON.
     Json,
 }
 
@@ -81,7 +82,7 @@ impl Question {
         Ok(question)
     }
 
-    /// Reads a value as far as an answer needs it. Returns `None` if it is no question.
+    /// Reads the parts of a question that its answer needs. Returns `None` if the value is not a question.
     pub fn of(value: &TypedValue) -> Option<Self> {
         if value.typename != QUESTION_TYPENAME {
             return None;
@@ -89,7 +90,7 @@ impl Question {
         Self::parse(value.bytes()).filter(|question| question.ticket.len() <= TOKEN_BYTES_MAX)
     }
 
-    /// Leaves out a request that is malformed.
+    /// Parses a question. If its request is malformed, the request is left out.
     pub fn parse(json: &[u8]) -> Option<Self> {
         let question: Self = serde_json::from_slice(json).ok()?;
         Some(Self { request: HttpRequest::parse(json).unwrap_or_default(), ..question })
@@ -131,7 +132,7 @@ impl Question {
     }
 }
 
-/// An answer whose body is not decoded. The long fields come last, because lists show only a beginning.
+/// An answer whose body is not decoded. The long fields come last, because lists truncate long values.
 #[derive(Serialize, Deserialize, Default, Debug)]
 #[serde(default)]
 pub struct RawAnswer {
@@ -147,13 +148,14 @@ pub struct RawAnswer {
     pub status: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
-    /// Stands for a `body` that is no text.
+    /// Replaces `body` if the body is not text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
-    /// The egress that has answered. Only an answer in the state of an object has this key and the next.
+    /// The egress that answered. This field and `bytes` are set only for an answer stored in an object's
+    /// state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub egress: Option<String>,
-    /// The size of an answer for which that state had no room.
+    /// The size of an answer that was too large for the object's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<usize>,
     /// What the method of an object has returned.
@@ -162,7 +164,7 @@ pub struct RawAnswer {
 }
 
 impl RawAnswer {
-    /// Returns `None` if the value is no answer.
+    /// Returns `None` if the value is not an answer.
     pub fn of(value: &TypedValue) -> Option<Self> {
         if value.typename != ANSWER_TYPENAME {
             return None;
@@ -179,19 +181,20 @@ impl RawAnswer {
         Some(serde_json::from_slice::<Ticket>(value.bytes()).ok()?.ticket)
     }
 
-    /// The question has had no effect.
+    /// Marks the answer as a failure in which the question had no effect.
     #[must_use]
     pub fn rejected(self, reason: &str) -> Self {
         Self { rejected: true, ..self.unknown(reason) }
     }
 
-    /// The question may have had its effect.
+    /// Marks the answer as a failure in which the question may have had its effect.
     #[must_use]
     pub fn unknown(self, reason: &str) -> Self {
         Self { failure: Some(beginning(reason, FAILURE_BYTES_MAX)), ..self }
     }
 
-    /// Adds what a web service has said. A body beyond its limit is left out, which is a failure.
+    /// Adds a web service's response. A body above the size limit is left out, and the answer becomes a
+    /// failure.
     #[must_use]
     pub fn with_response(mut self, status: u16, body: &[u8]) -> Self {
         self.status = Some(status);
@@ -231,8 +234,8 @@ impl RawAnswer {
     }
 }
 
-/// Whether an HTTP status shows that the server has not carried out the request. After a 409, a proxy may
-/// have repeated a request that the server has carried out.
+/// Whether an HTTP status shows that the server did not carry out the request. 409 does not show that,
+/// because a proxy may have repeated a request that the server had already carried out.
 pub fn is_refusal_status(status: u16) -> bool {
     (400..=499).contains(&status) && !matches!(status, 408 | 409 | 425)
 }

@@ -23,8 +23,8 @@ pub const REQUEST_TYPENAME: &str = "fogfun.types/http-request";
 /// A value for an HTTP egress whose URL or headers have named placeholders, such as `{page}`.
 ///
 /// Pass it to [`Context::egress`](crate::Context::egress) or [`Context::ask`](crate::Context::ask). The
-/// default has no body. A placeholder takes a text, a number or a bool. `None` leaves out its header, or its
-/// part of the query.
+/// default has no body. A placeholder accepts a text, a number or a bool. `None` leaves out its header, or
+/// its part of the query.
 #[derive(Serialize, Deserialize, Default, Clone)]
 #[serde(default)]
 #[must_use]
@@ -35,7 +35,7 @@ pub struct HttpRequest {
     secrets: BTreeMap<String, Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Box<RawValue>>,
-    /// Stands for a `value` that is bytes.
+    /// Replaces `value` if the body is binary.
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
 }
@@ -49,11 +49,11 @@ pub struct Parameter {
     pub is_secret: bool,
 }
 
-/// Why a value is no [`HttpRequest`].
+/// Why a value is not a valid [`HttpRequest`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidRequest {
-    /// The JSON is malformed, or the body is a number that JSON lacks.
+    /// The JSON is malformed, or the body is a number that JSON cannot represent, such as NaN.
     #[error("the request is malformed: {0}")]
     Malformed(String),
     /// The value for this placeholder is a list or an object.
@@ -82,8 +82,8 @@ impl HttpRequest {
         self
     }
 
-    /// Reads a value that is a request, and takes any other for a body. A built-in value becomes JSON, and
-    /// JSON stays as it is.
+    /// Reads a value that is a request, and uses any other value as the body. A built-in value becomes JSON,
+    /// and JSON stays as it is.
     pub(super) fn of(value: &TypedValue) -> Result<Self, InvalidRequest> {
         let Some(bytes) = &value.value else { return Ok(Self::default()) };
         if value.typename == REQUEST_TYPENAME {
@@ -142,7 +142,7 @@ impl HttpRequest {
         }
     }
 
-    /// The body for any other service, which gets a text without its quotes.
+    /// The body for a service that does not expect JSON. A text is sent without its quotes.
     #[doc(hidden)]
     pub fn plain_body(&self) -> Vec<u8> {
         match self.value.as_ref().map(|json| serde_json::from_str::<String>(json.get())) {
@@ -151,7 +151,7 @@ impl HttpRequest {
         }
     }
 
-    /// Tells the parameters and the body, without the secrets.
+    /// Describes the parameters and the body, without the secrets.
     #[doc(hidden)]
     pub fn text(&self) -> String {
         let parameters = self.parameters.iter().map(|(name, value)| format!("{name}={value}"));

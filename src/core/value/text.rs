@@ -5,7 +5,7 @@ pub fn without_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
 }
 
-/// Decodes UTF-16 or UTF-8, and takes bytes that are not UTF-8 for Windows-1252. Returns `None` for broken
+/// Decodes UTF-16 or UTF-8, and reads bytes that are not UTF-8 as Windows-1252. Returns `None` for broken
 /// UTF-16.
 pub fn decode(bytes: &[u8]) -> Option<String> {
     match utf16_order(bytes) {
@@ -14,7 +14,7 @@ pub fn decode(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// Decodes UTF-16 or UTF-8 and guesses no character, as a secret requires. Returns `None` for other bytes.
+/// Decodes UTF-16 or UTF-8 strictly, because a secret must not be guessed. Returns `None` for other bytes.
 pub fn decode_unicode(bytes: &[u8]) -> Option<String> {
     match utf16_order(bytes) {
         Some((rest, unit)) => utf16(rest, unit),
@@ -22,7 +22,7 @@ pub fn decode_unicode(bytes: &[u8]) -> Option<String> {
     }
 }
 
-/// Decodes UTF-8, and takes the other bytes for Windows-1252, which includes Latin-1.
+/// Decodes UTF-8, and reads invalid bytes as Windows-1252, which includes Latin-1.
 pub(crate) fn utf8_or_windows_1252(bytes: &[u8]) -> String {
     let characters = bytes
         .utf8_chunks()
@@ -38,7 +38,7 @@ fn utf16_order(bytes: &[u8]) -> Option<(&[u8], ReadUnit)> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => Some((rest, u16::from_le_bytes)),
         [0xfe, 0xff, rest @ ..] => Some((rest, u16::from_be_bytes)),
-        // Without a mark, YAML tells the encoding by the first character, which is ASCII.
+        // Without a byte order mark, YAML detects the encoding from the first character, which is ASCII.
         [1..=0x7f, 0, ..] => Some((bytes, u16::from_le_bytes)),
         [0, 1..=0x7f, ..] => Some((bytes, u16::from_be_bytes)),
         _ => None,

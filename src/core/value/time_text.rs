@@ -5,13 +5,13 @@
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 
-/// Eight digits are a date.
+/// A number with fewer digits is not Unix seconds, because eight digits are a date.
 const UNIX_DIGITS_MIN: usize = 9;
 
 /// What the text of a time says.
 #[doc(hidden)]
 pub enum TimeText {
-    /// A moment, which may be beyond any calendar if the device does not count seconds.
+    /// An absolute time. It may be far outside any calendar if the device's unit is not seconds.
     Exact { unix_ns: i128 },
     /// A time without an offset.
     Local(DateTime),
@@ -26,7 +26,8 @@ impl TimeText {
         }
         match text.parse::<Timestamp>() {
             Ok(time) => Some(Self::Exact { unix_ns: time.as_nanosecond() }),
-            // A local time would ignore the zone that the brackets name.
+            // Rejects a time zone in brackets, because parsing the text as a local time would ignore that
+            // zone.
             Err(_) if text.contains('[') => None,
             Err(_) => text.parse().ok().map(Self::Local),
         }

@@ -6,7 +6,8 @@ use super::protobuf::{Reader, WireError, put_bytes};
 pub const KAFKA_PRODUCER_RECORD: &str = "type.googleapis.com/io.statefun.sdk.egress.KafkaProducerRecord";
 /// The type name of an `MqttRecord`.
 pub const MQTT_RECORD: &str = "fogfun.types/mqtt-record";
-/// Python's `None` for a topic of its own, which is the value. Only the egress knows whether it is `null`.
+/// The type of Python's `None` sent to an explicit topic. The value's bytes are the topic. The egress decides
+/// whether the payload is `null` or empty.
 pub const NOTHING_AT: &str = "fogfun.types/nothing-at";
 
 /// StateFun's record for Kafka egresses: `1 key · 2 value_bytes · 3 topic`.
@@ -53,7 +54,7 @@ pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {
     Some(format!("{topic}{key}: {}", text_or_escaped(value)))
 }
 
-/// StateFun's SDKs write numbers in binary.
+/// Escapes bytes that are not text, because StateFun's SDKs write numbers in binary.
 fn text_or_escaped(bytes: &[u8]) -> String {
     let is_text = |character: char| !character.is_control() || character.is_ascii_whitespace();
     match std::str::from_utf8(bytes) {

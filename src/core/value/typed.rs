@@ -180,7 +180,8 @@ pub trait Value: Sized {
     /// [`ValueError::Malformed`] if the bytes are not an encoding of this type.
     fn decode(bytes: &[u8]) -> Result<Self, ValueError>;
 
-    /// Whether values with this type name are of this type. A type with an earlier form has that name too.
+    /// Whether values with this type name are of this type. A type with an earlier form also accepts the name
+    /// of that form.
     #[must_use]
     #[inline]
     fn has_typename(typename: &str) -> bool {
@@ -211,7 +212,7 @@ pub enum ValueError {
         /// The type that was asked for.
         expected: &'static str,
     },
-    /// The value is of another type. Reading it as that type would succeed.
+    /// The value is of another type. Reading it as the type `found` would succeed.
     #[error("expected a value of type `{expected}`, found one of type `{found}`")]
     OtherType {
         /// The type that was asked for.

@@ -1,7 +1,7 @@
-//! Remembers roughly when the items of a queue have arrived, for queues whose items have no time themselves.
+//! Remembers roughly when the items of a queue arrived, for queues whose items have no timestamp.
 //!
-//! An item is known by its number in the order of arrival. Its age is too high by at most a second or an
-//! eighth. So a queue that has not been empty for a year needs some 200 marks.
+//! An item is identified by its number in the order of arrival. Its reported age is too high by at most one
+//! second or one eighth. So a queue that has not been empty for a year needs about 200 marks.
 
 use embassy_time::{Duration, Instant};
 
@@ -43,7 +43,7 @@ impl Arrivals {
         Some(self.marks.iter().rfind(|mark| mark.first <= number)?.at)
     }
 
-    /// Removes the oldest mark whose neighbours are close to each other for their age.
+    /// Removes the oldest mark whose two neighbours are at most an eighth of their age apart.
     fn merge_one(&mut self, now: Instant) {
         let is_close = |marks: &[Mark]| marks[2].at - marks[0].at <= (now - marks[2].at) / 8;
         if let Some(before) = self.marks.windows(3).position(is_close) {

@@ -1,7 +1,7 @@
 //! Measures the symptoms by which `status` judges a node: how late a queue is, and what share is refused.
 //!
-//! The owner of a queue, an entrance or an exit keeps one of these watches. They take only counts and times,
-//! so they cover every cause. docs/reference/alarms.md has the rules as users see them.
+//! Each queue, ingress and egress has one of these watches. They use only counts and times, so they detect a
+//! problem whatever its cause. docs/reference/alarms.md describes the rules for users.
 
 mod arrivals;
 mod outcomes;

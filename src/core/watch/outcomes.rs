@@ -1,4 +1,4 @@
-//! Counts what an entrance or an exit has lately handled, and how much of that was refused.
+//! Counts the items that an ingress, an egress or the listener recently handled, and how many were refused.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ struct Period {
 }
 
 impl Outcomes {
-    /// Counts items, whether they are taken or refused.
+    /// Counts items, whether they are accepted or refused.
     #[inline]
     pub fn count(&mut self, now: Instant, items: u64) {
         if items > 0 {
@@ -30,13 +30,15 @@ impl Outcomes {
         }
     }
 
-    /// Notes refused items. Some are refused before anything counts them, and that is allowed for.
+    /// Counts refused items. They need not have been passed to `count`: the reported total is never below
+    /// them.
     pub fn refuse(&mut self, now: Instant, items: u64, reason: &str) {
         self.period(now).refused += items;
         reason.clone_into(&mut self.reason);
     }
 
-    /// Sums up the last minute, and as many earlier ones as it takes to have enough items for a share.
+    /// Sums up the last minute, and adds earlier minutes until there are enough items to compute a refusal
+    /// rate.
     pub fn status(&self, now: Instant, name: &str) -> RefusalStatus {
         let mut status = RefusalStatus { name: name.to_owned(), ..RefusalStatus::default() };
         for period in &self.periods {
@@ -67,10 +69,11 @@ impl Outcomes {
 
 const PERIOD: Duration = Duration::from_secs(15);
 const WINDOW_MIN: Duration = Duration::from_secs(60);
-/// Chosen: a device that sends once a minute is refused ten times in it.
+/// The longest period that is summed up. Chosen: a device that sends once a minute is refused at least ten
+/// times in it.
 const WINDOW_MAX: Duration = Duration::from_secs(900);
 const PERIODS_MAX: usize = 60;
-/// Twice the refusals that an alarm needs.
+/// The items that are enough for a refusal rate: twice the refusals that an alarm needs.
 const ITEMS_MIN: u64 = 20;
 
 #[cfg(test)]

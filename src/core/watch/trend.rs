@@ -1,4 +1,4 @@
-//! Tells a queue that falls behind from one that catches up, by its lengths in the last minute.
+//! Distinguishes a queue that falls behind from one that catches up, by its lengths in the last minute.
 
 use std::collections::VecDeque;
 
@@ -40,7 +40,8 @@ impl Trend {
         }
     }
 
-    /// Gives the queue a new minute from its next observation on.
+    /// Discards the history, so that the queue cannot count as behind for a minute after its next
+    /// observation.
     #[inline]
     pub fn forget(&mut self) {
         self.current = None;
@@ -59,7 +60,7 @@ impl Trend {
         if now < from + LATE {
             return false;
         }
-        // A burst gets half a minute to arrive.
+        // Ignores the first half minute, in which a burst may still be arriving.
         let then = (now - LATE).max(from + LATE / 2);
         let periods = self.past.iter().chain([&current]);
         let period = periods.take_while(|period| period.begin <= then).last().unwrap_or(&current);
@@ -86,7 +87,7 @@ impl Trend {
 }
 
 const LATE: Duration = Duration::from_secs(60);
-/// The lengths within this time are summed up by their shortest and their last (chosen).
+/// The observations within each such period are reduced to the shortest length and the last length (chosen).
 const PERIOD: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! How long the coordinator waits between two cuts, to spare storage that wears.
 //!
-//! An SD card wears by its syncs per day, not by the gaps between them. So where clients wait for commits, a
-//! *budget* replaces the fixed pause. It is a token bucket that gains one sync in each pause and holds a
-//! minute of them:
+//! An SD card's wear depends on the number of syncs per day, not on the gaps between them. So if clients wait
+//! for commits, a *budget* replaces the fixed pause. It is a token bucket that gains one token per pause, and
+//! holds one minute's worth of tokens:
 //!
 //! | the bucket is | the coordinator waits |
 //! |---|---|
@@ -92,7 +92,8 @@ impl Bucket {
     }
 }
 
-/// The frames after a rest that are never late (chosen: enough for a scene that switches a whole home).
+/// How many frames after an idle period are never deferred (chosen: enough for a scene that switches a whole
+/// home).
 const BURST_FRAMES: u32 = 30;
 /// The time in which an empty bucket fills (chosen: enough for a device that sends its stored readings).
 const BUCKET: Duration = Duration::from_secs(60);

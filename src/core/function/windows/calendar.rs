@@ -7,7 +7,7 @@
 //! - A longer step has one boundary for each multiple in local time, counted from a Monday's midnight. A time
 //!   that repeats counts at its first occurrence, and one that is skipped is read with the earlier offset.
 //!
-//! The *shift*, which users know as the windows' offset, moves all these times of the local clock.
+//! The *shift*, which users know as the windows' offset, moves all these boundaries in local time.
 
 use std::ops::Range;
 
@@ -96,7 +96,7 @@ impl Calendar {
         (-self.reach()..self.reach()).map(move |steps| boundary_ms + steps * self.step_ms)
     }
 
-    /// How many steps to search on each side. A change of the offset may remove a boundary, or move one.
+    /// How many steps to search on each side. A change of the UTC offset may remove a boundary, or move one.
     fn reach(self) -> i64 {
         self.steps + 3
     }

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The unit of durations. No window is as long, so no sum overflows. A power of two adds no rounding error.
+/// The unit of durations. It is longer than any window, so no sum overflows. As a power of two it adds no
+/// rounding error.
 const UNIT_MS: f64 = (1_u64 << 36) as f64;
 
 /// A window with its readings so far.

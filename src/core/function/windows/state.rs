@@ -16,14 +16,15 @@ use crate::function::windows::weights::Recent;
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError, json};
 
-/// How many steps the size and the lateness may span together, and how many a reading may be ahead. An id so
-/// has about 600 open windows at most, whose summaries take 160 KB of the 256 KiB that a state may have.
+/// How many steps the size and the lateness may span together, and how many a reading may be ahead. So an id
+/// has at most about 600 open windows, whose summaries take 160 KB of the 256 KiB that a state may have.
 pub(super) const STEPS_MAX: i64 = 300;
 
-/// No time zone that a device mistakes for UTC puts its readings further ahead.
+/// How far a reading may be ahead of the node's time. A device that sends local time as UTC stays within
+/// this.
 pub(super) const AHEAD_MS_MAX: i64 = DAY_MS;
 
-/// A timer that comes this much too late has waited through a downtime. Chosen.
+/// A timer that fires more than this late is assumed to have waited through a downtime. Chosen.
 const OVERDUE_MS: i64 = 10_000;
 
 /// How long a timer waits for a backlog. It covers a broker's restart and the 30 s until the node reconnects.
@@ -32,7 +33,8 @@ pub(super) const GRACE_MS: i64 = 120_000;
 /// A timer is kept if it fires at most this much too late. That saves a new timer for most readings.
 const TIMER_SLACK_MS: i64 = 1_000;
 
-/// If the node's clock is set back by at most this much, no reading at the call's time is late. Chosen.
+/// If the node's clock is set back by at most this much, readings without a timestamp do not become late.
+/// Chosen.
 const SET_BACK_MS_MAX: i64 = 60_000;
 
 /// The windows of one id.
@@ -73,12 +75,13 @@ impl<A> State<A> {
         self.timer
     }
 
-    /// Whether the timer has moved the clock last. A reading would have opened a window at its time.
+    /// Whether the id's clock was last advanced by the timer. If a reading had advanced it, a window would
+    /// have opened within the last step.
     pub(super) fn has_run_on(&self, step_ms: i64) -> bool {
         self.open.iter().all(|window| window.start_ms <= self.clock_ms - step_ms)
     }
 
-    /// The time of a reading that has none of its own.
+    /// The time to use for a reading without a timestamp.
     pub(super) fn call_time_ms(&self, now_ms: i64) -> i64 {
         if self.clock_ms - now_ms <= SET_BACK_MS_MAX { self.clock_ms.max(now_ms) } else { now_ms }
     }
@@ -116,7 +119,7 @@ impl<A> State<A> {
         Ok(Self { open, ..self })
     }
 
-    /// Lets `held` count for the weighted mean from `time_ms` on. `None` forgets the earlier numbers.
+    /// Counts `held` towards the weighted mean from `time_ms` on. `None` discards the earlier numbers.
     pub(super) fn hold(&mut self, held: Option<f64>, time_ms: i64) {
         match held {
             Some(number) => self.recent.insert(time_ms, number, &mut self.open),
@@ -124,16 +127,18 @@ impl<A> State<A> {
         }
     }
 
-    /// Notes a reading's lag, and returns its time, or the time that was expected if the reading leaps.
+    /// Records a reading's lag, and returns its time. If the time jumps ahead, returns the expected time
+    /// instead.
     pub(super) fn believed_time_ms(&mut self, time_ms: i64, step_ms: i64, now_ms: i64) -> i64 {
         let expected_ms = now_ms - self.lag_ms;
         self.lag_ms = now_ms - time_ms;
-        // The windows of strays stay open, so the size of the state bounds the doubt.
+        // Each distrusted reading leaves a window open, so jumps are trusted once too many windows are open.
         let has_room = i64::try_from(self.open.len()).is_ok_and(|open| open <= STEPS_MAX);
         if time_ms - expected_ms > step_ms && has_room { expected_ms } else { time_ms }
     }
 
-    /// Returns the windows that the state's timer closes. An overdue timer first waits for a backlog.
+    /// Returns the windows that the state's timer closes. An overdue timer closes none, and is set again so
+    /// that readings from the downtime can arrive first.
     pub(super) fn on_timer(
         &mut self,
         timer: Timer,
@@ -163,7 +168,7 @@ impl<A> State<A> {
         }
         self.timer = self.open.first().map(|earliest| {
             let clock_ms = earliest.end_ms + lateness_ms;
-            // After a doubted leap, the clock may be years before the window.
+            // After a jump that was not trusted, the id's clock may be years before the window.
             let due_ms = runs_from_ms + clock_ms - self.clock_ms.max(earliest.start_ms - AHEAD_MS_MAX);
             let is_on_time = |waiting: &Timer| (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms));
             let fits = |waiting: &Timer| waiting.clock_ms == clock_ms && (!has_moved || is_on_time(waiting));
@@ -173,7 +178,7 @@ impl<A> State<A> {
     }
 }
 
-// Deriving this trait would demand it of `A`.
+// Deriving this trait would require `A` to implement it.
 impl<A> Default for State<A> {
     fn default() -> Self {
         Self {

@@ -1,7 +1,8 @@
 //! The mean of a window, weighted by time. All times are Unix milliseconds.
 //!
-//! A number holds from its reading until the next one, also across the start of a window. A delayed reading
-//! shortens the span of the one before it, so an id keeps its latest readings apart from its windows.
+//! A number applies from its reading until the next reading, even across the start of a window. A delayed
+//! reading shortens the span of the previous reading, so an id stores its latest readings separately from its
+//! windows.
 //!
 //! Invariant: the weight of an open window covers only the time before the oldest [`Recent`] reading.
 
@@ -9,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::function::windows::open_window::Open;
 
-/// How many readings an id keeps, so that a delayed one finds its place. They take about 400 bytes. Chosen.
+/// How many readings an id keeps, so that a delayed reading can be sorted in. They use about 400 bytes.
+/// Chosen.
 const RECENT_MAX: usize = 16;
 
 /// The time and the number of an id's latest readings, in the order of their times.

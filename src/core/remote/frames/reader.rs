@@ -7,7 +7,8 @@
 //! | 8 | the number of the call |
 //! | | the body |
 //!
-//! The reader holds one body at most. It skips one that exceeds its call's bound, or that no call waits for.
+//! The reader holds one body at most. It skips one that exceeds its call's size limit, or that no call waits
+//! for.
 
 use crate::remote::call::{CallFailure, CallOutcome};
 use crate::remote::outcome::CONTENT_TYPE;
@@ -22,7 +23,7 @@ pub struct ReplyReader {
     reply: Option<Reply>,
 }
 
-/// The number of a call, and the outcome that the same answer has over HTTP.
+/// The number of a call, and its outcome in the same form as for a call over HTTP.
 pub type Answer = (u64, CallOutcome);
 
 struct Reply {
@@ -32,13 +33,14 @@ struct Reply {
     body: Vec<u8>,
 }
 
-/// The bytes are no reply, so the connection is of no further use.
+/// The bytes are not a valid reply, so the connection cannot be used any more.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the program has sent the byte {0} where a reply must begin")]
 pub struct UnknownKind(u8);
 
 impl ReplyReader {
-    /// Consumes `input` up to the next answer. `bytes_max` returns the bound of a call that waits.
+    /// Consumes `input` up to the next answer. `bytes_max` returns the size limit for the reply to a waiting
+    /// call.
     pub fn read(
         &mut self,
         input: &mut &[u8],
@@ -70,7 +72,7 @@ impl ReplyReader {
         }
     }
 
-    /// Prepares for the body behind `head`. Returns the call's failure if that body is too long.
+    /// Prepares for the body that follows `head`. Returns the call's failure if that body is too long.
     fn begin(
         &mut self,
         head: [u8; HEAD_BYTES],

@@ -58,7 +58,7 @@ impl<'a> FrameWriter<'a> {
         self.out.len() >= FRAME_BYTES_FULL
     }
 
-    /// Ends the frame with the earlier calls for which the node no longer waits.
+    /// Completes the frame, and appends the numbers of the earlier calls for which the node no longer waits.
     pub fn finish(mut self, abandoned: &[u64]) -> Vec<u8> {
         self.out.extend_from_slice(&[DICT, MARK]);
         for &number in abandoned {
@@ -172,7 +172,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A frame of this size takes no further call. Chosen: each side holds a copy, and the socket takes it whole.
+/// No further call is added to a frame of this size. Chosen: each side holds a copy, and the frame fits into
+/// the socket's buffer.
 const FRAME_BYTES_FULL: usize = 64 * 1024;
 /// The initial capacity of a frame. Chosen: enough for one small call on each of a function's permits.
 const FRAME_BYTES_FIRST: usize = 8 * 1024;
