@@ -6,7 +6,7 @@
 //!   later), and `sums` → the sum of each key group ([`audit`](fogfun_store::audit)). Both end with a
 //!   checksum too. After damage it also takes the diverted changes.
 //!
-//! LMDB trusts its pages, so it follows only those that have been checked.
+//! LMDB does not validate its pages, so this module lets it read only pages that have been checked.
 //!
 //! A transaction with puts must leave a part of the map free: deletes also need pages, and they are the only
 //! way to make room in a full base.
@@ -59,7 +59,7 @@ pub const MAP_ALIGNMENT: usize = 64 * 1024;
 pub struct LmdbBase {
     shared: Arc<Shared>,
     audit: Audit,
-    /// Whether `audit` has the sums. A read-only base of format 1 computes them on demand.
+    /// Whether `audit` contains the sums. A read-only base of format 1 computes them on demand.
     has_sums: bool,
     /// The number of the key group that the audit checks next.
     audit_next: u16,
@@ -133,13 +133,13 @@ impl LmdbBase {
             create(directory)?;
         }
         remember_first_version(directory).map_err(failed)?;
-        // An interrupted start may have left names that are not durable. They must be before the log is
-        // freed.
+        // An interrupted start may have left directory entries that are not synced. They must be durable
+        // before the log is freed.
         sync_directory(directory).map_err(failed)?;
         let lock = private().create(true).truncate(false).open(directory.join(LOCK));
         lock.and_then(|lock| allocate(&lock, LOCK_BYTES)).map_err(failed)?;
         let env = environment(directory, map_bytes, EnvFlags::NO_READ_AHEAD)?;
-        // A crash may have left the file short. Only the audit can tell whether it was cut off.
+        // A crash may have left the file short. Only the audit can tell whether data is missing.
         let (length, full_length) = extend(&env)?;
         if length >= full_length {
             let (mut base, reader) = Self::new(env)?;
@@ -170,7 +170,7 @@ impl LmdbBase {
                  when it starts"
             )));
         }
-        // Without a lock file: it would have to be made and written.
+        // Opens without a lock file, because LMDB would have to create and write it.
         let flags = EnvFlags::NO_READ_AHEAD | EnvFlags::READ_ONLY | EnvFlags::NO_LOCK;
         let env = environment(directory, map_bytes, flags)?;
         let (length, full_length) = lengths(&env)?;
@@ -226,8 +226,8 @@ impl LmdbBase {
         }
     }
 
-    /// Makes these key groups count as damaged from the next transaction on: their sums then include an entry
-    /// that the base does not have.
+    /// Marks these key groups as damaged from the next transaction on, by adding an entry that does not exist
+    /// to their sums.
     pub fn withhold(&mut self, groups: impl Iterator<Item = KeyGroup>) {
         groups.for_each(|group| self.audit.change(&group.number().to_be_bytes(), None, Some(&[])));
     }
@@ -254,7 +254,7 @@ impl LmdbBase {
         let mut changes = changes.inspect(|(_, value)| has_puts |= value.is_some());
         self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
             if is_damage(&error) {
-                // The next fold is diverted, and the audit looks for the key groups.
+                // The next fold diverts its changes, and the audit searches for the damaged key groups.
                 shared.checks.note_structure(format!("a fold has met a damaged page: {error}"));
                 shared.passes.push(());
             }
@@ -391,8 +391,8 @@ fn lengths(env: &Env<WithoutTls>) -> Result<(u64, u64), BaseError> {
     Ok((length, pages * u64::from(env.unnamed_database_stat().page_size)))
 }
 
-/// Gives the file its full length, and returns the [`lengths`] that it had. LMDB does not write last pages
-/// that a transaction has freed again, and a reader would take the file for cut off.
+/// Extends the file to its full length, and returns its earlier [`lengths`]. LMDB does not write the last
+/// pages if the same transaction freed them again, so the file would look truncated to a reader.
 fn extend(env: &Env<WithoutTls>) -> Result<(u64, u64), BaseError> {
     let (length, full_length) = lengths(env)?;
     if length < full_length {
@@ -430,7 +430,8 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
         options.flags(flags);
         options.open(path).or_else(|error| match error {
             heed::Error::Mdb(MdbError::Invalid) if is_of_other_word_size(path) => Err(of_other_word_size()),
-            // A 32-bit process that copies a base maps two, and may have room for only one whole map.
+            // A 32-bit process that copies a base maps two bases, and may have address space for only one
+            // full map.
             heed::Error::Io(error)
                 if error.kind() == io::ErrorKind::OutOfMemory && map_bytes > MAP_BYTES_MIN =>
             {
@@ -444,7 +445,7 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
             error => Err(base_error(error)),
         })
     };
-    // LMDB leaves its writable descriptor of the file to child processes.
+    // LMDB lets child processes inherit its writable descriptor of the file.
     fogfun_process::children::close_on_exec(|file| file.ends_with(DATA));
     env
 }
@@ -480,7 +481,7 @@ fn open_databases(env: &Env<WithoutTls>) -> heed::Result<(Values, Values)> {
         return Ok(both);
     }
     if env.flags()?.is_some_and(|flags| flags.contains(EnvFlags::READ_ONLY)) {
-        // A base gets its name only once it has both databases.
+        // A new base is renamed into place only after both databases exist, so this file is damaged.
         return Err(MdbError::Corrupted.into());
     }
     let transaction = env.write_txn()?;
@@ -518,7 +519,7 @@ impl Base for LmdbBase {
         let sought = if shared.checks.is_all_sound() {
             shared.seek_stored(&*shared.env.read_txn().map_err(base_error)?, from, &mut take)
         } else {
-            // What a damaged group lacks now, a repair may find.
+            // A key that is missing from a damaged group may reappear after a repair.
             shared.checks.refuse_damaged(group_in(from))?;
             let (_, until) = bounds_of(group_in(from));
             let walked = shared.walk_entries(Keys { from, until: until.as_deref() }, &mut take);
@@ -681,14 +682,13 @@ fn base_error(error: heed::Error) -> BaseError {
     }
 }
 
-/// LMDB's own name for its file.
-/// LMDB's file in the base's directory.
+/// The name of LMDB's file in the base's directory. LMDB prescribes it.
 pub const DATA: &str = "data.mdb";
 /// A base that is still being made.
 const NEW: &str = "data.new";
 /// The map of a base that is being made: room for its first pages at any page size.
 const NEW_MAP_BYTES: usize = 16 * MAP_ALIGNMENT;
-/// A map that finds no address space is halved down to this size, the least `base_bytes`.
+/// If the address space is too small, the map's size is halved, but not below this lowest `base_bytes`.
 const MAP_BYTES_MIN: usize = 16 * 1024 * 1024;
 /// LMDB's own name for the table of its readers.
 const LOCK: &str = "lock.mdb";

@@ -1,7 +1,8 @@
-//! The file `dev-only`, which marks a data directory that no node but that of `fogfun dev` has served.
+//! The file `dev-only`, which marks a data directory that only `fogfun dev` has used.
 //!
-//! `dev` ends the broker sessions of such a directory when it exits. Any other node relies on its sessions,
-//! so it removes the mark before it connects. A crash may lose a new mark, which only keeps the sessions.
+//! When `dev` exits, it deletes the broker sessions of such a directory. Any other node relies on its
+//! sessions, so it removes the mark before it connects. If a crash loses a new mark, the sessions are merely
+//! kept.
 
 use std::fs::{self, File};
 use std::io;

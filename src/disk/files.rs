@@ -14,12 +14,12 @@ use fogfun_process::platform::platform;
 use fogfun_store::Disk;
 use rustix::fs::{CWD, Gid, RenameFlags, Uid, renameat_with};
 
-/// How long a start waits for a directory that another node holds. An exiting process releases it much
-/// sooner, and a longer wait delays the error for a node started twice. A start waits for a command without
-/// limit.
+/// How long a starting node waits for a directory that another node has locked. An exiting process releases
+/// the lock much sooner, and a longer wait delays the error for a node that was started twice. If a command
+/// holds the lock, the node waits without limit.
 pub const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How often a start that waits for a command asks the service manager for more time.
+/// How often a starting node asks the service manager for more time while a command holds the lock.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The files of one directory. Holds the directory's lock until dropped; read-only processes share the lock.
@@ -86,7 +86,7 @@ impl FileDisk {
     }
 }
 
-/// Reads a configuration file or a secret. Refuses one of more than [`MODULE_BYTES_MAX`] without reading on.
+/// Reads a configuration file or a secret. Fails as soon as the file exceeds [`MODULE_BYTES_MAX`].
 pub fn read_small(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(|error| unreadable(path, error))?;
@@ -147,7 +147,7 @@ pub fn private() -> OpenOptions {
     options
 }
 
-/// The user and group of a data directory, if this process is root and they are not.
+/// The user and group that own a data directory, if this process runs as root and the owner is not root.
 pub fn other_owner(data: &Path) -> io::Result<Option<(u32, u32)>> {
     let owner = fs::metadata(data)?;
     let is_others = rustix::process::geteuid().is_root() && owner.uid() != 0;
@@ -262,7 +262,7 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Treats a missing file as success, as the removal of a leftover does.
+/// Treats a missing file as success, for example when removing a leftover file.
 pub fn unless_missing(done: io::Result<()>) -> io::Result<()> {
     done.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

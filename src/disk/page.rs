@@ -1,6 +1,6 @@
 //! Parses the pages of LMDB's file, and trusts none of their bytes.
 //!
-//! LMDB believes every offset in a page and reads through a mapping, so a damaged page can end the process.
+//! LMDB trusts every offset in a page and reads through a mapping, so a damaged page can crash the process.
 //! This parser checks every bound. *W* is the size of a word; numbers have the processor's byte order.
 //!
 //! | structure | fields |
@@ -12,10 +12,10 @@
 //! | database | unused 4 · flags 2 · depth 2 · W each: branch, leaf and overflow pages, entries, root |
 //! | pages 0 and 1 | page · magic 4 · version 4 · 2 W · free list · directory · last page W · commit W |
 //!
-//! Left to the callers: reading the file, and what follows from damage. The checks of a running node
-//! ([`base`](super::base)) stop at the first fault; a repair ([`salvage`](super::salvage)) reads on.
+//! The callers read the file and decide how to handle damage. The checks of a running node
+//! ([`base`](super::base)) stop at the first fault; a repair ([`salvage`](super::salvage)) continues past it.
 
-/// The bytes of a page. A method returns `None` if the page cannot hold what it asks for.
+/// The bytes of a page. A method returns `None` if the requested data would lie outside the page.
 #[derive(Clone, Copy)]
 pub(super) struct Page<'p>(pub(super) &'p [u8]);
 
@@ -54,7 +54,7 @@ pub(super) struct Header {
     pub(super) last_page: usize,
     /// Lists the pages that this commit does not use.
     pub(super) free_list: Database,
-    /// Names the other databases.
+    /// The database that lists the other databases by name.
     pub(super) directory: Database,
     /// Whether magic, version and page size are those that LMDB expects when it opens the file.
     pub(super) is_signed: bool,

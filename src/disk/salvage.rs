@@ -1,4 +1,4 @@
-//! Reads a base that LMDB cannot be trusted with, and copies what is left of it into a new one.
+//! Reads a base that is too damaged for LMDB, and copies its readable entries into a new base.
 //!
 //! `pages` reads the file, `tree` walks its commits, and `plan` proves which pages are the committed
 //! ones. This file copies the entries, and says what is lost.
@@ -36,7 +36,7 @@ mod tree;
 pub struct Salvage {
     pages: Pages,
     plan: Plan,
-    /// The sessions that the log names, with their key groups. The base may have lost every trace of one.
+    /// The sessions that appear in the log, with their key groups. The base may have lost all their keys.
     sessions: BTreeSet<(u16, String)>,
 }
 
@@ -75,7 +75,7 @@ impl Salvage {
         &self.plan.mark
     }
 
-    /// The key groups that are not proven to be whole.
+    /// The key groups that are not proven to be intact.
     pub fn doubtful_groups(&self) -> impl Iterator<Item = u16> {
         (0..KEY_GROUPS).filter(|group| !self.plan.is_proven(*group))
     }
@@ -85,7 +85,7 @@ impl Salvage {
         let mut damage = Damage::default();
         for group in self.doubtful_groups().filter_map(KeyGroup::from_number) {
             match self.loss_of(group.number()) {
-                // `ALL_DOUBTFUL` says as much.
+                // `ALL_DOUBTFUL` already reports this loss.
                 loss if !self.plan.has_record && [ANY_LOST, SUM_DIFFERS].contains(&&loss[..]) => {}
                 loss => _ = damage.note(group, loss),
             }
@@ -106,7 +106,7 @@ impl Salvage {
     }
 
     /// Copies the entries into an empty base, without a mark. Writes a line to `ids` for each address of a
-    /// doubtful group that any page names, and for each session that a page or the log names.
+    /// doubtful group that appears in any page, and for each session that appears in a page or in the log.
     pub fn copy(&self, base: &mut impl Base, ids: &mut impl Write) -> Result<(), SalvageError> {
         let mut part = Part { records: Vec::new(), next_key: Vec::new() };
         let mut put = |entries: &Entries| {
@@ -177,7 +177,7 @@ fn describe_hole(keys: &Keys, group: u16) -> String {
     }
 }
 
-/// The address or session to which an entry belongs. A key with a damaged id names none.
+/// The address or session to which an entry belongs; `None` if the id in the key is damaged.
 fn address(key: &[u8]) -> Option<String> {
     Key::decode(key)?.owner()
 }

@@ -161,7 +161,7 @@ impl Tally {
     }
 }
 
-/// What is known to be damaged in a base. The first finding in each place counts.
+/// The known damage in a base. Only the first finding in each place is kept.
 #[derive(Clone, Default, Debug)]
 pub struct Damage {
     groups: BTreeMap<KeyGroup, String>,
@@ -170,7 +170,7 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Returns the error of reads from the group.
+    /// Records damage in a group, and returns the error that reads from the group fail with.
     pub fn note(&mut self, group: KeyGroup, why: String) -> BaseError {
         let why = self.groups.entry(group).or_insert(why).clone();
         BaseError::GroupDamaged { group: group.number(), why }
@@ -211,11 +211,12 @@ pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key, u64::from(checksum))
 }
 
-/// What a wrong sum says about its key group.
+/// The message for a key group whose sum is wrong.
 pub const SUM_DIFFERS: &str = "entries are missing or outdated";
 const GROUPS: usize = KEY_GROUPS as usize;
 
-/// Entries of a key group fail their checksums, of which the first is described, or the sum differs.
+/// Why a key group fails its check: entries fail their checksums (the text describes the first), or the sum
+/// differs.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
     #[error("{0}")]

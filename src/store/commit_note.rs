@@ -1,7 +1,8 @@
 //! The file `committed`: the last entry that a member knew to be committed.
 //!
-//! With it, a member that restarts can tell a committed last entry from one that a leader may truncate. The
-//! file is never synced, so it costs no latency. It is only a lower bound, and a start does without it.
+//! With this file, a member that restarts can distinguish a committed last entry from one that a leader may
+//! truncate. The file is never synced, so it adds no latency. It is only a lower bound, and a start works
+//! without it.
 
 use std::io;
 

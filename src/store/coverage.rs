@@ -1,7 +1,7 @@
-//! What the log alone says about the base that belongs to it, for the repair of a damaged base.
+//! Finds out from the log alone which versions of the base it can continue, for the repair of a damaged base.
 //!
-//! A base is usable if the log still has every entry behind its mark. So an older version of the base is as
-//! good as the newest, for as long as the log reaches back to it.
+//! A base is usable if the log still has every entry after the base's mark. So an older version of the base
+//! is as good as the newest, as long as the log reaches back to it.
 
 use fogfun_core::state::epoch::Epoch;
 
@@ -15,7 +15,7 @@ use super::{Ballot, Degraded, Disk, Mark, OpenError};
 pub struct LogCoverage<'d, D> {
     disk: &'d mut D,
     numbers: Vec<u64>,
-    /// The entries that the segments follow, ascending.
+    /// For each segment, the number of the entry that precedes it, in ascending order.
     beginnings: Vec<u64>,
     has_voted: bool,
     is_lost: bool,
@@ -40,7 +40,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         Ok(Self { disk, numbers: listing.logs, beginnings, has_voted, is_lost, stopped, degraded })
     }
 
-    /// Whether a start finds no log where there was one.
+    /// Whether the directory once had a log, and has none now.
     pub fn is_lost(&self) -> bool {
         self.is_lost
     }
@@ -57,7 +57,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
 
     /// Whether the board belongs to a cluster.
     pub fn is_shared(&mut self) -> Result<bool, OpenError> {
-        // Older segments have passed their ballot on to the header of the newest.
+        // The header of the newest segment contains the ballot of the older segments.
         let mark = Mark { entry: self.beginnings.last().copied().unwrap_or(0), ..Mark::default() };
         Ok(self.has_voted || self.scan(mark, &mut |_, _, _| Ok(()))?.ballot != Ballot::default())
     }
@@ -75,7 +75,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         self.stopped.as_ref().map(|stopped| (stopped.folded, stopped.digest))
     }
 
-    /// The earliest entry from which a start reaches as far as from any other.
+    /// Returns the earliest of the entries from which a replay reaches furthest into the log.
     pub fn beginning(&mut self) -> Result<Option<u64>, OpenError> {
         let mut best = None;
         for entry in self.beginnings.clone().into_iter().rev() {
@@ -85,8 +85,8 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         Ok(best.map(|(_, entry)| entry.0))
     }
 
-    /// Replaces a lost mark at this entry. Epoch and time are the latest that are known, from `older` or from
-    /// the last stop, but the epoch is below that of the next frame.
+    /// Builds a replacement for a lost mark at this entry. Epoch and time come from `older` or from the last
+    /// stop, whichever is later. If a frame follows, the epoch is the one before that frame's.
     pub fn mark_at(&mut self, entry: u64, older: &Mark) -> Result<Mark, OpenError> {
         let stopped = self.stopped.as_ref().map(CleanStop::synced).filter(|stop| older.entry < stop.entry);
         let mut mark = Mark { entry, ..stopped.unwrap_or_else(|| older.clone()) };

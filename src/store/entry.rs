@@ -82,7 +82,7 @@ impl Entry {
     }
 
     /// Whether this version can apply the entry. A follower checks this before it passes a received entry to
-    /// its store, which would panic.
+    /// its store, because the store panics at an entry that it cannot apply.
     pub fn is_understood(&self) -> bool {
         self.content().and_then(|content| content.visit(|_, _| ())).is_ok()
     }
@@ -255,7 +255,8 @@ pub(super) fn payload_length(header: &[u8; ENTRY_HEADER_BYTES]) -> Option<usize>
     usize::try_from(u32::from_le_bytes(*header.first_chunk()?)).ok()
 }
 
-/// Bytes in the file of an entry with a payload of this length. A damaged length may fill a 32-bit word.
+/// The size in the file of an entry whose payload has this length. A damaged length can be as large as a
+/// 32-bit word allows.
 pub(super) fn size_of_payload(length: usize) -> usize {
     length.saturating_add(ENTRY_HEADER_BYTES).checked_next_multiple_of(ENTRY_ALIGNMENT).unwrap_or(usize::MAX)
 }

@@ -53,8 +53,8 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// Adds the records of an entry. `base` serves to drop deletes of keys that it does not hold. It is
-    /// `None` during a fold, which may still write those keys.
+    /// Adds the records of an entry. Deletes of keys that `base` does not hold may be dropped. `base` is
+    /// `None` during a fold, because the fold may still write those keys.
     pub(super) fn take<B: Base>(&mut self, entry: &Entry, base: Option<&B>) {
         let taken = match entry.content() {
             Ok(Content::Frame { mut sections, .. }) => {

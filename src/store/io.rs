@@ -39,7 +39,7 @@ pub enum StoreEvent {
     NotFolded { text: String },
 }
 
-/// How much of the log's bound the unfolded entries use.
+/// How full the log is: the size of the unfolded entries, relative to the log's limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum LogFill {
     #[default]
@@ -99,7 +99,8 @@ pub const WITHOUT_LOG: &str = "if this board belongs to a cluster, start it whil
     it copies their data automatically; on a single board, restore a snapshot, or keep the data in the base \
     with `fogfun doctor --accept`";
 
-/// Why a data directory cannot be opened. The directory is unchanged, or as after an interrupted start.
+/// Why a data directory cannot be opened. The directory is unchanged, or in a state that an interrupted start
+/// could leave.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {

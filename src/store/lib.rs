@@ -78,14 +78,14 @@ pub trait Base {
         mark: Option<&Mark>,
     ) -> Result<(), BaseError>;
 
-    /// The mark of the last whole fold; `None` in a base that never had one.
+    /// The mark of the last complete fold; `None` if no fold has completed.
     fn mark(&self) -> Result<Option<Mark>, BaseError>;
 
     /// The first key that is not below `from`, or a lower bound of it in a later key group.
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError>;
 
-    /// Checks further key groups, about `bytes_max` of them on average and each at most once. Returns a line
-    /// for each damage that this or any earlier check or read has found ([`audit`]).
+    /// Checks the next key groups: about `bytes_max` bytes on average, and each group at most once. Returns
+    /// one line for each finding of this or any earlier check or read ([`audit`]).
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError>;
 
     /// Does about `bytes_max` of the checks that must precede the first write, and returns whether none

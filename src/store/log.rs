@@ -27,7 +27,8 @@ pub(super) struct Log<D: Disk> {
     identity: u64,
     /// The ballot of the last write; durable if that write succeeded.
     ballot: Ballot,
-    /// Draws the numbers that distinguish the uses of a recycled file. Seeded, so that simulations repeat.
+    /// Generates the random numbers that distinguish the uses of a recycled file. Seeded, so that simulations
+    /// are reproducible.
     random: fastrand::Rng,
     number_next: u64,
     closed: Vec<Segment>,
@@ -150,8 +151,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Makes the end of the last adopted segment durable, by writing its `bytes` over themselves. Unlike a
-    /// new segment, this needs no room on the disk.
+    /// Makes the end of the last adopted segment durable, by writing its `bytes` again in place. Unlike a new
+    /// segment, this needs no free space on the disk.
     pub(super) fn rewrite_in_place(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(segment) = self.closed.last()
             && !bytes.is_empty()
@@ -163,7 +164,7 @@ impl<D: Disk> Log<D> {
             self.bytes_written += in_pages(offset, bytes);
             self.syncs += 1;
         }
-        // The last process may have ended before the segment's name was durable.
+        // The previous process may have exited before the segment's name was durable.
         self.disk.sync_directory()?;
         self.syncs += 1;
         Ok(())
@@ -232,7 +233,7 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Empties the buffer, and frees the room of a large epoch and of any zeros after the `used` bytes.
+    /// Empties the buffer, and frees the capacity left by a large epoch or by zeros after the `used` bytes.
     fn shrink_buffer(&mut self, used: u64) {
         let used = usize::try_from(used).unwrap_or(usize::MAX);
         let has_zeros = used < self.buffer.len();
@@ -245,7 +246,8 @@ impl<D: Disk> Log<D> {
 
     /// Turns the segments that recovery no longer needs into spares. The base holds all entries up to `mark`.
     pub(super) fn release(&mut self, mark: u64) {
-        // Without an active segment the newest one must stay: a log without segments is a lost log.
+        // Without an active segment, the newest segment must stay: the next start would report a log without
+        // segments as lost.
         let Some(active) = &self.active else { return };
         let active_follows = active.segment.follows;
         let mut limit = active_follows;

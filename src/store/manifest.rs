@@ -50,7 +50,7 @@ impl Degraded {
         Self { first: first.0, last: last.0.max(first.0), text, since_ms: None }
     }
 
-    /// The epochs behind `intact` are lost.
+    /// Creates the record for a loss of the epochs after `intact`.
     pub(super) fn behind(intact: &Mark, last: Epoch, text: String) -> Self {
         let TimeStamp { runtime_ms, proven } = intact.time;
         let since_ms =
@@ -75,7 +75,7 @@ impl Degraded {
     }
 }
 
-/// Names no ids, because a lost epoch may have changed any.
+/// Lists no ids, because a lost epoch may have changed any id.
 impl fmt::Display for Degraded {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since =
@@ -88,8 +88,8 @@ impl fmt::Display for Degraded {
     }
 }
 
-/// Where log and base of a single board ended at its last clean stop. The log alone cannot tell a lost end
-/// from one that was never written.
+/// Where the log and the base of a single board ended at its last clean stop. From the log alone, a start
+/// cannot tell whether its last entries were lost or never written.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
 #[cbor(map)]
 pub(super) struct CleanStop {
@@ -106,7 +106,7 @@ pub(super) struct CleanStop {
     /// The entry of the base's mark.
     #[n(5)]
     pub(super) folded: u64,
-    /// The base's digest, which stands in for the base's own sums if storage loses them.
+    /// The base's digest. A repair uses it if the base's own sums are lost.
     #[n(6)]
     pub(super) digest: u64,
 }
@@ -123,7 +123,7 @@ impl CleanStop {
         Mark { entry: self.entry, epoch: Epoch(self.epoch), view: self.view, time, ..Mark::default() }
     }
 
-    /// The loss of a log that ends at `last` now.
+    /// Returns the loss if the log now ends at `last`, and ended later at the stop.
     pub(super) fn lost_behind(&self, last: &Mark) -> Option<Degraded> {
         let found = last.entry;
         let synced = self.entry;
@@ -152,8 +152,8 @@ pub(super) struct SharedEnd {
 impl SharedEnd {
     /// Whether a log that ends at `last` has lost entries since the stop.
     ///
-    /// A leader may truncate the log after the next start. Every start begins a segment, so the record counts
-    /// only while no later segment exists, and no start has to erase it.
+    /// A leader may truncate the log after the next start, so this record is valid only while no later
+    /// segment exists. Every start creates a segment, so no start has to erase the record.
     pub(super) fn is_lost(&self, listing: &Listing, last: &Mark) -> bool {
         let newest = listing.logs.last().copied().unwrap_or(0);
         match newest.cmp(&self.segment) {
@@ -277,19 +277,20 @@ pub fn identity<D: Disk>(disk: &mut D) -> Result<u64, OpenError> {
     Ok(Manifest::load(disk, &listing)?.0.identity)
 }
 
-/// Reserves an empty directory for a base from elsewhere. Until [`found`], every start and repair refuses it.
+/// Reserves an empty directory for a base that is copied from elsewhere. Until [`found`] is called, every
+/// start and repair refuses the directory.
 pub fn set_aside<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {
     Manifest { ready: true, ..Manifest::new(identity) }.save(disk, SET_ASIDE)
 }
 
-/// Declares the base complete and durable. The next start continues after its mark, and reports what
-/// the base `lacks` as a loss.
+/// Declares the base complete and durable. The next start continues after the base's mark, and reports the
+/// text `lacks` as data loss.
 pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io::Result<()> {
     Manifest { lacks, ..Manifest::new(identity) }.save(disk, SET_ASIDE + 1)
 }
 
-/// Lets a directory that has lost its log continue after the base's `mark`, with the later epochs on record
-/// as lost. `entropy` replaces an identity that is lost too.
+/// Lets a directory that has lost its log continue after the base's `mark`, and records the later epochs as
+/// lost. If the identity is lost too, `entropy` becomes the new one.
 pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(), OpenError> {
     let listing = Listing::read(disk)?;
     let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
@@ -318,7 +319,7 @@ pub(super) fn manifest_name(number: u64) -> String {
 const MAGIC: [u8; 8] = *b"FOGFUNMF";
 /// The number of the manifest during a restore. The first manifest of any other directory is not `ready`.
 const SET_ASIDE: u64 = 1;
-/// How an id becomes a key group.
+/// The hash function that maps an id to its key group.
 const HASH: &str = "xxh3-64";
 const REBUILT: &str = "the manifest could not be read and was rebuilt; it holds no state, but the record of \
     an earlier loss may be gone";

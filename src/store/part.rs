@@ -50,7 +50,7 @@ impl Part {
     }
 }
 
-/// A copy in progress of the base of another board, which keeps folding meanwhile.
+/// An unfinished copy of another board's base. That board keeps folding during the copy.
 pub struct Copy<B> {
     base: B,
     /// The mark of the first part. Later parts may have newer values, which the log after this mark repeats.

@@ -4,12 +4,14 @@
 //! It skips entries that the base holds, and reads only the header of a segment that has no others. It visits
 //! the remaining entries up to the first hole in the chain.
 //!
-//! A hole is *corruption* if a later entry, a later segment's header or the base's mark proves that it had
-//! been synced, or if it lies on an unreadable page. Otherwise it is the *torn end*. No frame after a hole
-//! counts. Session entries after a corruption still count, because they record what the broker knows.
+//! A hole is *corruption* if a later entry, a later segment's header or the base's mark proves that the
+//! missing entry had been synced, or if the hole lies on an unreadable page. Otherwise it is the *torn end*.
+//! All frames after a hole are ignored. Session entries after a corruption are kept, because they record what
+//! the broker knows.
 //!
-//! The *tail* is the entries that are not proven to be synced. The store writes them again: after a kill the
-//! page cache may hold entries that the disk lacks, and after a failed sync a second sync proves nothing.
+//! The *tail* is the entries that are not proven to be synced. The store writes them again: after a kill, the
+//! page cache may hold entries that never reached the disk, and after a failed sync a second sync proves
+//! nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,10 +24,11 @@ use super::entry::{
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, SegmentBytes, SegmentHeader, log_name};
 use super::{Ballot, Degraded, Disk, Entry, Mark, OpenError};
 
-/// Takes a key and its value; `None` is a delete.
+/// A callback for a key and its value; `None` is a delete.
 pub(super) type Replay<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
 
-/// Takes an entry that the base does not hold, and the mark that the base will have after folding it.
+/// A callback for an entry that the base does not hold, and the mark that the base will have after folding
+/// it.
 pub(super) type Visit<'v> =
     dyn FnMut(&StoredEntry<'_>, &Content<'_>, &Mark) -> Result<(), MalformedFrame> + 'v;
 
@@ -83,7 +86,7 @@ pub(super) fn scan<D: Disk>(
     Ok(walk.finish())
 }
 
-/// The last entry that counts in the segment at `index`: the lowest entry that a later segment follows.
+/// The highest entry that may be valid in the segment at `index`. Later segments supersede all after it.
 fn limit_behind(headers: &[(u64, Option<SegmentHeader>)], index: usize) -> u64 {
     let later = headers.iter().skip(index + 1);
     later.filter_map(|(_, header)| Some(header.as_ref()?.follows)).min().unwrap_or(u64::MAX)
@@ -97,7 +100,7 @@ struct Walk {
     next: u64,
     /// The first entry that is neither intact nor in the base, with the reason.
     hole: Option<(u64, String)>,
-    /// The hole cannot be a torn end, whatever follows it.
+    /// Whether the hole is known to be corruption, and not a torn end, whatever follows it.
     is_hole_damage: bool,
     epoch_behind_hole: Option<Epoch>,
     /// The highest term of any intact entry.
@@ -199,7 +202,8 @@ impl Walk {
         Ok(())
     }
 
-    /// A segment proves all earlier ones, so the tail lies in the one that was read last.
+    /// A segment proves that all earlier segments were synced, so the tail lies in the segment that was read
+    /// last.
     fn copy_tail(&mut self, buffer: &SegmentBytes) {
         self.scan.tail_bytes.clear();
         if let Some(segment) = self.scan.segments.last()
@@ -226,7 +230,7 @@ impl Walk {
         }
     }
 
-    /// Skips damaged bytes up to the entry `number`. If no entry is missing, they were a ballot.
+    /// Skips damaged bytes up to the entry `number`. If no entry is missing, those bytes held a ballot.
     fn pass_to(&mut self, number: u64, reason: impl FnOnce() -> String) {
         let first_not_in_base = self.next.max(self.mark.entry + 1);
         self.scan.damaged += number.min(first_not_in_base).saturating_sub(self.next);

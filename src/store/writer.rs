@@ -86,14 +86,14 @@ pub struct SharedLog {
     pub write_blocked: Option<String>,
 }
 
-/// The lost end of a log of which nothing is left: it may have reached any term and any entry.
+/// The value of `lost_end` if the entire log is lost: the log may have reached any term and any entry.
 pub const ANY_END: (u64, u64) = (u64::MAX, u64::MAX);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreStatus {
     /// Bytes written to log and base since the start, in whole pages as the disk receives them.
     pub bytes_written: u64,
-    /// Syncs of the log and of its directory since the start; the base's are not.
+    /// The number of syncs of the log and of its directory since the start, without those of the base.
     pub syncs: u64,
     pub segments: usize,
     /// Files that wait to become segments.
@@ -111,7 +111,8 @@ pub struct StoreStatus {
     pub lacks: Option<String>,
     /// How many committed entries this member has given up, if that is the loss in `lacks`.
     pub given_up: Option<u64>,
-    /// On a member of a cluster: damage that the other boards repair, so that there is no loss to accept.
+    /// On a member of a cluster: damage that a copy from another board repairs, so the operator need not
+    /// accept a loss.
     pub needs_copy: Option<String>,
 }
 
@@ -119,7 +120,7 @@ impl StoreStatus {
     /// Describes the data loss that the operator has not accepted yet.
     pub fn lost(&self) -> Option<String> {
         let epochs = self.degraded.as_ref().map(Degraded::to_string);
-        // The audit finds the gaps of a restored snapshot again.
+        // The audit also finds the data that a restored snapshot is missing, so do not report it twice.
         let is_new = |text: &&String| self.lacks.as_ref().is_none_or(|lacks| !lacks.contains(*text));
         let base = self.damaged.as_ref().filter(is_new).map(|text| format!("the base is damaged: {text}"));
         let lost: Vec<String> = epochs.into_iter().chain(base).chain(self.lacks.clone()).collect();
@@ -250,7 +251,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         if is_alone || lacks.is_some() {
             return None;
         }
-        // A running member gossips the damage of its log.
+        // A running member reports the damage of its log through gossip instead.
         if lost_end.is_some() && self.is_read_only {
             return Some("its log has lost entries".to_owned());
         }
@@ -327,7 +328,7 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     fn save_manifest(&mut self) -> io::Result<()> {
-        // A number is used once: a save that failed late may have left its name.
+        // Each number is used only once, because a save that failed late may have left a file with that name.
         self.manifest_number += 1;
         self.manifest.save(&mut self.log.disk, self.manifest_number)
     }
@@ -548,7 +549,7 @@ fn summary(damage: &[String]) -> Option<String> {
     (!first.is_empty()).then(|| first.join("; ") + &more)
 }
 
-/// Findings that the manifest and `status` name. A line has up to 2 KiB if it quotes a damaged key.
+/// The most findings that the manifest and `status` list. A line is up to 2 KiB if it quotes a damaged key.
 const DAMAGE_LINES_MAX: usize = 8;
 /// The term of entries that no leader has proposed.
 const TERM_ALONE: u64 = 0;

@@ -77,7 +77,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.search(now).list_ids(&wanted, &after, ids_max, &self.dead_letters, &self.journal)
             }
             AdminRequest::Why { function_type, id, .. } => self.why(now, function_type.zip(id)),
-            // The shell does the work, once this answer shows that it has the worker's entries.
+            // The shell flushes the journal. This answer tells it that the worker has passed on all its
+            // entries.
             AdminRequest::JournalFlush => Ok(AdminReply::Done { count: 0 }),
             AdminRequest::JournalErase => {
                 self.journal.outdate_baselines();
@@ -181,7 +182,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Says what waits for one function type and id. The shell adds the calls.
+    /// Reports what waits for one function type and id. The shell adds the calls from the journal.
     fn why(&self, now: Instant, address: Option<(String, String)>) -> Result<AdminReply, String> {
         let mut calls = IdCalls { now_ms: now.as_millis(), ..IdCalls::default() };
         if let Some((function_type, id)) = address {
@@ -303,7 +304,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         self.storage.base().check(address.key_group()).map_err(|error| error.to_string())?;
         let index = self.instances.find_or_insert(&address);
-        // The result of a call in flight rests on the old state, and would overwrite this change.
+        // The result of a call in flight is based on the old state, and would overwrite this change.
         self.offload.discard_response(index);
         self.remote.outdate(index);
         self.look_again(index);
@@ -332,8 +333,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         })
     }
 
-    /// Retries dead letters in key order, which is the order of failure within an address. After the first,
-    /// stops when memory or the epoch is full. The rest stay.
+    /// Retries dead letters in key order, which is the order of failure within an address. Retries at least
+    /// one, and stops when memory or the epoch is full. The remaining dead letters are kept.
     fn retry_dead_letters(&mut self, now: Instant, letters: &DeadLetterFilter) -> Result<AdminReply, String> {
         let mut count = 0;
         let mut error = None;
@@ -429,12 +430,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.check_takes_messages()?;
         let value = set::decode_value(value)?;
         let argument = TypedValue::new(value.typename, value.value);
-        // A function in a program may ask any message without a caller for its record.
+        // A function in a program expects record headers on every message that has no caller.
         let mut headers = None;
         if self.config.application.is_in_program(function_type)
             && let Some(time_ms) = self.notes.wall_ms()
         {
-            // A Python class chooses a method only for the operator, and never for a client.
+            // The header `manual` lets a Python class choose a method, which it never does for a client's
+            // record.
             let mut marked = Headers::new();
             marked.push("manual", b"true".as_slice());
             headers = Some(marked.into());
@@ -483,7 +485,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Done { count })
     }
 
-    /// Gives up the failed messages that wait for a retry, until the epoch or the dead letters are full.
+    /// Makes dead letters of the failed messages that wait for a retry, until the epoch is full or there is
+    /// no room for more dead letters.
     fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, String> {
         let mut count = 0;
         for (index, _) in self.mailboxes(function_type, None)? {
@@ -545,7 +548,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(matching.map(|(index, instance)| (index, instance.mailbox.count())).collect())
     }
 
-    /// Answers a request, and says which of the groups that it concerns the answer leaves out.
+    /// Answers a request, and reports which of the requested key groups are left out because they are
+    /// damaged.
     fn answer_despite_damage(&mut self, now: Instant, question: AdminRequest) -> AdminReply {
         let answer = |worker: &mut Self, question| {
             worker.answer(now, question).unwrap_or_else(|text| AdminReply::Error { text })
@@ -556,7 +560,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let only = question.key_group();
         let groups = self.storage.groups(&[]).filter(|group| only.is_none_or(|only| only == *group));
         let groups: Vec<KeyGroup> = groups.collect();
-        // Other lists check each group as they read it. Timers are read only where the start has seen some.
+        // Other lists check each group as they read it. A list of timers reads only the groups in which the
+        // start found timers, so all groups are checked here.
         if only.is_some() || matches!(question, AdminRequest::Timers { .. }) {
             groups.iter().for_each(|group| self.storage.check(*group));
         }
@@ -573,7 +578,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// What waits for the repair; `None` if this worker has no stopped group.
+    /// The work that waits for a repair; `None` if damage has stopped none of this worker's key groups.
     fn stopped_status(&self) -> Option<Stopped> {
         let groups = self.storage.groups(&[]).filter(|group| self.storage.is_damaged(*group));
         let groups: Vec<u16> = groups.map(KeyGroup::number).collect();

@@ -1,4 +1,4 @@
-//! Admits further waiting ids only so far that the worker has room to finish their work.
+//! Limits the number of ids with waiting messages, so that the worker has enough memory to finish their work.
 //!
 //! An id with a message keeps its instance in memory, and no fold frees that. So everything that *wakes* ids,
 //! by giving them a first message, has a bound:
@@ -11,9 +11,9 @@
 //! | ticks for all ids | until the functions have taken [the last page](super::connectors) |
 //!
 //! Invariants:
-//! - Waiting ids never keep each other from running. If they fill the account all the same, as after a start
-//!   with less memory, the worker *overdraws* it: as many of their bytes stop counting against the effects
-//!   of invocations as leave these a tenth of the account.
+//! - Waiting ids never keep each other from running. If they still fill the account, as after a start with
+//!   less memory, the worker *overdraws* it: it stops counting some of their bytes, enough to leave a tenth
+//!   of the account for the effects of invocations.
 //! - A function's messages and other workers do not wait for a worker that has nothing left to finish.
 
 use fogfun_core::admin::Counter;
@@ -28,16 +28,17 @@ use super::{Notes, SESSION_TYPE, Worker};
 
 #[derive(Default)]
 pub(super) struct Admission {
-    /// The addresses whose messages would wake too many ids. The newest goes first, so that a tree of
-    /// messages is finished branch by branch, and not level by level.
+    /// The addresses that are suspended because their messages would wake too many ids. The newest resumes
+    /// first, so that a tree of messages is processed depth first.
     senders: Vec<InstanceIndex>,
     /// The sender whose next effects are applied however many ids they wake.
     turn: Option<InstanceIndex>,
-    /// The messages that were consumed, and for which no timer has passed yet.
+    /// The number of consumed messages that have not been spent on admitting a timer yet.
     consumed: u32,
     /// The evictions in a row that have left no room to run any address.
     vain_evictions: u32,
-    /// The bytes of waiting ids that do not count. They only shrink, until the worker is stuck again.
+    /// The bytes of waiting ids that the account ignores. The value only decreases, until the worker is stuck
+    /// again.
     overdraft_bytes: usize,
 }
 
@@ -52,7 +53,8 @@ impl Admission {
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Returns whether one more due timer or retried dead letter may be delivered.
     pub(super) fn admit_stored_message(&mut self) -> bool {
-        // Ids that wait for a broken function leave some room for the timers of other functions.
+        // If the waiting ids make no progress, as with a broken function, use the larger share, so that the
+        // timers of other functions still fire.
         let is_draining = self.is_finishing_work() || self.channels.unsent_count() > 0;
         let share = if is_draining { Share::WaitingIds } else { Share::WaitingIdsMax };
         if self.woken_bytes() < self.account.share(share) {
@@ -66,12 +68,12 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         has_earned
     }
 
-    /// Whether other workers must wait until fewer ids do.
+    /// Whether other workers must stop sending until this worker has fewer waiting ids.
     pub(super) fn is_full_of_ids(&self) -> bool {
         self.has_most_waiting_ids() && self.is_finishing_work()
     }
 
-    /// Whether the next fold frees much, by evicting the instances that have no message.
+    /// Whether the next fold would free much memory, by evicting the instances that have no message.
     pub(super) fn has_many_finished_ids(&self) -> bool {
         let held = self.instances.held();
         let needed_bytes = held.waiting_bytes + held.envelope_bytes + held.state_bytes;
@@ -124,7 +126,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
         self.admission.vain_evictions += 1;
-        // What the last calls have changed can be evicted only after its commit and the next fold.
+        // The changes of the last calls can be evicted only after their commit and the next fold.
         let is_final = !self.epochs.can_fold() && self.epochs.uncommitted().is_none();
         if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
@@ -141,14 +143,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     fn has_room_for_sender(&self) -> bool {
-        // The ids that the last turn wakes on other workers are part of its branch.
+        // Wait for unsent messages first: the ids that they wake on other workers belong to the last sender's
+        // work.
         if self.channels.unsent_count() > 0 {
             return false;
         }
         if self.is_finishing_work() {
             return !self.has_most_waiting_ids() && !self.is_turn_under_way();
         }
-        // The senders cannot wait for each other. Any other id waits for its function, or for memory.
+        // Exclude the suspended senders, or they would wait for each other forever. Any other id waits for
+        // its function, or for memory.
         let of_senders = self.admission.senders.len() * INSTANCE_BYTES;
         let of_others = self.instances.held().waiting_bytes.saturating_sub(of_senders);
         of_others < self.account.stage(Stage::CloseIntake)
@@ -159,7 +163,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         sender.is_some_and(|it| matches!(it.status(), Status::Queued | Status::Held | Status::Calling))
     }
 
-    /// Whether the address is a function that has no message, or one of another worker.
+    /// Whether the address is a function with an empty mailbox, or a function on another worker.
     fn may_be_idle(&self, address: &Address) -> bool {
         let function_type = address.function_type();
         *function_type != SESSION_TYPE
@@ -186,9 +190,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Timers so get half of the functions' time, and the waiting ids of a burst of timers become fewer.
+/// One timer is admitted per this many consumed messages. Timers then get half of the functions' time, and
+/// the waiting ids from a burst of timers decrease.
 const CONSUMED_PER_TIMER: u32 = 2;
-/// A busy past lets no more than eight timers pass at once (chosen).
+/// Caps the count of consumed messages, so that at most eight timers are admitted at once (chosen).
 const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
-/// Other writes may keep an epoch open for ever (chosen: two folds cover any call that has run before).
+/// The worker overdraws its account after this many useless evictions, because other writes may always keep
+/// an epoch uncommitted (chosen: two folds cover every earlier call).
 const VAIN_EVICTIONS_MAX: u32 = 3;

@@ -1,5 +1,4 @@
-//! The work that time brings: timers fire, expired entries are swept, and a downtime is subtracted and
-//! caught up.
+//! Time-driven work: firing timers, sweeping expired entries, and subtracting and catching up a downtime.
 //!
 //! Each runs a page at a time, so that records are not delayed.
 
@@ -27,7 +26,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 
     /// Sends due messages while memory and the epoch have room. [`settle`](Self::settle) sends the rest
-    /// later. Once the functions have left, all timers go to the gateway.
+    /// later. Once the functions have moved to Flink, all timers go to the gateway.
     pub(crate) fn fire_timers(&mut self, now: Instant) {
         if !self.timers.resume(now) || self.holds_timers() {
             return;
@@ -90,7 +89,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.lifecycle.run(catch_up);
     }
 
-    /// If the worker has slept through a timeout, begins a catch-up for its timers and tells its connectors.
+    /// If the process was frozen past a timeout, starts a catch-up for the timers and notifies the
+    /// connectors.
     #[inline]
     pub(super) fn watch_for_freeze(&mut self, now: Instant) {
         if !self.lifecycle.wake(now) {
@@ -110,7 +110,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Holds the ticks that a new time makes overdue, before the connectors see that time.
+    /// Holds back the ticks that a change of the clock makes overdue, before the connectors see the new time.
     pub(super) fn watch_clock(&mut self, now: Instant, reading: WallClock) {
         if let Some(catch_up) = self.lifecycle.catch_up_mut() {
             catch_up.on_clock(reading);
@@ -118,7 +118,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.apply_hold(now);
     }
 
-    /// Takes as many steps of a catch-up as are possible without another input.
+    /// Runs as many steps of a catch-up as are possible without another input.
     #[inline]
     pub(super) fn advance_catch_up(&mut self, now: Instant) {
         while self.lifecycle.catch_up().is_some_and(|catch_up| !catch_up.is_idle()) {
@@ -171,7 +171,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Passes a new hold to the timers and the connectors, which send what it releases.
+    /// Passes a new hold to the timers and the connectors, which then send the timers and ticks that it
+    /// releases.
     fn apply_hold(&mut self, now: Instant) {
         let Some(catch_up) = self.lifecycle.catch_up_mut() else { return };
         let Some(hold) = catch_up.take_new_hold(now, self.storage.arrivals()) else { return };
@@ -251,7 +252,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Rewrites the next page if there is room.
     pub(super) fn subtract_downtime(&mut self, now: Instant) {
-        // A timer that moved to an earlier time would escape the pass of a migration.
+        // Wait during a migration, whose pass would miss a timer that moves to an earlier time.
         let has_room = self.has_spare_room() && !self.must_pause() && !self.instances.has_pause();
         let Self { downtime: Some(downtime), storage, timers, instances, epochs, account, .. } = self else {
             return;
@@ -270,7 +271,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
 /// The delay before retrying a failed read of delayed messages.
 const UNREAD_RETRY: Duration = Duration::from_secs(1);
-/// A running process meets its timeouts within this time (chosen).
+/// A process that is not frozen handles a timeout at most this late (chosen).
 const WAKE_DELAY_MAX: Duration = Duration::from_millis(100);
-/// After a shorter freeze records count as live, so that a busy board skips no command (chosen).
+/// After a freeze shorter than this, records still count as live, so that a busy board skips no command
+/// (chosen).
 const LIVE_DELAY_MAX: Duration = Duration::from_secs(5);

@@ -62,7 +62,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// must be able to spill meanwhile. A full epoch withholds credit until the next cut.
     ///
     /// Unsent messages cannot be spilled, so two workers that are full of them still grant each other credit.
-    /// If outboxes or finished ids fill the account instead, the other workers wait until those shrink.
+    /// If outboxes or idle instances fill the account instead, the other workers wait until those shrink.
     pub(super) fn has_room(&self) -> bool {
         let has_unsent = self.channels.unsent_count() > 0;
         let is_full_of_outbox = || {
@@ -80,13 +80,13 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.account.is_intake_open() && !self.is_above(Stage::Fold) && !self.epochs.is_full()
     }
 
-    /// Whether the intake is open, and stays open with what has come in since it was last judged.
+    /// Whether the intake is open, and would stay open given the records that arrived since its last update.
     pub(super) fn has_room_for_record(&self) -> bool {
         let is_full = self.epochs.is_full() || self.account.is_storage_full() || self.is_full_for_intake();
         self.account.is_intake_open() && !is_full
     }
 
-    /// Whether a connector may write what frees no memory until a fold.
+    /// Whether a connector may write entries that stay in memory until the next fold.
     pub(super) fn has_room_to_write(&self) -> bool {
         !self.epochs.is_full()
             && self.account.may_write(self.memory_bytes(), self.storage.overlay().memory_bytes())
@@ -105,8 +105,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Whether messages take too much memory to grant credit to other workers.
     fn is_full_of_messages(&self) -> bool {
-        // A start with another number of workers may recover more than the account. Messages must spill
-        // first.
+        // After a start with a different number of workers, the recovered messages may exceed the account.
+        // They must be spilled first.
         let share = if self.is_above(Stage::Full) {
             Share::Page
         } else if self.is_above(Stage::WithholdCredit) {
@@ -128,7 +128,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.lifecycle.is_at_rest() || self.account.is_storage_full() || is_shut
     }
 
-    /// The cause of the closure in one word, which [`words`] explains.
+    /// Why the intake is closed, as one word that [`words`] explains.
     fn why_closed(&self) -> IntakeLimit {
         if let Some(why) = self.account.full_storage() {
             return why;
@@ -163,7 +163,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             || self.has_most_messages()
     }
 
-    /// The store's copy of the overlay, if clients' queues can make that most of the account.
+    /// The size of the store's copy of the overlay. It is counted only if clients' queues can make the
+    /// overlay most of the account.
     fn copied_bytes(&self) -> usize {
         if self.connectors.has_listener() { self.storage.overlay().memory_bytes() } else { 0 }
     }
@@ -203,8 +204,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// An empty mailbox keeps its buffer, which saves its next message an allocation. The account does not
-    /// count that buffer, although it is a quarter of a small instance. So only a calm worker keeps it.
+    /// Frees the buffers of empty mailboxes above `Stage::Calm`. Keeping a buffer saves an allocation for the
+    /// next message, but the account does not count it, although it is a quarter of a small instance.
     pub(super) fn free_spare_memory(&mut self) {
         if self.is_above(Stage::Calm) {
             self.instances.free_empty_mailboxes();
@@ -300,6 +301,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// Messages that a spilled mailbox keeps in memory, unless it waits for its function, or an address or
 /// another worker waits for memory.
 const MAILBOX_KEPT_MESSAGES: usize = 16;
-/// Sessions' entries cannot be spilled, and exist this many more times outside the account: in the store's
-/// unfolded changes, and while a fold or a start merges those. See [`Share::Sessions`].
+/// Session entries cannot be spilled, and have this many copies outside the account: one in the store's
+/// unfolded changes, and one while a fold or a start merges those changes. See [`Share::Sessions`].
 const SESSION_COPIES: usize = 2;

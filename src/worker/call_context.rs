@@ -1,4 +1,4 @@
-//! One address's turn at a function that runs elsewhere: what its protocol may use, and what it asks for.
+//! The interface between the worker and a call protocol (remote or helper) during one address's turn.
 //!
 //! A protocol reads messages and states, schedules addresses and emits calls. Only the worker applies effects
 //! and makes dead letters, so a protocol cannot change an epoch.
@@ -38,12 +38,12 @@ pub(super) enum NextAction {
     /// The protocol has queued or suspended the address.
     Nothing,
     Retry(Duration),
-    /// Retry a message that exceeds a limit, as this text says.
+    /// Retry a message that exceeds a size limit. The text describes the limit.
     RetryTooLarge(Duration, String),
     WaitForMemory(usize),
     WaitForFewerIds,
     WaitForRepair,
-    /// The address has states above the limits, as this text says.
+    /// The address has states that exceed a size limit. The text describes the limit.
     WaitForLimit(String),
     /// Make the first message a dead letter, with this reason.
     GiveUp(String),
@@ -53,7 +53,7 @@ pub(super) enum NextAction {
 pub(crate) enum ApplyError {
     /// The account has no room for this many bytes at the moment.
     NoRoom(usize),
-    /// The messages would add to the waiting ids, which have their share of the account.
+    /// The messages would wake more ids, and waiting ids already fill their share of the account.
     TooManyIds,
     Failed(FunctionError),
 }

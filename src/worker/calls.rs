@@ -1,5 +1,5 @@
-//! Runs addresses whose function is remote or invoked by a helper: each protocol takes its step, and the
-//! worker does what it asks for.
+//! Runs the addresses whose function is remote or invoked by a helper.
+//! Each protocol performs one step, and the worker carries out the action that the step returns.
 
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
@@ -68,7 +68,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn keep_skipped_records(&mut self, now: Instant, index: InstanceIndex, handled: &mut HandledMessages) {
         for (record, reason) in handled.take_kept_records() {
             let address = self.instances.at(index).address.clone();
-            // The reason begins with the topic, which a dead letter shows by itself.
+            // Strip the topic from the reason, because a dead letter shows its topic separately.
             let cause = record.topic().and_then(|topic| reason.strip_prefix(topic)?.strip_prefix(": "));
             let reason = Reason::new(DeadLetterKind::Skipped, cause.unwrap_or(&reason));
             self.dead_letter(now, &address, record, reason, 1);
@@ -163,7 +163,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(NextAction::Nothing)
     }
 
-    /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
+    /// Discards an address's call that is being prepared or already has its reply, so that other addresses
+    /// can call.
     pub(super) fn abandon_call(&mut self, now: Instant, index: InstanceIndex) {
         let (context, remote, offload) = &mut self.context(now, index);
         remote.abandon(context);

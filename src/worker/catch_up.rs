@@ -11,9 +11,9 @@
 //! 4. its functions have handled the messages that were in their mailboxes by then. A reading cancels a timer
 //!    only when its function runs.
 //!
-//! So a round moves all messages on by one address, however many new records arrive meanwhile. Once the
-//! module's `catchUp` has passed, the rounds leave out 1 and 4. No round waits for the messages or ticks of
-//! an address that fails, and [`LiveTimers`] pass the hold.
+//! So each round advances all messages by one address, however many new records arrive during it. Once the
+//! module's `catchUp` time has passed, the rounds skip conditions 1 and 4. No round waits for the messages or
+//! ticks of a failing address, and [`LiveTimers`] fire despite the hold.
 //!
 //! Invariants:
 //! - A worker that holds anything back gets `Over` later, unless the node stops.
@@ -51,13 +51,13 @@ pub(super) struct CatchUp {
     /// Only worker 0 has one.
     coordinator: Option<Coordinator>,
     hold: Hold,
-    /// The hold that timers and connectors go by at the moment.
+    /// The hold that timers and connectors currently obey.
     applied: Hold,
     /// The round for which this worker has not reported yet.
     round: Option<OpenRound>,
     /// What that round last waited for.
     awaited: Option<WaitReason>,
-    /// The last reading of the wall clock. Only a module with a connector that follows the clock has any.
+    /// The last reading of the wall clock. `None` unless a connector of the module uses the clock.
     clock: Option<WallClock>,
     /// Whether the node has learned its downtime, and the connectors have not seen the new time yet.
     is_clock_outdated: bool,
@@ -82,7 +82,7 @@ struct OpenRound {
     check_at: Instant,
 }
 
-/// A pass over the instances, which stops at each one that still has an earlier message.
+/// A scan over the instances. It stops at each instance that still has a message from before the scan began.
 #[derive(Debug)]
 struct MailboxScan {
     /// The last arrival number of each key group when the scan began.
@@ -116,7 +116,7 @@ pub(super) struct Parts<'a> {
 }
 
 impl CatchUp {
-    /// Returns `None` if the module wants no timer held.
+    /// Returns `None` if the module disables catch-ups.
     pub(super) fn new(config: &WorkerConfig) -> Option<Self> {
         let time_max = config.application.catch_up_max();
         let workers = config.placement.worker_count();
@@ -144,7 +144,7 @@ impl CatchUp {
         self.outbox.push_back((COORDINATOR, CatchUpItem::Wanted));
     }
 
-    /// The worker has not run for a while, so records may wait in the sockets and behind them.
+    /// Handles a freeze of the process. Records may now be waiting in the sockets and at the peers.
     pub(super) fn on_freeze(&mut self, now: Instant) {
         self.reading_until = now + READING_TIME;
         if let Some(live) = &mut self.live {
@@ -356,7 +356,7 @@ impl CatchUp {
 }
 
 impl MailboxScan {
-    /// Returns the next instance that has an earlier message, and whose function can run.
+    /// Returns the next instance that has a message from before the scan, and whose function can run.
     fn advance<'a>(&mut self, instances: &'a Instances, remote: &Remote) -> Option<&'a Instance> {
         if instances.held().envelopes == 0 {
             return None;
@@ -384,13 +384,13 @@ impl fmt::Display for WaitReason {
     }
 }
 
-/// Whether an instance cannot handle its first message. An endpoint that is down may only be starting, so
-/// that is no failure here.
+/// Whether an instance cannot handle its first message. An endpoint that is down does not count as a failure
+/// here, because it may only be starting.
 fn fails(instance: &Instance, instances: &Instances, remote: &Remote) -> bool {
     match instance.status() {
         Status::Idle => false,
         Status::Unbound | Status::Damaged | Status::WaitingForLimit { .. } => true,
-        // Unless a migration runs, the function waits for an absent board or for the operator.
+        // Without a running migration, a paused function waits for an absent board or for the operator.
         Status::Paused if !instances.has_pause() => true,
         _ => {
             let remotely = instances.find(&instance.address).and_then(|index| remote.has_failed(index));
@@ -405,7 +405,7 @@ fn is_synchronised(reading: WallClock) -> bool {
 }
 
 const COORDINATOR: WorkerIndex = WorkerIndex(0);
-/// How often an open round is checked without an input, since a peer becomes absent by time alone.
+/// How often an open round is checked without an input, because a peer counts as absent after a timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a worker that holds timers visits its instances, to find the failing ones (chosen).
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -413,5 +413,6 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 const FAILING_MAX: usize = 256;
 /// Chosen: enough to accept the connections that have waited, and to pass their records between threads.
 const READING_TIME: Duration = Duration::from_millis(200);
-/// A clock that gains this much between two readings was set. Chosen: a time server slews smaller errors.
+/// If the clock jumps forward by this much between two readings, it was set. Chosen: a time server corrects
+/// smaller errors gradually.
 const CLOCK_STEP_MS: u64 = 2_000;

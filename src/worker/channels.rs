@@ -29,7 +29,8 @@ pub(super) struct Channels {
     channels: Vec<Channel>,
     capacity_bytes: u32,
     unsent_bytes: usize,
-    /// The messages without credit that this worker has sent and received since the start.
+    /// The number of posts (messages that need no credit) that this worker has sent and received since the
+    /// start.
     posts_sent: u64,
     posts_received: u64,
 }
@@ -95,12 +96,12 @@ impl Channels {
         self.unsent_bytes += bytes;
     }
 
-    /// Sends an item that needs no credit, ahead of the messages that wait for some.
+    /// Sends an item that needs no credit, ahead of the messages that wait for credit.
     pub(super) fn pass(&mut self, to: WorkerIndex, item: ChannelItem) {
         self.with(to).outgoing.push(item);
     }
 
-    /// Sends a message that needs no credit, ahead of those that wait for some.
+    /// Sends a message that needs no credit, ahead of the messages that wait for credit.
     pub(super) fn post(&mut self, to: WorkerIndex, message: Message) {
         self.posts_sent += 1;
         self.pass(to, ChannelItem::Post(message));
@@ -148,8 +149,8 @@ impl Channels {
         channel.awaits_barrier
     }
 
-    /// Puts the waiting messages that no frame holds yet, and sends a barrier ahead of them. The barrier of
-    /// `barrier_from` has already come.
+    /// Writes the waiting messages that are not stored yet into the frame, and sends a barrier ahead of them.
+    /// The barrier from the worker `barrier_from` has already arrived.
     pub(super) fn cut(
         &mut self,
         epoch: Epoch,
@@ -182,7 +183,8 @@ impl Channels {
         self.channels.iter().any(|channel| channel.awaits_barrier)
     }
 
-    /// Emits the outgoing items. With room, it grants owed credit that exceeds a quarter of the capacity.
+    /// Emits the outgoing items. If `has_room`, also grants the owed credit once it exceeds a quarter of the
+    /// capacity.
     pub(super) fn flush(&mut self, has_room: bool, outputs: &mut Outputs) {
         for (position, channel) in self.channels.iter_mut().enumerate() {
             if has_room && !channel.awaits_barrier && channel.owed > self.capacity_bytes / 4 {

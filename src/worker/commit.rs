@@ -139,7 +139,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.end_operation(now, refused, OperationOutcome::Failure(BLOCKED.to_owned()));
         }
         self.operations.begin(&mut self.outputs);
-        // An answer to `why` must follow the calls before it.
+        // Pass on the journal's entries first, so that an answer to `why` includes the earlier calls.
         self.journal.committed(&mut self.outputs);
         self.outputs.committed(epoch);
         self.notify_connectors(now, || ConnectorInput::Committed { epoch });

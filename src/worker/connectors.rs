@@ -7,8 +7,8 @@
 //! A connector with a *home* belongs to the key group of its name, and has an address there. Other workers
 //! send its values to that address, and its backlog and dead letters are stored under it.
 //!
-//! Invariant: the sum of memory is that of the conditions last read. A connector whose condition may have
-//! changed since is in the list of those to flush.
+//! Invariant: the total of memory is the sum over each connector's last read condition. A connector whose
+//! condition may have changed since that read is in the list of connectors to flush.
 
 use std::sync::Arc;
 
@@ -68,13 +68,13 @@ pub(super) struct Connectors {
     slots: Vec<Slot>,
     /// The slots whose connector runs here.
     open: Vec<usize>,
-    /// The slots whose connector has taken a value since its last flush.
+    /// The slots whose connector has received a value since its last flush.
     unflushed: Vec<usize>,
     bytes: MemoryUse,
     /// The stored sessions that the module does not name, with their unsent records; or why they cannot be
     /// read. A running node lists only those that have some.
     orphans: Result<Vec<Orphan>, String>,
-    /// The keys that no connector of the module uses, but that their kind keeps.
+    /// The stored keys that no connector of the module uses, but that their connector kind still keeps.
     kept: Vec<Box<dyn KeptKeys>>,
     /// The messages of one record. Kept to save an allocation.
     routed: Vec<Message>,
@@ -85,14 +85,14 @@ pub(super) struct Connectors {
     /// What all members of the cluster understand.
     features: Features,
     failures: Failures,
-    /// Set if a backlog must be read again although no commit prompts that.
+    /// When to read a backlog again, if no commit will trigger that read.
     next_read: Option<Instant>,
 }
 
 /// One connector of the module, and what the worker keeps for it.
 struct Slot {
     config: Arc<dyn ConnectorConfig>,
-    /// The config's answers, copied because each record needs them.
+    /// Properties of the config, cached here because each record needs them.
     role: ConnectorRole,
     orders_by_sender: bool,
     has_expiring_backlog: bool,
@@ -109,7 +109,7 @@ struct Slot {
     ids: MessageId,
     condition: Condition,
     is_unflushed: bool,
-    /// What the connector hears at its next flush.
+    /// The news to deliver to the connector at its next flush.
     news: Vec<News>,
     backlog: Backlog,
     /// The records that the connector has passed in since the start, or that its outbox has held.
@@ -248,13 +248,13 @@ impl Connectors {
         connector.is_some_and(|connector| connector.expects_repeats(now))
     }
 
-    /// The first connector that still expects records of the downtime, and what it expects.
+    /// The first connector that still expects records from the downtime, and a description of them.
     pub(super) fn awaited(&self, now: Instant) -> Option<(&TypeName, &'static str)> {
         let mut open = self.open.iter().map(|&index| &self.slots[index]);
         open.find_map(|slot| Some((slot.config.name(), slot.awaited(now)?)))
     }
 
-    /// When the first tick that is due and not sent was due, in milliseconds of runtime time.
+    /// The due time of the first overdue tick that has not been sent, in milliseconds of runtime time.
     pub(super) fn overdue_ms(&self, now: Instant, failing: &[Address]) -> Option<i64> {
         self.open
             .iter()
@@ -287,7 +287,8 @@ impl Connectors {
         Ok(status)
     }
 
-    /// The operator has dealt with the dead letter of this key, and so with its connector's refusals.
+    /// Clears a connector's refusals, because the operator has retried or dropped its dead letter with this
+    /// key.
     pub(super) fn forget_refusals(&mut self, dead_letter: &[u8]) {
         if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(dead_letter)
             && function_type == SESSION_TYPE.as_str()
@@ -324,12 +325,14 @@ impl Connectors {
         self.open.iter().copied().find(|&index| self.slots[index].is_named(name))
     }
 
-    /// Whether this is an ingress that must pass no record in. Posted ones wait in its backlog.
+    /// Whether this is an ingress that a move to Flink has closed. Records that are posted to it wait in its
+    /// backlog.
     fn is_closed_by_move(&self, index: usize) -> bool {
         self.phase().closes_ingresses() && self.slots[index].is_ingress()
     }
 
-    /// The slot of the ingress for a dead letter. If several share the home, it is the one with the topic.
+    /// The slot of the ingress that a dead letter belongs to. If several ingresses share the home, the
+    /// letter's topic decides.
     fn find_ingress(&self, name: &str, letter: &Envelope) -> Option<usize> {
         let topic = letter.headers.as_ref().and_then(|headers| headers.text("topic")).unwrap_or_default();
         let reads = |slot: &Slot| slot.is_named(name) && slot.config.pattern_of(topic).is_some();
@@ -345,7 +348,7 @@ impl Connectors {
         self.features
     }
 
-    /// A connector may have waited for one of these features.
+    /// Sets the features that all members support. A connector may have been waiting for one of them.
     pub(super) fn set_features(&mut self, features: Features) {
         if features != self.features {
             self.features = features;
@@ -381,7 +384,7 @@ impl Connectors {
         slot.current_condition().bytes.outbox <= outboxes_bytes / self.egress_count() && slot.room() > 0
     }
 
-    /// Whether a new value of this sender must enter the backlog, even if those of others need not.
+    /// Whether a new value of this sender must enter the backlog, even if values of other senders bypass it.
     fn holds_back(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> bool {
         let slot = &self.slots[index];
         let queue = slot.queue_of(sender);

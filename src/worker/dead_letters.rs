@@ -125,7 +125,7 @@ impl DeadLetters {
         groups.map(status).collect()
     }
 
-    /// Whether the module forbids drops, and the function's group may lack room.
+    /// Whether the module forbids dropping dead letters, and the function's group may be full.
     pub(crate) fn refuses(&self, function_type: &TypeName) -> bool {
         self.when_full == WhenFull::Wait && !self.has_room(function_type)
     }
@@ -170,7 +170,7 @@ impl DeadLetters {
     fn surplus(&self, name: &GroupName) -> Option<(u64, Vec<u8>)> {
         let group = self.groups.get(name)?;
         let first = DEAD_LETTERS_FIRST.min(self.messages_max / 2);
-        // The first and the newest stay, however long they are.
+        // The first dead letters and the newest one are kept, whatever their size.
         let is_over = group.letters.len() > self.messages_max
             || group.bytes > self.bytes_max && first + 1 < group.letters.len();
         if is_over { group.letters.keys().nth(first).cloned() } else { None }
@@ -235,8 +235,8 @@ impl DeadLetters {
         storage.write(key, None);
     }
 
-    /// Gives the oldest dead letter of one function type to another. Returns its bytes, or `None` if there is
-    /// no such letter. The other type's group may exceed its bound until its next dead letter.
+    /// Moves the oldest dead letter of one function type to another type. Returns its size, or `None` if
+    /// there is no such letter. The target's group may exceed its limit until its next dead letter is added.
     pub(crate) fn move_first(
         &mut self,
         now: Instant,

@@ -60,7 +60,8 @@ impl DeduplicationEntry {
         self.expires_at_ms.is_some()
     }
 
-    /// Returns the key and value to write for an entry that is used now, unless the stored ones will do.
+    /// Returns the key and value to write for an entry that is used now; `None` if the stored entry is still
+    /// current.
     pub(super) fn into_write(self, now: Instant) -> Option<(Vec<u8>, Vec<u8>)> {
         // Rounded up to a whole renewal period.
         let expiry_ms = (now.as_millis() / RENEWAL_MS + 1) * RENEWAL_MS + REMEMBERED_MS;

@@ -53,7 +53,8 @@ pub(crate) struct Timers {
     catch_up_hold: Hold,
 }
 
-/// The key of a delayed message with its time in front, so that all groups have one order.
+/// The key of a delayed message. It starts with the due time, so that the messages of all key groups sort in
+/// firing order.
 ///
 /// ```text
 /// due ms u64 BE │ group u16 BE │ rest of the key: id │ type │ number u64 BE
@@ -234,7 +235,7 @@ impl Timers {
         in_memory.into_iter().chain(self.heads.first().map(TimerKey::due_ms)).min()
     }
 
-    /// Puts the messages that no frame holds yet.
+    /// Writes the messages that are not stored yet into the frame.
     pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
         for timer in self.fresh.drain(..) {
             // A message that fired or was cancelled in the epoch that scheduled it is never stored.
@@ -397,7 +398,8 @@ impl Timers {
         effects: &Effects,
     ) -> Result<(), FunctionError> {
         for (index, effect) in effects.delayed.iter().enumerate() {
-            // After an earlier effect with this token, it is free or the sender's.
+            // Check only the first effect with each token. After that effect, the token is free or belongs to
+            // the sender.
             let is_first = |token: &_| effects.delayed[..index].iter().all(|it| it.token() != Some(token));
             let Some(token) = effect.token().filter(|token| is_first(*token)) else { continue };
             let holder = self.recall(base, sender.id(), token)?.and_then(|timer| timer.sender());
@@ -431,7 +433,7 @@ impl Timers {
         Some((due_ms, delayed))
     }
 
-    /// Removes a message that [`visit`](Self::visit) has shown.
+    /// Removes a message that [`visit`](Self::visit) has passed to its callback.
     pub(crate) fn take_shown(&mut self, timer: &TimerKey, shown: &DelayedMessage, epochs: &mut Epochs) {
         if !self.waiting.contains_key(timer) {
             self.hold(timer.clone(), shown.clone());
@@ -481,7 +483,8 @@ impl Timers {
 }
 
 /// Visits the base's messages from `heads` on in firing order, and advances the heads. The entry at which
-/// `visit` breaks becomes the head of its group. A damaged key group loses its head, so its messages stay.
+/// `visit` breaks becomes the head of its group. The head of a damaged key group is removed, so its messages
+/// stay in the base and do not fire.
 fn walk<B: BaseRead>(
     base: &B,
     heads: &mut BTreeSet<TimerKey>,
@@ -602,7 +605,8 @@ impl DelayedMessage {
         Some(Self { target, envelope, token, persisted: REPLAYED })
     }
 
-    /// The mark that the message gets in its mailbox, if its target has set it under a token.
+    /// The mark that the message gets in its mailbox, if it is a timer that its target set for itself with a
+    /// token.
     pub(crate) fn mark(&self) -> Option<TimerMark> {
         let token = self.token.as_deref()?;
         (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerMark::of(token))
@@ -626,6 +630,6 @@ fn cancelled_bytes(timer: &TimerKey) -> usize {
 
 /// Bytes of the due time and the key group.
 const HEAD_BYTES: usize = 10;
-/// Ends the search for one sender's messages. A message in memory costs 1, and so does each byte that is read
-/// (chosen: about a millisecond on a small board).
+/// The cost at which a search for one sender's messages stops. A message in memory costs 1, and so does each
+/// byte that is read (chosen: about a millisecond on a small board).
 const SEARCH_COST_MAX: usize = 10_000;

@@ -9,9 +9,9 @@
 //! | delayed message | its arrival number is | due earlier, in the same order |
 //! | state that expires | no function has written it since | deleted, or it expires earlier |
 //!
-//! **Invariant.** No entry is shortened twice, or by a downtime that it has not lived through. Whatever
-//! interrupts the pass leaves the remaining entries as they are, so they last longer. Message ids and
-//! idempotency keys always do: remembering them longer does no harm.
+//! **Invariant.** No entry is shortened twice, or by a downtime that happened before it was written. If the
+//! pass is interrupted, the remaining entries are unchanged, so they last longer. Message ids and idempotency
+//! keys are never shortened, because remembering them longer does no harm.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -117,7 +117,7 @@ impl Downtime {
         Ok(true)
     }
 
-    /// Returns the last timer examined, unless no other follows.
+    /// Returns the last timer examined, or `None` if no timers remain.
     fn shorten_timers(
         &self,
         pass: Pass<'_, impl BaseRead>,
@@ -149,7 +149,7 @@ impl Downtime {
         Ok(last)
     }
 
-    /// Returns the key of the last state examined, unless no other follows.
+    /// Returns the key of the last state examined, or `None` if no states remain.
     fn shorten_states(&self, pass: Pass<'_, impl BaseRead>, after: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let Pass { now, storage, instances, epochs, account, .. } = pass;
         let Some(written) = &self.written else {
@@ -188,7 +188,8 @@ impl Downtime {
     }
 }
 
-/// Identifies an entry of a state. After a collision the older entry lasts longer.
+/// Identifies an entry of a state. If two hashes collide, the older entry is not shortened, and so lasts
+/// longer.
 fn hash(function_type: &str, id: &str, name: &str, subkey: &[u8]) -> u64 {
     let parts = [function_type.as_bytes(), id.as_bytes(), name.as_bytes(), subkey];
     parts.into_iter().fold(0, |hash, part| xxh3_64_with_seed(part, hash))

@@ -20,8 +20,8 @@ pub(super) struct Epochs {
     working: Epoch,
     /// Collects the working epoch's deletes as they happen. The parts add their puts at the cut.
     section: Section,
-    /// When the working epoch became awaited, or else got its first effect; `None` if there is nothing to
-    /// commit.
+    /// When the working epoch became awaited or, if it is not awaited, when it got its first effect. `None`
+    /// if there is nothing to commit.
     first_effect: Option<Instant>,
     is_awaited: bool,
     has_result: bool,
@@ -130,7 +130,7 @@ impl Epochs {
         self.first_effect.get_or_insert(now);
     }
 
-    /// Counts bytes that a part will put at the cut.
+    /// Counts bytes that a part of the worker will write into the frame at the cut.
     pub(super) fn add_dirty(&mut self, bytes: usize) {
         self.dirty_bytes += bytes;
     }
@@ -177,7 +177,8 @@ impl Epochs {
         Some(WorkerOutput::Section { epoch: *epoch, sections })
     }
 
-    /// Returns whether the commit is news. A barrier of the next epoch may imply it before the node says so.
+    /// Returns whether the commit was not known yet. A barrier of the next epoch may imply the commit before
+    /// the node announces it.
     pub(super) fn commit(&mut self, epoch: Epoch) -> bool {
         let Some(in_flight) = self.in_flight.take_if(|it| it.epoch == epoch) else { return false };
         assert!(in_flight.is_complete, "a commit or the next cut while the section still gathers");

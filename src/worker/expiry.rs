@@ -34,7 +34,8 @@ pub(crate) struct Expiry {
     found: BTreeSet<Vec<u8>>,
     /// Expiring states written since the sweep's last step.
     written: usize,
-    /// The round is complete. The next begins after a fold, because until then the base has the deleted keys.
+    /// Whether the round is complete. The next round starts after a fold, because until then the base still
+    /// has the deleted keys.
     is_over: bool,
     /// Whether this round has seen, or the worker has since written, an entry that will expire.
     is_any: bool,
@@ -173,7 +174,8 @@ pub(super) fn is_newest_in_base(
         && storage.states().replayed.get(bytes).is_none()
 }
 
-/// When the sweep must act on an entry. DeduplicationEntry data without an expiry time needs one at once.
+/// When the sweep must act on an entry. A deduplication entry without an expiry time is due at once, so that
+/// it gets one.
 fn due_ms(key: &[u8], value: &[u8]) -> Option<u64> {
     if key.get(PREFIX_BYTES - 1) == Some(&(Kind::State as u8)) {
         return expires_at_ms(value);

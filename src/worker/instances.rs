@@ -84,7 +84,8 @@ pub(crate) struct Holdings {
     /// Bytes of the waiting messages that are in memory.
     pub(crate) envelope_bytes: usize,
     pub(crate) state_bytes: usize,
-    /// Bytes that the instances with messages still take when all else of them is spilled and evicted.
+    /// Bytes that the instances with messages still use after all their messages and states are spilled or
+    /// evicted.
     pub(crate) waiting_bytes: usize,
 }
 
@@ -117,8 +118,8 @@ pub(crate) enum Status {
     Queued,
     /// The first message failed and is retried at this time.
     Retrying { due: Instant },
-    /// A state or the first message exceeds a limit on sizes. The instance is among the retries, so that it
-    /// looks again at this time.
+    /// A state or the first message exceeds a size limit. The instance is in the retry queue, and is checked
+    /// again at this time.
     WaitingForLimit { due: Instant },
     /// The instance waits for its turn to call a remote function or a helper.
     Held,
@@ -171,7 +172,7 @@ pub(crate) struct Instances {
     memory_waiters: VecDeque<(InstanceIndex, usize)>,
     touched: Vec<InstanceIndex>,
     pause: Option<Pause>,
-    /// The function types that have had a timer of their own in a mailbox.
+    /// The function types for which a timer that an address set for itself has entered a mailbox.
     types_with_timers: BTreeSet<TypeName>,
     detours: Option<Detours>,
     /// The source of jitter.
@@ -348,7 +349,7 @@ impl Instances {
         index
     }
 
-    /// Adds a message to this very mailbox.
+    /// Adds a message to this instance's own mailbox, even during a rename.
     #[inline]
     pub(super) fn append(&mut self, since: Instant, index: InstanceIndex, arrival: u64, envelope: Envelope) {
         self.touch(index);
@@ -383,11 +384,12 @@ impl Instances {
         }
     }
 
-    /// Puts the new states and messages of the touched instances. Returns how many states will expire.
+    /// Writes the new states and messages of the touched instances into the frame. Returns how many of those
+    /// states will expire.
     pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) -> usize {
         let mut expiring = 0;
         for index in self.touched.drain(..) {
-            // A cut does not alter an instance's size, so the running sum need not know.
+            // A cut does not change an instance's size, so the running sum needs no update.
             let Some(instance) = &mut self.slots[index.0] else { continue };
             instance.touched = epoch;
             expiring += instance.states.cut(&instance.address, epoch, frame);
@@ -451,7 +453,7 @@ impl Instances {
         self.retries.insert((due, index));
     }
 
-    /// Returns whether the instance has waited for a retry. The caller must then give it another status.
+    /// Returns whether the instance was waiting for a retry. If so, the caller must give it another status.
     pub(super) fn cancel_retry(&mut self, index: InstanceIndex) -> bool {
         let Status::Retrying { due } = self.at(index).status else { return false };
         self.retries.remove(&(due, index))

@@ -1,4 +1,4 @@
-//! How an attempt to invoke an address with its first message has ended.
+//! The outcome of an attempt to invoke an address with its first message.
 
 use fogfun_core::function::FunctionError;
 use fogfun_core::limits::TooLarge;
@@ -16,12 +16,12 @@ pub(super) enum InvocationOutcome {
     Poisoned,
     /// The message is a timer that was cancelled while it waited.
     Cancelled,
-    /// The function has left, and has failed with this message where it runs now.
+    /// The function has moved to Flink, and failed there with this message.
     GivenUp(Box<DeadLetter>),
-    /// The function has left, so the message goes to the gateway.
+    /// The function has moved to Flink, so the message goes to the gateway.
     Left,
     Unbound,
-    /// The message was stored under a higher limit.
+    /// The message exceeds the size limit, which was higher when it was stored.
     TooLarge(TooLarge),
     NothingWaits,
 }

@@ -250,7 +250,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.journal.needs_entry(now) {
             self.journal.next_call().unread = unread;
             self.context(now, index).0.record_call(envelopes as usize, effects, bytes);
-            // A replay reads these effects in the journal, and passes the messages on by itself.
+            // In a replay, the caller reads these effects from the journal and delivers the messages itself.
             if self.journal.replayed_unix_us().is_some() {
                 effects.messages.clear();
                 effects.operations.clear();
@@ -291,7 +291,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             let mut delayed = effects.delayed.drain(..).peekable();
             while let Some(effect) = delayed.next() {
-                // The next use of a token cancels its timer too, and may turn out to only postpone it.
+                // Skip a cancel if the next effect has the same token. That effect cancels the timer too, and
+                // may then count as a mere postponement.
                 let is_redundant = matches!(effect, DelayedEffect::Cancel { .. })
                     && delayed.peek().is_some_and(|next| next.token() == effect.token());
                 if !is_redundant {
@@ -484,7 +485,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.queue_next(at);
     }
 
-    /// Tells the client that waits for a method. The clients of other functions rely on the status 202.
+    /// Sends a failure reply to the client that waits for a method. Clients of other functions get none,
+    /// because they rely on the status 202.
     fn reply_with_failure(&mut self, now: Instant, letter: &Envelope) {
         if let (Some(client), Some(headers)) = (&letter.caller, &letter.headers)
             && *client.function_type() == REPLY_TYPE
@@ -530,14 +532,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Whether a timer moves to a later time, so long before it is due that a crash may undo the move. The length
-/// of the move is about the time until the sensor's next reading, which must still come before the old time.
+/// Whether a timer is postponed so long before it is due that a crash may safely undo the change. The
+/// postponement is about the time until the sensor's next reading, which must still arrive before the old due
+/// time.
 fn is_postponed_early(now: Instant, old_due_ms: u64, new_due_ms: u64) -> bool {
     let left_ms = old_due_ms.saturating_sub(now.as_millis());
     new_due_ms.checked_sub(old_due_ms).is_some_and(|moved_ms| left_ms >= moved_ms + DUE_SOON_MS)
 }
 
-/// A timer is due soon within this time (chosen: the longest `epoch_late_ms`, and a restart).
+/// A timer counts as due soon if it is due within this time (chosen: the longest `epoch_late_ms`, and a
+/// restart).
 const DUE_SOON_MS: u64 = 10_000;
 
 /// The reason of a dead letter that a suspect becomes without another attempt.
@@ -556,7 +560,8 @@ fn envelope_hash(envelope: &Envelope) -> u64 {
         add(caller.function_type().as_str().as_bytes());
         add(caller.id().as_bytes());
     }
-    // A live record that ends the process comes again as a queued one.
+    // A live record that crashes the process is delivered again as a queued record, and must have the same
+    // hash.
     let all = headers.iter().flat_map(|headers| headers.iter());
     for (name, value) in all.filter(|(name, _)| *name != QUEUED) {
         add(name.as_bytes());

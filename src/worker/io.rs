@@ -60,8 +60,9 @@ pub enum Broadcast {
     Folded(Epoch),
     /// Whether the log is full. While it is, workers accept and invoke nothing.
     LogFull(bool),
-    /// Another client keeps taking over this session's connection. All equally new sessions
-    /// [at its peer](fogfun_core::wiring::Wiring::connectors_beside) stay disconnected until this time.
+    /// Another client keeps taking over this session's connection. All sessions
+    /// [at its peer](fogfun_core::wiring::Wiring::connectors_beside) that are as new as this one stay
+    /// disconnected until this time.
     GiveWay(ConnectorIndex, Instant),
     /// The board was off for this long before the start, and runtime time does not include that.
     Downtime(Duration),
@@ -73,9 +74,9 @@ pub enum Broadcast {
     Reloaded,
     /// Every member of the cluster has this board's module, so its renames may begin.
     SameModule,
-    /// What all members of the cluster support has changed.
+    /// The features that all members of the cluster support have changed.
     Support(Support),
-    /// A program has said whether it has the new name of the module's rename with this index.
+    /// A program has reported whether it uses the new name of the module's rename with this index.
     NameChecked(usize, NameCheck),
     /// Stop accepting records and finish the running work by this deadline. Answered by
     /// [`WorkerOutput::Stopped`] once the sessions are disconnected.
@@ -124,7 +125,7 @@ pub enum ShellRequest {
     Leave(Box<Leaving>),
     /// Call a remote function. Answered once by [`WorkerInput::Called`].
     Call(Call),
-    /// Have a helper on some board invoke a function. Answered once by [`WorkerInput::Computed`].
+    /// Invoke a function in a helper process on any board. Answered once by [`WorkerInput::Computed`].
     Compute {
         number: u64,
         request: Vec<u8>,
@@ -214,7 +215,7 @@ pub enum MoveItem {
 pub enum MigrationItem {
     Run(Migration, Stage),
     Report(MigrationReport),
-    /// Carries the former names as the migration leaves them.
+    /// Ends the migration. Carries the list of former names as it is after the migration.
     End(Vec<FormerName>),
 }
 
@@ -224,7 +225,7 @@ pub struct MigrationReport {
     pub counts: MigrationCounts,
     /// The first state that exists under both names.
     pub conflict: Option<String>,
-    /// What keeps the worker from going on.
+    /// Why the worker cannot continue.
     pub problem: Option<String>,
     pub is_done: bool,
 }
@@ -232,18 +233,18 @@ pub struct MigrationReport {
 /// What the workers tell each other while timers and ticks are held after a downtime.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CatchUpItem {
-    /// The sender holds everything back, and needs rounds.
+    /// The sender holds back all its timers and ticks, and asks the coordinator to start rounds.
     Wanted,
-    /// Replaces the round before, if that is still open.
+    /// Opens a round. It replaces the previous round, if that is still open.
     Round(Round),
     Report(RoundReport),
     /// The next messages of the address with this hash follow from a live record.
     Live(u64),
     /// The next messages of the address with this hash follow from the downtime.
     NotLive(u64),
-    /// This address fails, so no round waits until it takes its ticks.
+    /// This address keeps failing, so no round waits for it to handle its ticks.
     Failing(Address),
-    /// Timers and ticks fire when they are due again.
+    /// The catch-up is over: timers and ticks fire at their due times again.
     Over,
 }
 
@@ -260,13 +261,13 @@ pub struct Round {
 #[derive(Debug, Clone, PartialEq)]
 pub struct RoundReport {
     pub number: u64,
-    /// The messages for each worker since the start, including those that wait for credit.
+    /// The number of messages sent to each worker since the start, including those that wait for credit.
     pub sent: Vec<u64>,
     /// Whether any mailbox has a message.
     pub has_messages: bool,
-    /// When the first timer that is held was due, in milliseconds of runtime time.
+    /// The due time of the first held timer, in milliseconds of runtime time.
     pub first_timer_ms: Option<i64>,
-    /// When the first tick that is held was due, in milliseconds of runtime time.
+    /// The due time of the first held tick, in milliseconds of runtime time.
     pub first_tick_ms: Option<i64>,
     /// What the worker has stopped waiting for, in words.
     pub given_up: Option<String>,

@@ -20,13 +20,16 @@ use foldhash::fast::FixedState;
 use super::io::{JournalEntries, ShellRequest};
 use super::outputs::Outputs;
 
-/// Some hundred small calls (chosen: the journal may take 3 % of a busy node's rate).
+/// The journal's budget per second: some hundred small calls (chosen: the journal may cost 3 % of a busy
+/// node's throughput).
 const BYTES_PER_SECOND: u64 = 128 * 1024;
-/// Chosen: the records that a home queues in a quarter of an hour. They take 2 MiB.
+/// A burst may use the budget of this much time, which is 2 MiB. Chosen: the records that a home queues in a
+/// quarter of an hour.
 const BURST: Duration = Duration::from_secs(16);
-/// The least length of a gap. The budget that it saves up must cover the baselines after it.
+/// The shortest gap. The budget that accumulates during a gap must cover the baselines after it.
 const GAP_MIN: Duration = Duration::from_secs(4);
-/// The addresses that are remembered, in 200 KB. At this bound all of them need a new baseline.
+/// The most addresses that are remembered (200 KB). When this limit is reached, all addresses need a new
+/// baseline.
 const ADDRESSES_MAX: Limit<usize> = Limit { real: 7_000, tiny: 100 };
 /// Fired timers that are tracked until their invocation. Beyond this, the oldest appear as ordinary messages.
 const FIRED_MAX: usize = 64;
@@ -39,7 +42,7 @@ pub(crate) struct JournalBuffer {
     spent_until: Instant,
     /// `Instant::MAX` until the shell asks for a journal.
     paused_until: Instant,
-    /// Whether a call that is left out needs an entry for its gap.
+    /// Whether the next call that is not recorded must write the entry that marks the gap.
     owes_gap: bool,
     /// By the hash of the address.
     last_calls: HashMap<u64, LastCall, FixedState>,
@@ -58,12 +61,12 @@ struct LastCall {
     begins_gap: bool,
 }
 
-/// What only the protocol knows of the call that is about to be recorded.
+/// Details of the call that is about to be recorded, which only its protocol knows.
 #[derive(Default)]
 pub(crate) struct NextCall {
     /// The wall clock that the function saw.
     pub(crate) unix_us: Option<u64>,
-    /// How much later each further message of a batch saw it.
+    /// For each further message of a batch, how much later than the first it read the wall clock.
     pub(crate) elapsed_us: Vec<u64>,
     pub(crate) took_us: Option<u64>,
     /// The effects of each message of a batch, if its reply keeps them apart.
@@ -100,7 +103,8 @@ impl JournalBuffer {
         now >= self.paused_until
     }
 
-    /// Whether a call needs an entry: its own, or that of the gap which begins with it.
+    /// Whether a call needs a journal entry: either the call itself, or the entry for a gap that starts with
+    /// it.
     #[inline]
     pub(crate) fn needs_entry(&self, now: Instant) -> bool {
         self.is_recording(now) || self.owes_gap
@@ -128,7 +132,7 @@ impl JournalBuffer {
         self.spend(now, self.working.bytes.len() - before);
     }
 
-    /// Takes bytes from the budget, or work that costs as much.
+    /// Charges bytes to the budget. Callers also charge other work, as an equivalent number of bytes.
     pub(crate) fn spend(&mut self, now: Instant, bytes: usize) {
         let cost = Duration::from_micros(bytes as u64 * self.workers * 1_000_000 / BYTES_PER_SECOND);
         self.spent_until = self.spent_until.max(now) + cost;
@@ -151,7 +155,7 @@ impl JournalBuffer {
         self.remember(hash, call);
     }
 
-    /// Whether the address with this hash is in a gap of its own.
+    /// Whether the calls of the address with this hash are being left out, in a gap of only that address.
     pub(crate) fn is_left_out(&self, now: Instant, hash: u64) -> bool {
         let last = self.last_calls.get(&hash);
         last.is_some_and(|last| last.begins_gap && now < Instant::from_millis(last.runtime_ms) + GAP_MIN)
@@ -188,7 +192,7 @@ impl JournalBuffer {
         self.last_calls.get(&hash).map(|last| last.runtime_ms)
     }
 
-    /// Must follow each change of a state that no recorded call has made.
+    /// Call this after each change of a state that no recorded call has made.
     pub(crate) fn outdate_baselines(&mut self) {
         self.generation = self.generation.wrapping_add(1);
     }

@@ -1,4 +1,5 @@
-//! Measures how late a worker's mailboxes, timers and operations are. `connectors::outflow` has the results.
+//! Measures how late a worker's mailboxes, timers and operations are.
+//! `connectors::outflow` measures the same for results.
 //!
 //! Each kind has one trend for the whole worker, because a count for each function would slow every message.
 
@@ -15,7 +16,8 @@ use super::{Notes, Worker};
 pub(super) struct Lateness {
     messages: Trend,
     operations: Trend,
-    /// A burst of timers catches up by becoming fewer, and periodic timers by becoming less late.
+    /// Timers have two trends. After a burst they are catching up if their number falls, and periodic timers
+    /// if their delay falls.
     timer_count: Trend,
     timer_delay: Trend,
 }
@@ -44,7 +46,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut mailboxes = ByFunction(functions.map(|name| (name, (0, None))).collect());
         for (_, instance) in self.instances.iter() {
             if let Some(since) = instance.mailbox.oldest_since() {
-                // The messages of an earlier run count from the start.
+                // Messages from before a restart count as waiting since this start.
                 let since = since.max(messages.began().unwrap_or(now));
                 mailboxes.add(instance.address.function_type().as_str(), instance.mailbox.count(), since);
             }

@@ -176,7 +176,7 @@ pub trait Notes {
     /// Names the function of the next invocation. `number` is the same for all invocations of its type.
     fn name_function(&mut self, _number: usize, _function_type: &str) {}
     /// The invocation returned or panicked, and the process survived. This does not clear a suspect: a
-    /// message that only fails on its first attempt may kill the process on its second.
+    /// message that merely returns an error on its first attempt may crash the process on its second.
     fn end(&mut self);
     /// The working epoch has consumed a suspect.
     fn consumed(&mut self, address_hash: u64, message_hash: u64);
@@ -188,7 +188,7 @@ pub trait Notes {
         None
     }
 
-    /// Reads the runtime time, which invocations have moved beyond the turn's `now`.
+    /// Reads the current runtime time, which is later than the turn's `now` if invocations have taken time.
     fn runtime(&self) -> Option<Instant> {
         None
     }
@@ -248,9 +248,11 @@ pub struct Worker<B, N> {
     open_requests: OpenRequests,
     dead_letters: DeadLetters,
     remote: Remote,
-    /// The addresses that have made a quick call in the working epoch, until its reply is applied.
+    /// The addresses that have made a quick call in the working epoch. Each is removed when its reply is
+    /// applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
-    /// The addresses that wait for a higher limit until their next turn, each with the reason.
+    /// The addresses that wait for a higher size limit, each with the reason. Each is removed at its next
+    /// turn.
     too_large: BTreeMap<InstanceIndex, String>,
     offload: Offload,
     journal: JournalBuffer,
@@ -259,7 +261,7 @@ pub struct Worker<B, N> {
     passes: Passes,
 }
 
-/// The passes over all that a worker has stored, which run rarely.
+/// The rarely run passes over all of a worker's stored data.
 #[derive(Default)]
 struct Passes {
     /// Empty after the start.
@@ -324,8 +326,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Must precede the replay of a shared log. A new leader's first fold may end within that log, because
-    /// the board began it as a follower, or because a checkpoint lies there.
+    /// Call this before the replay of a shared log. A new leader's first fold may end within that log,
+    /// because the board started the fold as a follower, or because the log contains a checkpoint.
     pub fn expect_short_fold(&mut self) {
         self.passes.recovery.expect_short_fold(&self.config.application.connectors());
     }
@@ -370,7 +372,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.epochs.delete(&Key::Unsent { group, number });
                 self.send(now, group, message);
             }
-            // This flushes the connectors, so what they pass on is behind those messages.
+            // This flushes the connectors, so their records queue behind the messages that were just sent
+            // again.
             if self.connectors.moving().take_change() {
                 self.tell_intake(now);
             }
@@ -430,7 +433,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.offload.handle_outcome(number, outcome, &mut self.instances)
             }
             WorkerInput::Left(leaving) => self.handle_left(now, leaving.of),
-            // Damage may have kept the connector closed.
+            // The connector may not have been opened, because its key group is damaged.
             WorkerInput::Parcel { connector, .. } if !self.connectors.is_open(connector) => {}
             WorkerInput::Parcel { connector, parcel } => {
                 self.drive(now, connector, |connector, api| connector.handle_parcel(&parcel, api));
@@ -520,7 +523,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.forward(now, from, message)
     }
 
-    /// Sends a message whose cause has marked the working epoch, which may so stay deferrable.
+    /// Sends a message without marking the working epoch, so that the epoch can stay deferrable. The cause of
+    /// the message has marked it already.
     fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> SendOutcome {
         self.follow_rename(&mut message);
         if let Some(index) = self.instances.find(&message.target) {
@@ -623,8 +627,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Stands for the unknown epoch that wrote a recovered entry. The first fold after a start covers all of
-/// them.
+/// A placeholder for the unknown epoch that wrote a recovered entry. The first fold after a start covers all
+/// such entries.
 const REPLAYED: Epoch = Epoch(1);
 
 /// Stands for the working epoch until the cut. No fold covers it.

@@ -1,6 +1,7 @@
-//! Whether a worker rests, catches up, runs or stops, and what the node knows of that.
+//! Tracks whether a worker is at rest, catching up, running or stopping, and reports that to the node.
 //!
-//! Invariant: the node hears each change of activity once, and `Stopped` once each time the work has ended.
+//! Invariant: the worker reports each change of activity once, and `Stopped` once each time its work is
+//! finished.
 
 use embassy_time::{Duration, Instant};
 
@@ -47,14 +48,15 @@ impl Lifecycle {
         self.catch_up.as_mut()?.live_timers()
     }
 
-    /// Notes an input or a timeout. Returns whether the worker has had no work for as long as a freeze takes.
+    /// Notes an input or a timeout. Returns whether the worker was idle for so long that the process may have
+    /// been frozen.
     #[inline]
     pub(super) fn wake(&mut self, now: Instant) -> bool {
         let before = self.woken_at.replace(now);
         before.is_some_and(|before| now >= before + FREEZE_MIN) && !self.reported.runnable
     }
 
-    /// A stopping worker takes no more records, so the timers that wait for some stay held.
+    /// A stopping worker accepts no more records, so the timers that wait for records stay held.
     pub(super) fn stop(&mut self, deadline: Instant) {
         self.catch_up = None;
         self.stop_deadline = Some(deadline);
@@ -85,5 +87,5 @@ impl Lifecycle {
     }
 }
 
-/// A shorter pause of the process is no freeze (chosen).
+/// A shorter pause of the process does not count as a freeze (chosen).
 const FREEZE_MIN: Duration = Duration::from_secs(1);

@@ -50,7 +50,8 @@ pub(crate) struct SpilledRange {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) count: u64,
-    /// When the first and the last entered the mailbox. The others are taken to have come evenly between.
+    /// When the first and the last message entered the mailbox. The others are assumed to be evenly spaced
+    /// between them.
     pub(crate) since: [Instant; 2],
 }
 
@@ -92,8 +93,8 @@ impl Mailbox {
         self.front.iter()
     }
 
-    /// The leading messages that one call may carry. They end before the address's next own timer, which they
-    /// may still cancel.
+    /// The leading messages that one call may carry. The batch ends before the address's next own timer,
+    /// because these messages may still cancel that timer.
     pub(crate) fn batch(&self) -> impl Iterator<Item = &WaitingMessage> {
         let following = self.front.iter().skip(1).take_while(|it| self.timers.mark_of(it.arrival).is_none());
         self.front.front().into_iter().chain(following)
@@ -167,8 +168,8 @@ impl Mailbox {
         Some(waiting)
     }
 
-    /// Puts every message that no frame holds yet, and returns whether there were any. Also puts the timers
-    /// that this epoch has cancelled.
+    /// Writes the messages that are not stored yet into the frame, and returns whether there were any. Also
+    /// writes the timers that this epoch has cancelled.
     pub(crate) fn cut(&mut self, address: &Address, epoch: Epoch, frame: &mut FrameBuilder) -> bool {
         for (arrival, envelope) in self.timers.take_rewrites() {
             let mark = Some(TimerMark::Cancelled);
@@ -204,7 +205,8 @@ impl Mailbox {
         };
         let is_held = |waiting: &WaitingMessage| waiting.persisted != Epoch(0) && waiting.persisted <= folded;
         if self.spilled.is_none() {
-            // Newer messages step aside, or a mailbox that keeps getting some would never spill.
+            // Move the newer messages to `back`. Otherwise a mailbox that keeps receiving messages would
+            // never spill.
             let held = self.front.iter().take_while(|waiting| is_held(waiting)).count();
             if held > keep {
                 self.back = self.front.split_off(held);

@@ -27,11 +27,12 @@ pub(super) enum Stage {
     CloseIntake = 65,
     /// An address whose effects would exceed this waits. The rest is reserved for data that cannot wait.
     Suspend = 75,
-    /// Above this, other workers get no credit, unless this worker has unsent messages too. It leaves
-    /// [`Share::Channels`] and 6 %, because a channel's last message overdraws its credit, and each new
-    /// address needs an instance.
+    /// Above this, other workers get no credit, unless this worker has unsent messages too. The rest of the
+    /// account is [`Share::Channels`] plus 6 %, because a channel's last message may exceed its credit, and
+    /// each new address needs an instance.
     WithholdCredit = 82,
-    /// Only a start exceeds this by much. Messages must then spill before other workers get credit.
+    /// Only the recovery at a start exceeds this by much. Messages must then spill before other workers get
+    /// credit.
     Full = 100,
 }
 
@@ -51,17 +52,19 @@ pub(super) enum Share {
     MessagesWithoutRoom = 13,
     /// Beyond this, an address whose operations are blocked gets no further ones.
     Operations = 15,
-    /// While ids with messages take this, timers wait. An overdrawn account counts no more of them.
+    /// While ids with messages use this much, timers wait. An overdraft may exclude their bytes above this
+    /// share.
     WaitingIds = 16,
-    /// Calls in flight may hold this without causing a fold, which cannot free it. Most of it is room for
-    /// replies that turn out small.
+    /// Calls in flight may use this much without causing a fold, because a fold cannot free their memory.
+    /// Most of it is reserved for replies that turn out to be small.
     CallsWithoutFold = 20,
     /// While mailboxes take this, other workers get no credit.
     Messages = 25,
-    /// Beyond this, connectors' entries count with their copies outside the account, so results for a slow
-    /// peer close the intake at 47 %.
+    /// Beyond this, the copies of connectors' entries outside the account are counted too. So results for a
+    /// slow peer close the intake at 47 %.
     Sessions = 38,
-    /// While ids with messages take this, functions and other workers [wake no more](super::admission).
+    /// While ids with messages use this much, functions and other workers [wake no more](super::admission)
+    /// ids.
     WaitingIdsMax = 40,
     /// The deletes of a clear. They must fit after an eviction, or their address would wait forever.
     Clear = 50,
@@ -95,7 +98,8 @@ pub(crate) struct Account {
     /// A connector's backlog has reached its bound.
     is_backlog_full: bool,
     intake_closed_since: Option<Instant>,
-    /// When to log the closure. A short one is not logged: storage or functions are only slightly behind.
+    /// When to log that the intake is closed. A short closure is not logged, because storage or functions are
+    /// then only slightly behind.
     log_closure_at: Option<Instant>,
     /// The working epoch has reached its size bound, which pauses the intake and channel credit until the
     /// cut. Invocations continue, since a message consumed before the cut need not be stored.
@@ -186,16 +190,17 @@ impl Account {
         !self.is_epoch_full && !self.is_backlog_full
     }
 
-    /// Whether a page of a backlog may move to its outbox. A full log prevents it, unless folds fail: in a
-    /// full base, the deletes of the records that leave are what makes room.
+    /// Whether a page of a backlog may move to its outbox. A full log prevents that, unless folds are
+    /// failing: if the base is full, only deleting the sent records can make room.
     pub(super) fn may_refill(&self, used: usize, outbox_bytes: usize, overlay_bytes: usize) -> bool {
-        // A worker that full storage has paused frees no memory, so it uses the reserve for pages.
+        // A worker that is paused by full storage frees no memory, so it may use the reserve `Share::Page`.
         let is_folded = self.is_backlog_full && overlay_bytes < self.page_bytes();
         let is_reserved = outbox_bytes == 0 && (is_folded || self.is_fold_failing);
         (used <= self.stage(Stage::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
     }
 
-    /// Whether a connector may write. If memory is full of what waits for that, it uses the pages' reserve.
+    /// Whether a connector may write. If memory is full of data that waits for this write, the connector may
+    /// use the reserve `Share::Page`.
     pub(super) fn may_write(&self, used: usize, overlay_bytes: usize) -> bool {
         !self.is_log_full
             && (used <= self.stage(Stage::CloseIntake) || overlay_bytes < self.share(Share::Page))
@@ -263,7 +268,7 @@ impl Account {
         self.next_fold = Some(NextFold { used_bytes: used + step, due });
     }
 
-    /// When a closed intake needs another look even if no input arrives.
+    /// When a closed intake must be checked again even if no input arrives.
     pub(super) fn poll_timeout(&self, can_fold: bool) -> Option<Instant> {
         self.intake_closed_since?;
         let fold = if can_fold && !self.is_fold_wanted {

@@ -62,11 +62,11 @@ pub(super) struct Migrator {
     awaits_boards: bool,
     /// Why the next of the module's renames was refused. It is tried again after each command.
     refusal: Option<String>,
-    /// Whether the running migration is a rename of the module, which no command follows.
+    /// Whether the running migration is a rename from the module, so that no command waits for its progress.
     is_unattended: bool,
     /// Set on the coordinating worker, from the beginning of a migration to its end.
     coordinator: Option<Coordinator>,
-    /// The outcome of the last migration that a command may follow.
+    /// The outcome of the last migration, for a command that polls its progress.
     outcome: Option<MigrationStatus>,
     /// This worker's share of the current stage, until it is done.
     sweep: Option<Sweep>,
@@ -158,7 +158,7 @@ impl Migrator {
         self.due = Some(parts.now);
     }
 
-    /// Begins the next of the module's renames, if this worker coordinates and nothing is in the way.
+    /// Starts the module's next rename, if this worker is the coordinator and nothing blocks the rename.
     fn begin_declared(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
         if self.can_begin(parts.config)
             && !self.awaits_boards
@@ -176,7 +176,7 @@ impl Migrator {
         coordinator_of(config) == config.index && self.coordinator.is_none()
     }
 
-    /// Has all workers run the coordinator's stage, unless they do already.
+    /// Tells all workers to run the coordinator's stage, unless they were told already.
     pub(super) fn resume(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
         if let Some(item) = self.coordinator.as_mut().and_then(Coordinator::announce) {
             self.send_to_all(parts, &item);
@@ -223,7 +223,8 @@ impl Migrator {
         self.coordinator.as_ref().map(Coordinator::status)
     }
 
-    /// The migration that a command may follow: the one that is running, or else the last since the start.
+    /// The migration whose progress a command can poll: the running one, or else the last one since the
+    /// start.
     pub(super) fn latest(&self) -> Option<MigrationStatus> {
         let running = if self.is_unattended { None } else { self.running() };
         running.or_else(|| self.outcome.clone())
@@ -245,7 +246,7 @@ impl Migrator {
         status
     }
 
-    /// Takes an item for the next step.
+    /// Queues an item for the next step.
     pub(super) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MigrationItem) {
         self.inbox.push_back((from, item));
         self.due = Some(now);
@@ -262,7 +263,8 @@ impl Migrator {
 
     /// Handles the items that have come, and migrates a page.
     pub(super) fn step(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
-        // A late message is stored with the epoch in flight, so it must find the mailboxes of that epoch.
+        // Wait for all barriers. A late message is stored with the epoch in flight, so the mailboxes must not
+        // change before it arrives.
         if parts.channels.awaits_barrier() {
             self.due = Some(parts.now + STEP_PAUSE);
             return;
@@ -289,7 +291,7 @@ impl Migrator {
         }
         let coordinator = coordinator_of(parts.config);
         if coordinator == parts.config.index {
-            // The report waits for the next step, so that a read that keeps failing makes no busy loop.
+            // Send the report in the next step, so that a read that keeps failing does not cause a busy loop.
             self.inbox.push_back((coordinator, MigrationItem::Report(report)));
             self.due = Some(parts.now + pause);
         } else {

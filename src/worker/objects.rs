@@ -42,7 +42,7 @@ impl OpenRequests {
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Asks those of the objects that live on this worker.
+    /// Sends the operator's message to each requested object that this worker owns.
     pub(super) fn ask_objects(
         &mut self,
         now: Instant,
@@ -120,7 +120,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok((address, arrival))
     }
 
-    /// Takes what an object has sent. After a restart, no request waits for it any more.
+    /// Handles an object's answer. After a restart no request waits for it, so it is ignored.
     #[cold]
     pub(super) fn take_object_answer(&mut self, now: Instant, id: &str, json: &[u8]) {
         if let Ok(answer) = serde_json::from_slice::<ObjectAnswer>(json) {
@@ -128,7 +128,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Reports a message that the node gives up to its operator. Returns whether there is one who waits.
+    /// Reports a message's final failure to the operator who sent it. Returns whether an operator was still
+    /// waiting.
     pub(super) fn fail_built_in(&mut self, now: Instant, id: &str, arrival: u64, reason: &str) -> bool {
         let error = Some(reason.to_owned());
         self.take_answer(
@@ -176,7 +177,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Has the worker skip a message of a mailbox, as it skips a cancelled timer. A call that carries the
+    /// Makes the worker skip a message in a mailbox, as it skips a cancelled timer. A call that carries the
     /// message is repeated without it.
     pub(super) fn withdraw(
         &mut self,
@@ -199,7 +200,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Chosen: a healthy object answers in milliseconds, and a person waits for this.
+/// How long to wait for an object's answer. Chosen: a healthy object answers in milliseconds, and a person is
+/// waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const UNANSWERED: &str = "the object has not answered within 5 s";
 const NOT_WITHDRAWN: &str = "the object did not answer, and the message to it was dropped or moved";

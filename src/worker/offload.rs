@@ -1,4 +1,4 @@
-//! Has helpers invoke embedded functions (`--compute`): builds the requests, and applies the responses.
+//! Invokes embedded functions in helper processes (`--compute`): builds requests, and applies responses.
 //!
 //! ```text
 //! queued ─→ held (too many calls) ─→ calling ─→ queued again, and then for each step of the response:
@@ -11,7 +11,7 @@
 //! - An address has at most one call. Its messages stay in the mailbox until their effects are applied.
 //! - A response is discarded if memory is short, or if the operator has changed the state meanwhile.
 //! - A request and the room for its response count against the memory account.
-//! - A message that has ended its helper [`UNCLEAN_ENDS_MAX`] times becomes a dead letter.
+//! - A message that has crashed its helper [`UNCLEAN_ENDS_MAX`] times becomes a dead letter.
 //! - The worker itself invokes a message that needs more state, or has more effects, than a call may carry.
 
 mod reads;
@@ -67,9 +67,9 @@ struct Batch {
     reads: MessageReads,
     /// The room that the first message's effects are known to need.
     response_bytes: usize,
-    /// How often a helper has ended with the first message.
+    /// How often a helper process has exited during a call with the first message.
     ends: u64,
-    /// Messages up to this arrival number were in a call whose helper ended. They go one at a time.
+    /// Messages up to this arrival number were in a call whose helper exited. They are sent one at a time.
     suspects_until: u64,
     /// Whether the worker must invoke the first message itself.
     stays: bool,
@@ -130,7 +130,8 @@ impl Offload {
             self.discard_response(index);
         }
         instances.requeue(index);
-        // A released address may make no call. Then only another answer would release the next one.
+        // If no call is in flight, release all held addresses. A released address may make no call, and then
+        // no answer would arrive to release the next one.
         self.release(if self.calls.in_flight() == 0 { usize::MAX } else { 1 }, instances);
     }
 
@@ -144,7 +145,7 @@ impl Offload {
         self.load_first(context).map(|()| outcome)
     }
 
-    /// Closes the batch, unless it has a call in flight or knows something about the first message.
+    /// Closes the batch, unless it has a call in flight or holds information about the first message.
     pub(super) fn end_turn(&mut self, index: InstanceIndex, instance: &Instance) {
         let knows = |it: &Batch| it.ends > 0 || it.response_bytes > 0 || !it.reads.is_empty() || it.stays;
         let is_needed = instance.status() == Status::Calling || self.calls.get(index).is_some_and(knows);
@@ -285,8 +286,8 @@ impl Offload {
         Ok((bytes <= bytes_max).then_some((request, bytes)))
     }
 
-    /// Has this worker invoke the first message, unless it is known to have ended a helper. One end may
-    /// be the fault of another message in the same call.
+    /// Makes this worker invoke the first message itself, unless that message is known to have crashed a
+    /// helper. A single crash proves nothing, because another message in the same call may have caused it.
     pub(super) fn keep_here(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> NextAction {
         if self.calls.batch(context.index).ends > 1 {
             return self.blame_for_end(context, "it is too large for another attempt");
@@ -296,7 +297,8 @@ impl Offload {
         context.requeue()
     }
 
-    /// Counts a helper's end against every message of its call, and gives up the first after too many.
+    /// Counts a helper's crash against every message of its call. After too many crashes, the first message
+    /// becomes a dead letter.
     pub(super) fn blame_for_end(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,

@@ -78,7 +78,7 @@ impl Operations {
         self.pending.insert(key, operation);
     }
 
-    /// Puts the operations that no frame holds yet.
+    /// Writes the operations that are not stored yet into the frame.
     pub(crate) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder, counters: &mut GroupSet) {
         for key in self.fresh.drain(..) {
             if let Some(Operation { address, operation, request }) = self.pending.get(&key) {
@@ -98,7 +98,7 @@ impl Operations {
         self.pending.len() - self.running.len()
     }
 
-    /// Each address whose operations wait for a place, with their number and the time of the oldest.
+    /// Each address whose operations wait for a free slot, with their number and the time of the oldest.
     pub(crate) fn ready(&self) -> impl Iterator<Item = (&Address, u64, Instant)> {
         let lines = self.lines.iter();
         lines.filter_map(|(address, line)| Some((address, line.ready.len() as u64, line.ready.front()?.0)))
@@ -115,8 +115,8 @@ impl Operations {
         );
     }
 
-    /// The epoch is durable, so its operations may begin. While all operations take more than `bytes_max`,
-    /// it refuses those of a blocked address, and returns them.
+    /// Makes the operations of a committed epoch ready to start. If all operations together use more than
+    /// `bytes_max`, refuses the new operations of blocked addresses, and returns them.
     pub(crate) fn committed(
         &mut self,
         now: Instant,

@@ -1,8 +1,8 @@
 //! What a worker has to tell its shell, and the counters of its events.
 //!
-//! Invariant: a promised request leaves only when the epoch whose data it reveals is committed. Admin
-//! answers, replies and the parcels of connectors are promised. Only the shell can ask for an answer
-//! earlier, and it then marks that as uncommitted.
+//! Invariant: a *promised* request is emitted only when the epoch whose data it reveals is committed. Admin
+//! answers, replies and the parcels of connectors are promised. Only the shell can ask for an answer earlier,
+//! and it then marks that answer as uncommitted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,7 +57,8 @@ impl Outputs {
         }
     }
 
-    /// Whether an admin answer waits, which cuts the epoch at once. Other requests wait for the regular cut.
+    /// Whether an admin answer is waiting, which requires an immediate cut. Other requests wait for the
+    /// regular cut.
     pub(super) fn needs_cut(&self) -> bool {
         self.promised.iter().any(|(_, request)| matches!(request, ShellRequest::Admin { .. }))
     }

@@ -34,9 +34,9 @@ pub(crate) enum Pace {
     Unproven,
     /// The address's last call was quick.
     Quick,
-    /// The call has no messages, so it runs no function.
+    /// The call has no messages, so it does not run the function.
     Probe,
-    /// A program has left the call's first message unanswered before.
+    /// An earlier call with the same first message got no answer from the program.
     Suspect,
     /// A call with this first message has made the node replace the program.
     PrimeSuspect,
@@ -127,7 +127,7 @@ impl<T: Copy> Permits<T> {
     }
 }
 
-/// Three quarters, rounded up.
+/// Three quarters of `permits`, rounded up.
 const fn most_of(permits: usize) -> usize {
     permits - permits / 4
 }

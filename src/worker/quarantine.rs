@@ -1,13 +1,14 @@
 //! Spaces out the calls that keep hanging a program, so that other calls get most of its time.
 //!
-//! A *prime suspect* is an address whose call has made the node replace the program. Its message rests for
+//! A *prime suspect* is an address whose call has made the node replace the program. Its message waits for
 //! one timeout, at most 30 s, so that the other addresses catch up before its next attempt.
 //!
 //! An *offender* is an address whose last message hung the program, or any address of a function that has
 //! hung on two messages without answering one in between. Offenders call one at a time. After each further
 //! hang they pause for two timeouts, then for four. The first answer to an offender ends the pause.
 //!
-//! A rest or a pause begins when the program serves again. Otherwise a slow start would use it up.
+//! These waits start when the program serves again. Otherwise a slow restart of the program would use them
+//! up.
 
 use embassy_time::{Duration, Instant};
 
@@ -28,7 +29,7 @@ pub(crate) enum Pause {
     None,
     /// The pause lasts until the program serves, and then for this time.
     AfterStart(Duration),
-    /// The end may have passed.
+    /// The pause lasts until this time, which may already have passed.
     Until(Instant),
 }
 
@@ -97,11 +98,13 @@ impl Pause {
     }
 }
 
-/// Chosen: enough for the backlog of a timeout, and little beside the minutes that a hang costs anyway.
+/// The longest wait of a prime suspect. Chosen: enough to clear the backlog of one timeout, and short
+/// compared with the minutes that a hang costs anyway.
 const REST_MAX: Duration = Duration::from_secs(30);
-/// The longest pause leaves four fifths of the time to the others. A longer one would delay the recovery.
+/// How often the pause may double. The longest pause leaves four fifths of the time to other calls, and a
+/// longer one would delay the recovery.
 const DOUBLINGS_MAX: u32 = 2;
-/// Longer timeouts count as this one.
+/// Longer timeouts are capped at this value.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Makes the journal's entries of an address: its calls, its baseline where one is due, and the records
-//! that an ingress has kept from it.
+//! Creates the journal entries of an address: its calls, its baselines, and its records that were refused.
 
 use std::ops::Range;
 
@@ -21,18 +20,19 @@ use super::instances::Instance;
 use super::journal_buffer::NextCall;
 use super::{Notes, Worker};
 
-/// The most bytes of states in a baseline (chosen: an address that has them costs 12 MB a day).
+/// The most bytes of states in a baseline (chosen: an address with this much state writes 12 MB a day).
 const BASELINE_BYTES_MAX: Limit<usize> = Limit { real: 128 * 1024, tiny: 4 * 1024 };
 /// Looking at this many timers, or bytes of states, takes about as long as recording one byte.
 const LOOKS_PER_BYTE: usize = 4;
-/// A call with a larger value gives way to the others when the budget runs short (chosen: more than devices
-/// send, and a quarter of the budget of a second).
+/// A call with a larger value is not recorded once half of the budget is spent (chosen: more than devices
+/// send, and a quarter of one second's budget).
 const LARGE_BYTES: usize = 32 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CallSize {
     Fits,
-    /// The call exceeds the default limits on sizes, within which any board can replay it, or must give way.
+    /// The call is not recorded. Either it exceeds the default size limits, so that some boards could not
+    /// replay it, or it is large and the budget is short.
     TooLarge,
 }
 
@@ -65,7 +65,7 @@ impl<B: BaseRead> CallContext<'_, B> {
     pub(super) fn record_failure(&mut self, reason: &str) {
         let next = std::mem::take(self.journal.next_call());
         let size = self.size_of(1, 0);
-        // A replay needs no failed attempt, so it is no gap if one is left out.
+        // A replay does not need failed attempts, so leaving one out does not create a gap.
         if self.journal.is_recording(self.now) && !self.journal.is_full() && self.prepare_entry(size) {
             self.write_call(0..1, &next, Outcome::Failed(reason.to_owned()));
         }
@@ -79,7 +79,8 @@ impl<B: BaseRead> CallContext<'_, B> {
         }
     }
 
-    /// Judges a call by the address's first messages, and by the largest value among its effects.
+    /// Decides whether a call is too large to record, from the address's first messages and the largest value
+    /// among the call's effects.
     fn size_of(&mut self, messages: usize, effect_bytes: usize) -> CallSize {
         let waiting = self.instances.at(self.index).mailbox.in_memory().take(messages);
         let message_bytes = waiting.map(|waiting| waiting.envelope.value.bytes().len()).max().unwrap_or(0);
@@ -212,7 +213,7 @@ impl<B: BaseRead> CallContext<'_, B> {
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Records that an ingress has kept a record from these addresses.
+    /// Records that an ingress did not deliver a record to these addresses.
     #[inline(never)]
     pub(super) fn record_refusal(
         &mut self,
@@ -247,7 +248,7 @@ fn sent(message: &Message, delay_us: Option<u64>, token: Option<&str>) -> Effect
     })
 }
 
-/// Gives the first message the changes of its batch that only renew a state's lifetime.
+/// Adds the batch's changes that only renew a state's lifetime to the effects of its first message.
 fn add_renewals(each_message: &mut [Effects], batch: &Effects) {
     for mutation in &batch.mutations {
         let mut written = each_message.iter().flat_map(|effects| &effects.mutations);

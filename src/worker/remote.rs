@@ -116,7 +116,8 @@ struct RemoteType {
 enum StateDiscovery {
     /// No address has called yet.
     Unknown,
-    /// The leader's call will reveal the states. Other addresses wait for it until `until`, then call too.
+    /// The call of the address `leader` will reveal the states. Other addresses wait for it until `until`,
+    /// and then call too.
     Asking { leader: InstanceIndex, until: Option<Instant> },
     /// A reply has revealed the states.
     Known,
@@ -271,7 +272,8 @@ impl Remote {
         self.release_permits(context.now, function, context.instances);
     }
 
-    /// Forgets the call that an address prepares or has had answered, and lets other addresses take its turn.
+    /// Discards an address's call that is being prepared or already has its reply, so that other addresses
+    /// can call.
     pub(super) fn abandon(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let Some(batch) = self.calls.get(context.index) else { return };
         let function = batch.function;
@@ -425,7 +427,8 @@ impl Remote {
         }
     }
 
-    /// The error with which the function has answered the address's first message, when it was sent alone.
+    /// The error that the function returned for the address's first message, when that message was sent
+    /// alone.
     pub(super) fn error_of(&self, index: InstanceIndex) -> Option<String> {
         self.calls.get(index).filter(|batch| batch.probe.is_none())?.history.error.clone()
     }
@@ -472,5 +475,5 @@ impl RemoteType {
 /// How long addresses wait while another learns the states. Chosen: an SDK answers at once, and an address
 /// that stops waiting only wastes one call.
 const HELD_MAX: Duration = Duration::from_millis(200);
-/// An address whose call took longer counts as slow, and cannot take the last permits. Chosen.
+/// An address whose call took longer than this counts as slow, and cannot take the last permits (chosen).
 const SLOW: Duration = Duration::from_secs(1);

@@ -18,8 +18,8 @@ use super::{Notes, Worker};
 pub(super) type FoundTimers = Vec<(TimerKey, DelayedMessage)>;
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// If a call forgets its address, completes its effects, and returns the timers to cancel with them. The
-    /// effects behind the cancellation are those of later messages, which begin a new object.
+    /// If a call removes its own object, adds the necessary deletes to its effects, and returns the timers to
+    /// cancel. Effects after the removal come from later messages, which create a new object.
     #[inline]
     pub(super) fn prepare_removal(
         &mut self,
@@ -44,7 +44,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let address = self.instances.at(index).address.clone();
         let is_own = |it: &mut DelayedEffect| matches!(it, DelayedEffect::Send { message, .. } if message.target == address);
         effects.delayed.extract_if(..position, is_own).for_each(drop);
-        // The function does not know the states that an earlier version has left.
+        // Search for the stored states, because the function does not know those that an earlier version
+        // wrote.
         for name in Search::new(now, &self.storage, &self.instances).state_names(&address)? {
             if effects.mutations.iter().all(|mutation| mutation.name != name) {
                 effects.mutations.push(Mutation { name: name.into(), change: Change::Clear });
@@ -60,7 +61,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Removes an id without its function. Returns the number of states and timers.
+    /// Removes an id's data without calling its function. Returns the number of removed states and timers.
     pub(super) fn delete_object(&mut self, now: Instant, address: &Address) -> Result<u64, String> {
         let timers = self.own_timers(address)?;
         let names = Search::new(now, &self.storage, &self.instances).state_names(address)?;

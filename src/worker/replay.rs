@@ -46,17 +46,18 @@ use self::sandbox::Sandbox;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::{Notes, Worker};
 
-/// How long an entry waits for earlier ones of other workers (chosen: an epoch on a disk that stalls).
+/// How long the sorting holds an entry back for earlier entries of other workers (chosen: an epoch on a disk
+/// that stalls).
 const SORTING_US: u64 = 60_000_000;
-/// The new code's own calls within one millisecond, beyond which they count as an endless loop.
+/// If the new code causes more calls than this within one millisecond, they count as an endless loop.
 const CALLS_AT_ONCE_MAX: Limit<u32> = Limit { real: 100_000, tiny: 1_000 };
 
 /// The I/O of a replay.
 pub trait ReplayShell {
-    /// Calls a function in another process, and tells it this time if it can be told.
+    /// Calls a function in another process, and sends it `unix_us` as the current time if it supports that.
     fn call(&mut self, call: &call::Call, unix_us: u64) -> CallOutcome;
 
-    /// Takes the next entry of the journal that the new code would have written.
+    /// Receives the next entry of the journal that the new code would have written.
     fn record(&mut self, entry: &Entry);
 
     /// Returns what the new code's ingress makes of a recorded record for `target`, or why it refuses that.
@@ -82,8 +83,8 @@ pub enum ReplayError {
     Damaged { address: String },
 }
 
-/// Takes a journal's entries with [`push`](Self::push). Those before the start only supply states and
-/// timers.
+/// A replay, which receives a journal's entries through [`push`](Self::push). Entries before the replay's
+/// start time only supply states and timers.
 pub struct Replay<'a, B, N> {
     start_unix_ms: u64,
     renames: Vec<Rename>,
@@ -205,7 +206,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         self.past.forget(address);
     }
 
-    /// Delivers a record that the recorded ingress has refused, if the new one takes it.
+    /// Delivers a record that the ingress refused during the recording, if the new ingress accepts it.
     fn on_refused(&mut self, entry: &Entry, call: &Call) -> Result<(), ReplayError> {
         let converted = call.messages.first().and_then(|record| self.shell.convert(&call.address, record));
         let Some(Ok(message)) = converted else {
@@ -225,7 +226,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     fn on_baseline(&mut self, now_ms: u64, Baseline { address, states, timers }: Baseline) {
         let is_loaded = self.loaded.contains(&address);
         let Some(states) = states.map(recorded_state::index) else {
-            // The states have outgrown a baseline. Those of a loaded address follow from its calls.
+            // The states were too large for a baseline. If the address is loaded, its calls still determine
+            // them.
             if !is_loaded {
                 self.past.states.remove(&address);
             }
@@ -248,7 +250,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         });
     }
 
-    /// Follows a call before the span.
+    /// Tracks the states and timers of a call that precedes the replayed period, without running it.
     fn pass_over(&mut self, now_ms: u64, call: &Call) {
         for Envelope { caller, value, .. } in &call.messages {
             if let Some(sender) = caller {
@@ -301,7 +303,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
     }
 
-    /// Gives the worker what the new code has in place of a recorded message.
+    /// Delivers the new code's counterpart of a recorded message to the worker.
     fn deliver_in_turn(&mut self, now_ms: u64, call: &Call, message: Envelope) {
         if let Some(sender) = &message.caller {
             if !call.is_timer
@@ -409,7 +411,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         for entry in self.sandbox.run(target, self.shell)? {
             self.shell.record(&entry);
             if let Event::Call(mut call) = entry.event {
-                // There is only one attempt, and its error says more than the dead letter that follows.
+                // There is only one attempt, and its error is more informative than the dead letter that
+                // follows.
                 if let Outcome::Failed(reason) = call.outcome {
                     call.outcome = Outcome::GivenUp(reason);
                 }

@@ -244,8 +244,8 @@ pub(crate) struct StateView<'a> {
     pub(crate) check: SizeCheck<'a>,
 }
 
-/// Refuses to read a value that was stored under a higher limit. It also tells the worker, because a function
-/// may ignore the error.
+/// Refuses to read a value that exceeds the size limit, because it was stored under a higher one. It also
+/// notifies the worker, because a function may ignore the error.
 pub(crate) struct SizeCheck<'a> {
     pub(crate) sizes: SizeLimits,
     pub(crate) too_large: &'a mut Option<String>,

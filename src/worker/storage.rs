@@ -30,7 +30,7 @@ pub(super) struct Storage<B> {
     scratch: Vec<u8>,
     /// The size of the memory account, which bounds a whole read of a table.
     account_bytes: usize,
-    /// Describes the value above the limits that the running turn has read.
+    /// Describes a value that exceeds the size limits, if the current turn has read one.
     too_large: Option<String>,
     owned: GroupSet,
     checked: GroupSet,
@@ -60,7 +60,8 @@ impl<B: BaseRead> Storage<B> {
         }
     }
 
-    /// The base alone, for mailboxes and timers, which know themselves what shadows it.
+    /// The base without any newer values. Mailboxes and timers use it, because they track their newer values
+    /// themselves.
     pub(super) fn base(&self) -> &B {
         &self.states.base
     }
@@ -160,7 +161,7 @@ impl<B: BaseRead> Storage<B> {
         self.arrivals[group.index()] = number.max(self.arrivals[group.index()]);
     }
 
-    /// Whether the worker may act in a group. The first call has the base check it.
+    /// Whether the worker may use a key group. The first call for a group makes the base check it.
     #[inline]
     pub(super) fn is_sound(&mut self, group: KeyGroup) -> bool {
         self.check(group);
@@ -170,7 +171,7 @@ impl<B: BaseRead> Storage<B> {
         !self.stopped.contains(group)
     }
 
-    /// Makes sure that what the start has read of a group is right, or else stops the group.
+    /// Verifies the data that the start read from a group without checks. If the group is damaged, stops it.
     #[inline]
     pub(super) fn check(&mut self, group: KeyGroup) {
         if !self.checked.contains(group) {
@@ -200,7 +201,9 @@ impl<B: BaseRead> Storage<B> {
     }
 }
 
-/// More arrival numbers than one group can be ahead of all others: 13 years of 10 messages a second.
+/// An upper bound on how far one group's arrival numbers can be ahead of all others: 13 years of 10 messages
+/// a second.
 const ARRIVALS_AHEAD: u64 = 1 << 32;
-/// Chosen: two starts rarely skip alike, and it takes 30,000 starts to get [`ARRIVALS_AHEAD`].
+/// The most arrival numbers that a start skips. Chosen: two starts rarely skip the same amount, and it takes
+/// 30,000 starts to reach [`ARRIVALS_AHEAD`].
 const ARRIVALS_GAP_MAX: u64 = 1 << 18;

@@ -300,7 +300,8 @@ pub(super) fn read_state(
     base.get(key, scratch)?.then(|| decode_state(scratch).ok_or_else(|| damaged(key))).transpose()
 }
 
-/// A function can get or remove a key that is too long to be set. The base must not see it.
+/// Whether a subkey is short enough to be stored. A function may get or remove a longer one, which must not
+/// reach the base.
 fn is_storable(subkey: &[u8]) -> bool {
     subkey.len() <= fogfun_core::limits::TABLE_KEY_BYTES_MAX
 }

@@ -1,10 +1,11 @@
-//! Makes an address wait whose state or message was stored under a higher limit than the one in force.
+//! Suspends an address whose stored state or message exceeds the current size limit.
 //!
-//! Its function could not write such a value back or send it on, so each of its messages would become a dead
-//! letter. The address goes on when the limits change, or when the operator changes its states or drops its
-//! messages.
+//! Such a value was stored under a higher limit. The function could not write it back or forward it, so each
+//! message of the address would become a dead letter. The address resumes when the limits change, or when the
+//! operator changes its states or drops its messages.
 //!
-//! The status also has the addresses that retry a refused size, because their endpoint blocks at a failure.
+//! The status also lists the addresses that keep retrying a message that is too large, because their endpoint
+//! has `onFailure: block`.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Puts the limits of the cluster in force. Calls are repeated, because their requests had other limits.
+    /// Applies the cluster's size limits. Calls in flight are repeated, because their requests were built
+    /// with the old limits.
     pub(super) fn change_sizes(&mut self, sizes: SizeLimits) {
         let sizes = sizes.within(self.account.limit());
         if sizes != self.config.limits.sizes {
@@ -60,7 +62,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Counts the waiting ids of each function type, and gives the reason of one.
+    /// Counts the waiting ids of each function type, and gives one id and its reason as an example.
     pub(super) fn too_large_status(&self) -> Vec<IdsTooLarge> {
         let mut by_type = BTreeMap::new();
         for (index, reason) in &self.too_large {
@@ -78,5 +80,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// A state may expire, or be deleted for all ids. Chosen: each look reads the large value.
+/// How often a waiting address is checked again, because its state may expire or be deleted for all ids.
+/// Chosen to be long, because each check reads the large value.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(600);

@@ -13,8 +13,8 @@
 //! - The first write waits for a *survey*: every group has been checked, and the free list names no page that
 //!   is in use.
 //!
-//! Damage that arises while a group is trusted may reach functions. The check that finds it cannot tell
-//! whether it came before a read or after it, so the log gets a warning, and no lasting alarm is raised.
+//! Damage that occurs while a group is trusted may reach functions. The check that finds it cannot tell
+//! whether it occurred before or after a read. So the node logs a warning, and raises no lasting alarm.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -49,7 +49,8 @@ pub(super) struct Checks {
 struct Group {
     /// In milliseconds since the base was opened.
     trusted_until_ms: AtomicU64,
-    /// When a reader's last good check began, until a check after the end of that trust has succeeded.
+    /// When a reader's last successful check began. Cleared when a check succeeds after the trust has
+    /// expired.
     read_since: Mutex<Option<Duration>>,
     is_damaged: AtomicBool,
     peeks: AtomicU32,
@@ -280,8 +281,8 @@ impl Shared {
 
     /// Begins a transaction, which keeps LMDB from reusing its pages, and finds its roots.
     ///
-    /// LMDB first takes the id of the last commit, and then copies that commit's roots from a page which the
-    /// second next commit overwrites. So this function begins again if any commit has followed.
+    /// LMDB first reads the id of the last commit, and then copies that commit's roots from a page that is
+    /// overwritten two commits later. So this function starts again if any commit happened in between.
     pub(super) fn rooted(&self) -> Result<(RoTxn<'_, WithoutTls>, Roots), String> {
         loop {
             let transaction = self.env.read_txn().map_err(|error| error.to_string())?;
@@ -316,7 +317,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// take at most 0.2 % of a core (chosen). A larger multiple leaves damage unnoticed for longer.
 const TRUST_PER_CHECK: u32 = 500 * KEY_GROUPS as u32;
 const TRUST_MIN: Duration = Duration::from_secs(1);
-/// Bounds the window after a check that had to wait for the storage (chosen).
+/// The longest time for which a group is trusted, even if slow storage prolonged its check (chosen).
 const TRUST_MAX: Duration = Duration::from_secs(600);
 /// Peeks into a group, after which it is checked instead. A start needs about 20, and a peek costs about as
 /// much as ten reads (chosen).

@@ -1,9 +1,9 @@
 //! Changes that a fold writes beside a damaged `values` tree instead of into it.
 //!
-//! LMDB may end the process or overwrite good pages if it changes a damaged tree, and a delete also changes
-//! neighbouring pages. So once any damage is known, the tree is *frozen* until the base is repaired. Folds
-//! write to the database `meta` instead, under the same keys, and readers look there first. The sums cover
-//! both together.
+//! If LMDB changes a damaged tree, it may crash the process or overwrite good pages, and a delete also
+//! changes neighbouring pages. So once any damage is known, the tree is *frozen* until the base is repaired.
+//! Folds write to the database `meta` instead, under the same keys, and readers look there first. The sums
+//! cover both databases together.
 //!
 //! A diverted put is stored as in `values`. A diverted delete is the inverted checksum of an empty value.
 
@@ -18,7 +18,7 @@ use super::pages::Keys;
 use super::{MARK, Shared};
 
 impl Shared {
-    /// Notes whether the base has diverted changes, and returns that. Other readers skip the lookup.
+    /// Records and returns whether the base has diverted changes. If it has none, readers skip that lookup.
     pub(super) fn note_diverted(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {
         let is_any = self.meta.first(transaction)?.is_some_and(|(key, _)| key < MARK);
         self.is_frozen.store(is_any, Ordering::SeqCst);
@@ -48,7 +48,7 @@ impl Shared {
         self.meta.put(transaction, key, new.unwrap_or(&deleted(key)))
     }
 
-    /// A sealed value of a damaged group. If it cannot be read, the group's sum stays wrong, as it is now.
+    /// Reads a sealed value from a damaged group. If the read fails, the group's sum simply stays wrong.
     fn readable(&self, key: &[u8]) -> Option<Vec<u8>> {
         let until = [key, &[0]].concat();
         let mut found = None;

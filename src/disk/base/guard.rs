@@ -2,7 +2,8 @@
 //!
 //! LMDB trusts the offsets, sizes and flags in its pages, and the checksums cover only keys and values. So a
 //! page that breaks after its [check](super::checks) can raise SIGSEGV, and a sector that becomes unreadable
-//! SIGBUS. The process cannot continue after either, but it can say why it ends. The next start checks again.
+//! can raise SIGBUS. The process cannot continue after either signal, but it can report why it exits. The
+//! next start checks the pages again.
 //!
 //! The base is blamed if any thread is using it. Elsewhere, safe code faults only by a stack overflow, and
 //! the handler of std reports that first.
@@ -13,9 +14,9 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// While one exists, a memory fault is blamed on the base, and so is an abort of its thread.
+/// While a guard exists, the base is blamed for any memory fault, and for an abort of the guard's thread.
 pub(super) struct Guard {
-    /// The place in [`USERS`] that names this guard's thread.
+    /// The slot of [`USERS`] that holds the id of this guard's thread.
     user: Option<&'static AtomicUsize>,
 }
 
@@ -122,7 +123,8 @@ const LMDB_ASSERTS: bool = cfg!(debug_assertions);
 const USERS_MAX: usize = if LMDB_ASSERTS { 64 } else { 0 };
 
 static GUARDS: AtomicUsize = AtomicUsize::new(0);
-/// The threads that use the base; 0 marks a free place. A thread that finds none aborts without the advice.
+/// The threads that are using the base; 0 marks a free slot. If a thread finds no free slot, its abort prints
+/// no advice.
 static USERS: [AtomicUsize; USERS_MAX] = [const { AtomicUsize::new(0) }; USERS_MAX];
 /// The handlers of SIGSEGV and SIGBUS that `install` replaced.
 static PREVIOUS: OnceLock<[Option<Handler>; 2]> = OnceLock::new();

@@ -1,7 +1,8 @@
 //! The audit's thread, which finds damage in key groups that are not read.
 //!
-//! After a start or a takeover it checks all groups at once, and rests as long as it works. From then on it
-//! checks one group at a time, all of them in a day, and reads the storage instead of the page cache.
+//! After a start or a takeover it checks all groups in one pass, and sleeps for as long as each check took.
+//! From then on it spreads the checks of all groups over a day, and reads the storage instead of the page
+//! cache.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,7 +17,7 @@ use fogfun_process::{AbortOnPanic, spawn_thread};
 use super::pages::Source;
 use super::{LmdbReader, Shared};
 
-/// Ends the thread when it is dropped.
+/// Stops the thread when it is dropped.
 #[derive(Debug)]
 pub struct Patrol {
     shared: Arc<Shared>,
@@ -35,7 +36,8 @@ impl LmdbReader {
         Ok(Patrol { shared: Arc::clone(&self.shared), thread: Some(thread) })
     }
 
-    /// Has every key group checked again, soon and before its next read. A board that takes over calls this.
+    /// Requests a new check of every key group: soon, and at the latest before the group's next read. A board
+    /// that takes over calls this.
     pub fn distrust(&self) {
         self.shared.checks.distrust();
         self.shared.passes.push(());
@@ -83,5 +85,5 @@ fn run(shared: &Shared) {
 
 /// The time in which the whole base is read from storage once (chosen).
 const PASS: Duration = Duration::from_secs(24 * 60 * 60);
-/// Shorter rests are not worth a wake-up.
+/// The thread skips shorter sleeps, because they are not worth a wake-up.
 const REST_MIN: Duration = Duration::from_millis(20);

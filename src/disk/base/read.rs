@@ -30,7 +30,7 @@ impl BaseRead for LmdbReader {
     }
 
     fn seek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
-        // LMDB takes no empty key; every key is at least as great as one zero byte.
+        // LMDB rejects an empty key. A single zero byte sorts before all other keys.
         let from = if from.is_empty() { &[0][..] } else { from };
         let note = |group, why| self.shared.checks.note(group, why);
         self.read(|transaction| {
@@ -96,7 +96,8 @@ impl Shared {
             let range = (Bound::Included(from), Bound::Unbounded);
             for entry in self.values.range(transaction, &range).map_err(|error| error.to_string())? {
                 let (key, sealed) = entry.map_err(|error| error.to_string())?;
-                // A diverted delete hides the key from `visit`, which then cannot see that a group has begun.
+                // A diverted delete hides the key from `visit`, which then cannot notice that the cursor has
+                // entered a damaged group.
                 let is_hidden_damage =
                     || self.is_frozen.load(Ordering::SeqCst) && self.trust(group_in(key)).is_err();
                 if visit(key, sealed).is_break() || is_hidden_damage() {

@@ -54,8 +54,8 @@ pub fn under_way(data: &Path) -> Option<String> {
     std::fs::read_to_string(data.join("base").join(FILE)).ok()
 }
 
-/// Whether the first released version created this data directory. The size of LMDB's reader table shows that
-/// until a later version starts; then a marker file does.
+/// Whether the first released version created this data directory. That version is recognised by the size of
+/// LMDB's reader table. Once a later version has extended the table, a marker file records the fact.
 pub fn is_of_first_version(data: &Path) -> bool {
     let base = data.join("base");
     base.join(FIRST).exists() || has_first_table(&base)

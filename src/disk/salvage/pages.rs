@@ -35,9 +35,9 @@ pub(super) struct IntactEntries {
     /// The keys, possibly garbled, of entries that fail their checksums.
     pub(super) broken: Vec<Vec<u8>>,
     pub(super) overflow: Vec<Range<usize>>,
-    /// The page has no entries besides `entries` and `broken`.
+    /// Whether `entries` and `broken` together cover all entries of the page.
     pub(super) is_complete: bool,
-    /// LMDB would read exactly `entries`.
+    /// Whether LMDB would read exactly `entries` from the page.
     pub(super) is_whole: bool,
 }
 
@@ -217,11 +217,12 @@ pub(super) fn is_delete(key: &[u8], stored: &[u8]) -> bool {
     <[u8; 4]>::try_from(stored).is_ok_and(|stored| unseal(key, &stored.map(|byte| !byte)).is_ok())
 }
 
-/// LMDB takes the kernel's page size, up to 32 KiB.
+/// LMDB uses the kernel's page size, up to 32 KiB.
 const PAGE_SIZES: [usize; 4] = [4096, 8192, 16384, 32768];
 /// A node that claims more bytes is damaged. The free list of a base of 32 GiB still fits.
 const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A page with more failed entries has worse damage than flipped bits.
 const BIT_REPAIRS_MAX: usize = 2;
-/// A flipped bit is sought this far into a node: the largest node of a page of 4 KiB. Costs 16,384 checksums.
+/// The search for a flipped bit covers this many bytes of a node: the largest node of a 4 KiB page. It costs
+/// 16,384 checksums.
 const BIT_REPAIR_BYTES_MAX: usize = 2048;

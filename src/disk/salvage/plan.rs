@@ -8,8 +8,8 @@
 //!    The newest commit's diverted changes apply to each view.
 //! 3. A group is *proven* if its entries add up to the record's sum, in a view or with one further leaf.
 //!
-//! The plan takes the record that proves the most groups. A group that is not proven gets what the newest
-//! tree has of it.
+//! The plan uses the record that proves the most groups. A group that is not proven keeps the entries that
+//! the newest tree has for it.
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
@@ -41,7 +41,7 @@ struct FileContents {
     newest: Version,
     /// Every leaf with values, of any commit.
     leaves: Vec<Leaf>,
-    /// The first is the newest tree with the leaves that its damaged branches have lost.
+    /// The first view is the newest tree, plus the leaves that its damaged branches no longer point to.
     views: Vec<(Vec<Leaf>, Sums)>,
     /// The newest first.
     records: Vec<Record>,
@@ -150,8 +150,8 @@ impl FileContents {
                 leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
             }
         }
-        // The commits of a restore share one mark and hold only a part of the state. So a record that no
-        // header leads to must be in use, or come from a later fold.
+        // The commits of a restore share one mark, and each holds only a part of the state. So a record that
+        // no header points to is kept only if its page is in use, or if a later fold wrote it.
         let lowest = strays.iter().map(|(_, record)| record.mark.entry).min().unwrap_or(0);
         strays.retain(|(page, record)| {
             record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
@@ -178,8 +178,8 @@ impl FileContents {
         Self { newest, leaves, views: views.map(|(sums, leaves)| (leaves, sums)).collect(), records }
     }
 
-    /// Records that the log supplies: the base as it was at the last clean stop, and the empty base of a log
-    /// that is complete.
+    /// Returns substitute records that follow from the log: one for the base at the last clean stop, and one
+    /// for an empty base if the log is complete.
     fn stand_ins<D: Disk>(
         &self,
         log: &mut LogCoverage<'_, D>,
@@ -199,7 +199,7 @@ impl FileContents {
     fn prove(&self, record: &Record) -> Vec<Option<Proof>> {
         let prove = |group: u16| {
             let Some(sums) = &record.sums else {
-                // Format 1 has no sums, so a group without visible damage must do.
+                // Format 1 has no sums, so a group counts as proven if it has no visible damage.
                 let is_intact = self.holes(group).next().is_none() && self.broken(group).next().is_none();
                 return is_intact.then_some(Proof { view: 0, further: None });
             };

@@ -61,7 +61,7 @@ pub(super) struct Tree {
     pub(super) holes: Vec<Keys>,
     /// The keys of entries that fail their checksums.
     pub(super) broken: Vec<Vec<u8>>,
-    /// Every page that the walk came to.
+    /// Every page that the walk reached.
     pub(super) pages: BTreeSet<usize>,
     is_whole: bool,
 }
@@ -135,7 +135,7 @@ impl Meta {
             Leaf { is_diverted: true, ..Leaf::new(page, leaf, &DivertedKeys::new()) }
         });
         if own.is_empty() && tree.leaves.len() == 1 {
-            // A page of `values` may lie in the place of the only leaf.
+            // The only leaf has none of `meta`'s own keys, so it may be a misplaced page of `values`.
             return Self::default();
         }
         let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
@@ -174,7 +174,7 @@ impl Tree {
             let number = page.as_ref().map_or(0, |(number, _)| *number);
             let mut leaf = page.map(|(_, mut page)| pages.sealed(&mut page)).unwrap_or_default();
             if !leaf.entries.keys().all(|key| keys.contains(key)) {
-                // An intact page with other keys is an older one, or lies in the wrong place.
+                // An intact page with keys outside this range is outdated or misplaced.
                 leaf.entries.retain(|key, _| !leaf.is_whole && keys.contains(key));
                 leaf.is_whole = false;
                 leaf.is_complete = false;
@@ -219,7 +219,7 @@ impl Leaf {
         self.sums.iter().find(|(of, _)| *of == group).map(|(_, sum)| *sum)
     }
 
-    /// The leaf's entries of one group; `None` if the disk returns others than before.
+    /// The leaf's entries of one group; `None` if they differ from those of the earlier read.
     pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &DivertedKeys) -> Option<Entries> {
         let none = DivertedKeys::new();
         let read = || {
@@ -283,7 +283,8 @@ fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTr
     (is_whole && is_even && count == database.size.1).then_some((free, used))
 }
 
-/// Takes each page that is no intact branch, if it can be read, with the keys that belong there.
+/// A callback for each page that is not an intact branch. It gets the page, if that is readable, and the
+/// range of keys that belongs there.
 type Visit<'v> = dyn FnMut(Option<(usize, Block)>, &Keys) + 'v;
 
 /// Visits a tree in key order. Returns its pages, and whether its depth and flags are as stated.
@@ -292,7 +293,7 @@ fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) ->
     let mut is_even = database.is_plain && database.root.is_some() == (database.depth > 0);
     let mut waiting: Vec<_> = database.root.map(|root| (root, 1, all)).into_iter().collect();
     while let Some((number, depth, keys)) = waiting.pop() {
-        // A damaged branch may lead in a circle.
+        // The pointers of a damaged branch may form a cycle.
         let page = reached.insert(number).then(|| pages.page(number)).flatten();
         let Some(children) = page.as_ref().and_then(|page| page.nodes(Kind::Branch)) else {
             is_even &= depth == database.depth;
@@ -300,7 +301,7 @@ fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) ->
             continue;
         };
         let mut to = &keys.to[..];
-        // The first key of a branch means nothing.
+        // LMDB ignores the first key of a branch.
         for (index, node) in children.iter().enumerate().rev() {
             let from = if index == 0 { &keys.from[..] } else { node.key.max(&keys.from[..]) };
             waiting.push((node.child(), depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));

@@ -45,9 +45,9 @@ pub struct Recovered {
     /// The number of damaged log entries that caused no loss, because the base holds their changes.
     pub damaged_entries: u64,
     pub log: LogFill,
-    /// The store writes nothing, so the base never gets what the log has.
+    /// Whether the store is read-only, so that the log is never folded into the base.
     pub is_read_only: bool,
-    /// The error by which a single board's start has found its disk full. Appends fail until a
+    /// The error text, if a single board found its disk full at the start. Appends fail until a
     /// [`StoreCommand::Rewrite`] has succeeded.
     pub disk_full: Option<String>,
     /// The log is replicated to other boards.
@@ -138,7 +138,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         let is_manifest_whole = found.is_manifest_whole;
         let (mut store, scan) = Self::new(disk, base, limits, entropy, found);
         let mut recovered = store.recovered(&store.synced, scan.damaged);
-        // The loss must be on record before the new segment supersedes its traces.
+        // Save the loss in the manifest first, because the new segment supersedes the evidence of it.
         if store.manifest_number == 0 || scan.lost.is_some() || scan.lost_end.is_some() {
             store.save_manifest()?;
         }
@@ -161,20 +161,22 @@ impl<D: Disk, B: Base> Store<D, B> {
         store.log.release(store.mark.entry);
         store.remove_old_manifests(first_manifest);
         if !is_manifest_whole {
-            // A full disk does not refuse the start for this: the next start tries again.
+            // If this write fails, as on a full disk, the node still starts. The next start tries again.
             let _not_renewed = store.replace_manifest(store.manifest.clone());
         }
         Ok((store, recovered))
     }
 
-    /// Starts on a full disk, with the new segment as the pending write. Returns the `error` for any other
-    /// failure. A single board makes its tail durable where it is, since it takes all entries for committed.
+    /// Starts on a full disk, and keeps the new segment as the pending write. Returns `error` for any other
+    /// failure. A single board rewrites its tail in place to make it durable, because it treats all entries
+    /// as committed.
     fn start_without_segment(&mut self, scan: Scan, error: io::Error) -> io::Result<()> {
         let failure = StoreFailure::of(&error);
         if failure != StoreFailure::DiskFull || !self.manifest.ready {
             return Err(error);
         }
-        // A segment that has failed only at its last step may supersede the tail.
+        // If only the last step of creating the segment failed, that segment may exist and supersede the
+        // tail.
         let is_log_unchanged = self.log.segment_count() == scan.segments.len();
         self.kept = match self.unfolded {
             UnfoldedChanges::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
@@ -201,7 +203,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         let found = DirectoryContents::read(&mut disk, &base, 0, unfolded, replay)?;
         let (mut store, scan) = Self::new(disk, base, limits, 0, found);
         store.is_read_only = true;
-        // An earlier start's record may outlast the repair until the next term, so only new damage counts.
+        // The `lost_end` that an earlier start recorded may remain after the repair, until the next term. So
+        // report only the damage that this scan found.
         store.manifest.lost_end = scan.lost_end;
         let recovered = store.recovered(&store.synced, scan.damaged);
         Ok((store, recovered))
@@ -214,7 +217,8 @@ impl<D: Disk, B: Base> Store<D, B> {
             UnfoldedChanges::Alone(_) => None,
             UnfoldedChanges::Shared(_) => CommitNote::read(&mut log.disk),
         };
-        // The new segment must be later than the last stop's, even if storage has lost that one.
+        // The new segment needs a higher number than the newest one at the last stop, even if that one is
+        // lost.
         let after_stop = manifest.shared_end.map_or(0, |end| end.segment + 1);
         let number_next = listing.number_next().max(after_stop);
         log.adopt(manifest.identity, scan.segments.clone(), listing.spares, number_next);
@@ -302,7 +306,8 @@ impl DirectoryContents {
             })?;
         if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
             scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
-            // The numbers of the lost entries are used again.
+            // New entries will reuse the numbers of the lost ones, so the record of the stop no longer
+            // applies.
             manifest.stopped = None;
         }
         if let Some(end) = manifest.shared_end {
@@ -314,7 +319,7 @@ impl DirectoryContents {
         }
         if is_log_lost {
             manifest.is_log_lost = Some(true);
-            // Earlier versions know only this record.
+            // Earlier versions ignore `is_log_lost`, and read only `lost_end`.
             scan.lost_end = scan.lost_end.max(Some((scan.last.term, u64::MAX)));
         }
         match &mut unfolded {

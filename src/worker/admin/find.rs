@@ -28,8 +28,8 @@ use crate::journal_buffer::JournalBuffer;
 use crate::overlay::seek_with_newer;
 use crate::storage::Storage;
 
-/// The budget of a request that is not for a single id, in entries read: about 1 ms on a PC. A record
-/// waits for one request at each step of its way.
+/// The budget of a request that is not for a single id, in entries read: about 1 ms on a PC. A record may
+/// wait for one such request at each step of its processing.
 const WORK_MAX: Limit<usize> = Limit { real: 5_000, tiny: 50 };
 /// The cost of matching an entry against a text, in entries read, per started [`TEXT_BYTES`] of its value.
 const TEXT_WORK: Limit<usize> = Limit { real: 10, tiny: 0 };
@@ -310,7 +310,8 @@ impl<'s, B: BaseRead> Search<'s, B> {
 
     /// Returns all unexpired states of an address; `None` if they exceed `bytes_max` or cannot be read.
     pub(crate) fn states_of(&self, address: &Address, bytes_max: usize) -> Option<Vec<StoredState>> {
-        // The search would copy all that the instance has in memory, where an entry takes more bytes.
+        // Avoid a search that would copy too many states from memory. An entry is larger in memory than on
+        // storage.
         if self.instances.get(address)?.states.memory_bytes() / MEMORY_PER_STORED_BYTE > bytes_max {
             return None;
         }
@@ -351,8 +352,9 @@ impl<'s, B: BaseRead> Search<'s, B> {
         Ok(has_entries)
     }
 
-    /// Counts a page of ids by function type. Only a program declares its states, so only the names of its
-    /// functions' states are counted too. The cursor leads on to the key groups of the next worker.
+    /// Counts a page of ids by function type. For functions in programs it also counts the state names,
+    /// because only programs declare their states. The last cursor points to the key groups of the next
+    /// worker.
     pub(super) fn count_stored(&self, application: &dyn Wiring, after: &[u8]) -> Result<AdminReply, String> {
         let mut counts = BTreeMap::<(String, Option<String>), u64>::new();
         let mut last_address = Vec::new();
@@ -373,7 +375,7 @@ impl<'s, B: BaseRead> Search<'s, B> {
             if subkey.is_empty() { Go::On } else { Go::ToNextState }
         })?;
         let next = match end {
-            // The rest of a table must not count again.
+            // Continue after the last address, so that the rest of its table is not counted again.
             Some(end) => Some(end.max(last_address)),
             None => {
                 let last = self.storage.groups(after).last();
@@ -426,7 +428,8 @@ impl<'s, B: BaseRead> Search<'s, B> {
             };
             let mut from = after.max(&prefix[..]).max(first_wanted.as_deref().unwrap_or_default()).to_vec();
             loop {
-                // A seek breaks off with the result of the search, or with the key at which it continues.
+                // The callback of a seek stops it with either the result of the search or the key for the
+                // next seek.
                 let mut result = None;
                 let mut next = None;
                 let entries = newer.range(from.clone()..);

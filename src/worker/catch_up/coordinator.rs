@@ -41,8 +41,8 @@ struct Progress {
     /// The finished rounds of this step.
     rounds: u32,
     steps: u32,
-    /// Set after [`EXACT_STEPS_MAX`]. What is due later needs no step, so a fast schedule cannot prolong the
-    /// catch-up.
+    /// Set after [`EXACT_STEPS_MAX`] steps. Timers and ticks that are due after this time need no step, so a
+    /// fast schedule cannot prolong the catch-up.
     last_due_ms: Option<i64>,
 }
 
@@ -59,7 +59,7 @@ impl Coordinator {
         }
     }
 
-    /// Begins a catch-up. One that is under way begins again, and keeps its deadline.
+    /// Starts a catch-up. If one is already running, it restarts and keeps its deadline.
     pub(super) fn on_wanted(&mut self, now: Instant) {
         let deadline = self.progress.as_ref().map_or(now + self.time_max, |progress| progress.deadline);
         self.progress = Some(Progress {
@@ -178,14 +178,15 @@ impl Progress {
     }
 }
 
-/// The rounds of a step while messages keep coming. Chosen: a record may need two to reach the worker of its
-/// function, and that function may pass it on twice.
+/// The most rounds of one step while messages keep arriving. Chosen: a record may need two rounds to reach
+/// the worker of its function, and that function may pass it on twice.
 const ROUNDS_MAX: u32 = 5;
 /// One round sends what the hold releases, and the next one waits until that has arrived.
 const ROUNDS_TO_ARRIVE: u32 = 2;
-/// The steps that release a single due time. Later steps release all timers before the next tick together,
-/// each worker its own in their order. Chosen: about a second with a Python function on a Raspberry Pi.
+/// The number of steps that each release a single due time. Each later step releases all timers before the
+/// next tick, and keeps their order only within a worker. Chosen: about a second with a Python function on a
+/// Raspberry Pi.
 const EXACT_STEPS_MAX: u32 = 100;
-/// How long the steps may go on after `catchUp` has passed. A function that is down takes no ticks, and would
-/// otherwise hold up all later timers.
+/// How long the steps may continue after `catchUp` has passed. Without this limit, a function that is down
+/// would never handle its ticks, and would block all later timers.
 const ORDERING_MAX: Duration = Duration::from_secs(5);

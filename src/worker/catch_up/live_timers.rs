@@ -1,11 +1,11 @@
-//! Finds the timers that live records have set during a catch-up. They have lived through no downtime, so
-//! each waits only behind the overdue timers of its own address.
+//! Finds the timers that live records have set during a catch-up.
+//! The downtime did not delay these timers, so each waits only for the overdue timers of its own address.
 //!
-//! A call is *live* if its last message has arrived during the catch-up, and is a record that was not queued,
-//! or comes from an address whose last call was live. The workers tell each other those addresses ahead of
-//! their messages, so a chain of functions may cross workers.
+//! A call is *live* if its last message arrived during the catch-up, and is either a record that was not
+//! queued, or a message from an address whose last call was live. Workers announce those addresses to each
+//! other before sending their messages, so a chain of functions may cross workers.
 //!
-//! Invariant: a timer that exceeds a bound, or that a crash has made unknown, is held like any other.
+//! Invariant: a live timer that is not tracked, because of a limit or a crash, is held like any other timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hash};
@@ -51,7 +51,8 @@ impl LiveTimers {
         }
     }
 
-    /// Judges a call by its last message. Returns the news for the other workers.
+    /// Decides from its last message whether a call is live. Returns the update for the other workers, if
+    /// any.
     pub(super) fn on_call(&mut self, address: &Address, last: &WaitingMessage) -> Option<CatchUpItem> {
         let is_new = last.arrival > self.old_arrivals[address.key_group().index()];
         let is_of_downtime = |headers: &Headers| headers.is_queued() || headers.bytes("schedule").is_some();
@@ -96,8 +97,8 @@ impl LiveTimers {
         Some(Instant::from_millis(self.first_due_ms?).max(self.paused_until))
     }
 
-    /// Returns about `page_bytes` of the timers that may fire now, in their order. A later call returns those
-    /// again that have not fired.
+    /// Returns about `page_bytes` of the timers that may fire now, in firing order. A timer that does not
+    /// fire is returned again by a later call.
     pub(crate) fn find_due(
         &mut self,
         now: Instant,
@@ -143,7 +144,8 @@ impl LiveTimers {
     }
 }
 
-/// A timer takes the slot of the one that it replaces, so a sensor that keeps renewing its timeout needs one.
+/// Returns a timer's slot. A timer has the same slot as the timer that it replaces, so a sensor that keeps
+/// renewing its timeout uses only one slot.
 fn slot_of(sender: &Address, timer: &TimerKey, token: Option<&str>) -> u64 {
     match token {
         Some(token) => hash_of(&(sender, token)),

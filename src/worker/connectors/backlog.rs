@@ -41,15 +41,16 @@ pub(super) struct Backlog {
     bytes: u64,
     /// The lowest value of `bytes` since the peer was last away.
     bytes_min: u64,
-    /// The number of records in the line, which are those that no read has passed over.
+    /// The number of records in the *line*: the part of the backlog that no read has skipped.
     in_line: u64,
-    /// A lower bound of the line's arrival numbers. Below it, the base may still hold records that have left.
+    /// A lower bound of the arrival numbers in the line. Below it, the base may still hold records that were
+    /// already removed from the backlog.
     first: u64,
     pub(super) held: HeldSenders,
     pub(super) refused: RefusedResults,
     pub(super) growth: Growth,
-    /// When to look whether the first record has [expired](super::expired_results). `None` before the first
-    /// look.
+    /// When to check whether the first record has [expired](super::expired_results). `None` before the first
+    /// check.
     pub(super) next_sweep: Option<Instant>,
 }
 
@@ -90,7 +91,8 @@ impl Backlog {
         Ok(backlog)
     }
 
-    /// Measures what can still be read of a backlog in a damaged key group. Nothing may leave the result.
+    /// Measures the readable part of a backlog in a damaged key group. No record may be taken from the
+    /// returned backlog.
     pub(super) fn read_surviving(storage: &Storage<impl BaseRead>, of: &Address) -> Self {
         let mut backlog = Self::default();
         storage.read_surviving(&address_prefix(Kind::Mailbox, of, None), &mut |key, value| {
@@ -128,7 +130,7 @@ impl Backlog {
         bytes
     }
 
-    /// Reads refused results. The other records that the read meets count towards `room` too.
+    /// Reads refused results. Other records that the read skips also count towards `room`.
     pub(super) fn read_refused(
         &self,
         storage: &Storage<impl BaseRead>,
@@ -167,7 +169,7 @@ impl Backlog {
         Ok(page)
     }
 
-    /// Begins a read for the held senders. The page may also have records that have left.
+    /// Starts a read for the held senders. The page may also contain records that were already removed.
     pub(super) fn read_held(
         &mut self,
         storage: &Storage<impl BaseRead>,
@@ -190,7 +192,7 @@ impl Backlog {
         self.leave_line(arrival);
     }
 
-    /// Forgets the records that are counted although no read can find them. Returns their number.
+    /// Stops counting the records that no read can find any more, and returns their number.
     pub(super) fn take_lost(&mut self) -> u64 {
         if self.has_line() || !self.held.is_empty() {
             return 0;
@@ -200,7 +202,7 @@ impl Backlog {
         lost
     }
 
-    /// Notes that a record has left. The caller deletes its key.
+    /// Notes that a record was taken out of the backlog. The caller deletes its key.
     pub(super) fn remove(&mut self, record: &BacklogRecord) {
         if let Some(topic) = record.topic() {
             return self.refused.remove(topic, record.bytes);

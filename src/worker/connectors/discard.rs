@@ -48,7 +48,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.connectors.count_results(name) == 0 || !self.storage.is_sound(KeyGroup::of(name)) {
             return Ok(0);
         }
-        // Only the module tells an egress from an ingress, whose session must stay.
+        // Without the module, an egress cannot be distinguished from an ingress, whose session must be kept.
         if self.lifecycle.is_at_rest() {
             return Err(format!(
                 "only a running node can drop the results of `{name}`: start the node, with or without \
@@ -70,7 +70,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(count)
     }
 
-    /// Ends the queues of a site or a client. Returns the number of their records.
+    /// Deletes the queues of a site or a client. Returns the number of records in them.
     pub(crate) fn drop_queued(&mut self, now: Instant, name: &str) -> Result<u64, String> {
         let count = self.connectors.count_queued(name);
         let Some(index) = self.connectors.find_listener() else { return Ok(0) };
@@ -91,7 +91,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(count)
     }
 
-    /// The outbox goes last, in the frame that ends the session: its broker may hold their packet ids.
+    /// Drops the results of an egress that the module no longer declares. The outbox is deleted last, in the
+    /// frame that ends the session, because the broker may still hold the packet ids of its results.
     fn drop_of_orphan(&mut self, now: Instant, address: &Address) -> Result<u64, BaseError> {
         let id = address.id();
         let Ok(orphans) = &mut self.connectors.orphans else { return Ok(0) };

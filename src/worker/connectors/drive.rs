@@ -38,7 +38,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) -> Result<(), BaseError> {
         self.check_phase()?;
         let module = &self.config.application.connectors();
-        // What is stored under each home id, less what its connectors have taken.
+        // The stored entries of each home id. Each connector removes its own entries when it opens.
         let mut homes = Vec::<(&str, StoredEntries)>::new();
         for (index, config) in module.iter().enumerate() {
             let name = config.home_id();
@@ -134,7 +134,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Tells the connectors of a freeze. It flushes none, since a schedule has not read the clock again yet.
+    /// Notifies the connectors of a freeze. It does not flush them, because a schedule must first read the
+    /// clock again.
     pub(crate) fn tell_frozen(&mut self, now: Instant) {
         for connector in self.connectors.slots.iter_mut().filter_map(|slot| slot.connector.as_mut()) {
             connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
@@ -151,7 +152,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Makes a connector give way to another node, together with this worker's connectors at the same peer.
+    /// Makes a connector stay disconnected in favour of another node, together with this worker's other
+    /// connectors to the same peer.
     pub(crate) fn give_way(&mut self, now: Instant, connector: ConnectorIndex, until: Instant) {
         for beside in self.config.application.connectors_beside(connector.0) {
             if self.connectors.open.contains(&beside) {
@@ -186,7 +188,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             .is_some()
     }
 
-    /// Has an egress make a dead letter of the result that has been failing longest. Returns their number.
+    /// Tells an egress to make a dead letter of the result that has been failing longest. Returns the number
+    /// of new dead letters.
     pub(crate) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
             return Err(format!(
@@ -232,7 +235,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Lends the worker to a connector for one call. Meanwhile the worker calls only other connectors.
+    /// Lends the worker to a connector for one call. During that call, the worker calls only other
+    /// connectors.
     #[inline]
     fn call_connector<T>(
         &mut self,
@@ -325,8 +329,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         false
     }
 
-    /// Marks the epoch in which a connector gets a value. An ingress decides itself whether its record may
-    /// wait.
+    /// Marks the working epoch as changed because a connector gets a value. For an ingress the change is
+    /// deferrable, because the ingress decides itself whether its record needs a prompt commit.
     #[inline]
     fn mark_value_for(&mut self, now: Instant, index: usize) {
         if self.connectors.slots[index].is_ingress() {
@@ -342,7 +346,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.takes_in(&envelope);
         let must_wait = slot.backlog.has_line() || slot.condition.is_closed;
-        // A value returns to a connector that is being called. Or a stop must end such a circle.
+        // A value goes to the backlog if it loops back to a connector that is being called. During a stop,
+        // records go there too, which breaks such a loop.
         if slot.connector.is_none()
             || is_ingress && (must_wait || self.lifecycle.is_stopping())
             || is_ingress && self.connectors.is_closed_by_move(index)
@@ -362,7 +367,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, reason));
             return false;
         }
-        // A refusal must hold its topic before the backlog sends more of that.
+        // A posted value bypasses the backlog, because a refusal must block its topic before the backlog
+        // sends more results of that topic.
         if slot.shares_outbox && slot.is_posted(&envelope) && !self.storage.is_damaged(slot.home().group) {
             return self.send_value(now, index, arrival, envelope, true);
         }
@@ -462,7 +468,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub(crate) fn retry_record(&mut self, now: Instant, target: &Address, envelope: Envelope) {
         let time_ms = envelope.time_ms();
-        // The operator has removed the cause, which the held results may share.
+        // The operator has fixed the cause of this dead letter, so the held results may succeed now too.
         if let Some(index) = self.connectors.find(target.id()) {
             self.connectors.slots[index].backlog.refused.hasten(now);
         }
@@ -472,7 +478,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Gives an operator's record to this worker's ingresses that take its topic. Returns their number.
+    /// Passes an operator's record to this worker's ingresses that match its topic. Returns the number of
+    /// those ingresses.
     pub(crate) fn send_test_record(&mut self, now: Instant, topic: &str, payload: &[u8]) -> u64 {
         let mut headers = Headers::new();
         headers.push("topic", topic.as_bytes());
@@ -547,7 +554,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.refill_outbox(now, index)
     }
 
-    /// Reads a page for the held senders, and then one of the line unless they need more.
+    /// Reads a page for the held senders. If they need no more records, it then reads a page of the line.
     fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
         let outboxes_bytes = self.account.share(Share::Outboxes);
         let records = self.connectors.slots[index].backlog.records();
@@ -582,7 +589,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let page = slot.backlog.read_held(&self.storage, &address, from, self.account.page_bytes())?;
         let last = page.last().map(|record| record.arrival);
         for record in page {
-            // A damaged record names no sender. It counts as lost when no sender is held back any more.
+            // The sender of a damaged record is unknown. The record counts as lost once no sender is held
+            // back.
             let Some(envelope) = &record.envelope else { continue };
             let sender = envelope.caller.as_ref();
             let room = self.connectors.room_of(index, sender, self.account.share(Share::Outboxes));
@@ -619,7 +627,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &BacklogRecord) {
         self.epochs.mark_dirty(now);
         self.epochs.add_dirty(record.bytes + MOVED_BYTES);
-        // No later read takes a record of the line, so its delete needs no memory until the next fold.
+        // Later reads start after this record of the line, so the overlay need not hold its delete until the
+        // next fold.
         let key = key_of(address, record.arrival);
         match key.to_vec() {
             bytes if record.topic().is_some() || self.storage.overlay().shadows(&bytes) => {
@@ -629,7 +638,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Deletes a record of a backlog, and passes it to its connector. If its topic is held, it stays.
+    /// Deletes a record from a backlog, and passes it to its connector. If its topic is held, the record
+    /// stays in the backlog.
     pub(super) fn move_to_outbox(
         &mut self,
         now: Instant,

@@ -1,7 +1,8 @@
 //! Makes dead letters of the results that have waited in a backlog for longer than their egress allows.
 //!
-//! A backlog is in the order of age, so only its first record needs a look. The egress says whether that has
-//! expired. Results in the outbox never expire here, because the peer may have them already.
+//! A backlog is ordered by age, so only its first record needs checking. The egress decides whether that
+//! record has expired. Results in the outbox never expire here, because the peer may have received them
+//! already.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::DeadLetterKind;
@@ -14,7 +15,7 @@ use super::backlog::MOVED_BYTES;
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Gives up at most a page of records. The commit of that page prompts the next call.
+    /// Makes dead letters of at most one page of records. The commit of that page triggers the next call.
     pub(super) fn give_up_expired(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
         let due = self.connectors.slots[index].backlog.next_sweep.unwrap_or(now);
         let swept = if due <= now { self.sweep_page(now, index) } else { Ok(()) };
@@ -55,5 +56,5 @@ pub(super) fn reason() -> Reason {
     Reason::new(DeadLetterKind::Expired, "it has waited for longer than `giveUpAfter`")
 }
 
-/// The time between two looks at a record that has not expired. The clock may jump meanwhile.
+/// The interval between checks of a record that has not expired. It is short because the clock may jump.
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);

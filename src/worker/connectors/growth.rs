@@ -15,7 +15,7 @@ pub(super) struct Growth {
 
 impl Growth {
     pub(super) fn observe(&mut self, now: Instant, bytes: u64, bytes_max: u64) {
-        // A backlog that grows also loses a page now and then.
+        // Ignore small decreases, because even a growing backlog sends a page now and then.
         if bytes < self.peak - self.peak / 16 {
             *self = Self::default();
         }

@@ -31,7 +31,7 @@ pub(super) struct HeldSenders(BTreeMap<Option<Address>, HeldSender>);
 struct HeldSender {
     /// A lower bound of the arrival numbers of the sender's records.
     first: u64,
-    /// Whether the current read has left out none of the sender's records.
+    /// Whether the current read has skipped none of the sender's records.
     is_served: bool,
 }
 
@@ -48,7 +48,7 @@ impl HeldSenders {
         self.0.entry(sender.cloned()).or_insert(HeldSender { first: arrival, is_served: false });
     }
 
-    /// The lowest arrival number that the senders which `are_due` may have.
+    /// The lowest possible arrival number among the records of the senders that `are_due` accepts.
     pub(super) fn first_of(&self, are_due: impl Fn(Option<&Address>) -> bool) -> Option<u64> {
         self.0.iter().filter(|(sender, _)| are_due(sender.as_ref())).map(|(_, held)| held.first).min()
     }
@@ -59,7 +59,8 @@ impl HeldSenders {
         }
     }
 
-    /// Returns whether a record that the read has met leaves. If not, the sender's later ones stay too.
+    /// Returns whether a record that the read has found moves to the outbox. If not, the sender's later
+    /// records stay in the backlog too.
     pub(super) fn take(&mut self, sender: Option<&Address>, arrival: u64, room: Room) -> bool {
         let held = self.0.get_mut(&sender.cloned());
         let Some(held) = held.filter(|held| held.is_served && held.first <= arrival) else { return false };
@@ -68,7 +69,8 @@ impl HeldSenders {
         held.is_served
     }
 
-    /// The read has met all records below `end`. Releases the senders that have none left before the line.
+    /// Finishes a read that has visited all records below `end`. Releases the senders that have no more
+    /// records before the line.
     pub(super) fn end_read(&mut self, end: u64, line: u64) {
         for held in self.0.values_mut().filter(|held| held.is_served) {
             held.first = held.first.max(end);
@@ -80,9 +82,10 @@ impl HeldSenders {
 /// The part of an egress's share of memory that one sender may take.
 #[derive(Clone, Copy)]
 pub(super) enum Allowance {
-    /// For a sender whose records leave. It lets a burst pass without a detour over storage.
+    /// For a sender whose records are being delivered. It lets a burst pass without being written to the
+    /// backlog.
     Moving,
-    /// For a sender that fails, or may do so.
+    /// For a sender whose records fail, or may fail.
     Still,
 }
 
@@ -111,5 +114,6 @@ impl Allowance {
 
 /// Chosen: three senders that get stuck at full speed leave room for the others.
 const MOVING_PARTS: usize = 4;
-/// About this many stuck senders fill the share. Chosen: each still has some dozens of small records.
+/// About this many stuck senders fill the share. Chosen: each sender's allowance still holds some dozens of
+/// small records.
 const STILL_PARTS: usize = 64;

@@ -31,8 +31,8 @@ use crate::storage::Storage;
 pub(crate) struct Listings {
     /// At most one for each [`IdQuery::number`] of a connector.
     pending: Vec<PendingListing>,
-    /// For each list, the addresses that may still have its message, with an arrival number that is not
-    /// before that message's. Fewer than two pages.
+    /// For each list, the addresses that may not have handled its message yet, each with an upper bound of
+    /// that message's arrival number. Holds fewer than two pages.
     listed: BTreeMap<(ConnectorIndex, usize), BTreeMap<Address, Option<u64>>>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Parts<'a, B> {
 }
 
 impl Listings {
-    /// Takes the query of a connector of this worker.
+    /// Accepts a query from a connector of this worker.
     pub(super) fn ask(
         &mut self,
         now: Instant,
@@ -195,9 +195,10 @@ impl PendingListing {
     }
 }
 
-/// How long a page waits for memory. Other data may keep that short for good, and the list must still end.
+/// The longest time that a page waits for free memory. Other data may keep memory short forever, and the list
+/// must still finish.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(2);
-/// Addresses of a page. Chosen: a Python function on a Raspberry Pi takes them in about 0.1 s.
+/// The most addresses in a page. Chosen: a Python function on a Raspberry Pi handles them in about 0.1 s.
 const PAGE_MAX: usize = 256;
 /// Approximate memory of an instance with a small message.
 const ADDRESS_BYTES: usize = 1024;

@@ -42,7 +42,7 @@ mod drive;
 pub(crate) struct MoveState {
     gateway: Option<ConnectorIndex>,
     phase: Phase,
-    /// Whether the log has the phase, so that the base's is outdated.
+    /// Whether the replayed log contains the phase, so that the phase in the base is outdated.
     is_replayed: bool,
     /// Whether the ingresses know that the phase closes them.
     is_closed: bool,
@@ -75,7 +75,8 @@ impl MoveState {
         }
     }
 
-    /// Reads the phase from the base, unless the log had it. If damage hides it, no record may come in.
+    /// Reads the phase from the base, unless the log contained it. If damage makes the phase unreadable, the
+    /// node must accept no records.
     pub(crate) fn recover(&mut self, base: &impl BaseRead) {
         if self.is_replayed {
             return;
@@ -94,7 +95,7 @@ impl MoveState {
         };
     }
 
-    /// Returns whether the ingresses must hear that the phase has closed or opened them.
+    /// Returns whether the ingresses must be notified that the phase has closed or opened them.
     pub(crate) fn take_change(&mut self) -> bool {
         let is_closed = self.phase.closes_ingresses();
         std::mem::replace(&mut self.is_closed, is_closed) != is_closed
@@ -127,7 +128,8 @@ impl MoveState {
         }
     }
 
-    /// Takes an item for the next step. A phase applies at once, since messages may follow that need it.
+    /// Queues an item for the next step. A new phase applies at once, because the messages that follow may
+    /// depend on it.
     pub(crate) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MoveItem) {
         if let MoveItem::Query(Query::Census(phase)) = item {
             self.phase = phase;
@@ -136,8 +138,8 @@ impl MoveState {
         self.due = Some(now);
     }
 
-    /// Returns what the dead letter of a message keeps. A function that has left sends its failed messages
-    /// wrapped.
+    /// Returns the envelope to store in a message's dead letter. A function that has moved to Flink returns
+    /// its failed messages in a wrapper, which this removes.
     pub(crate) fn letter_of(&self, target: &Address, envelope: Envelope) -> Envelope {
         match LocalWork::of(target, &envelope) {
             LocalWork::Failed(dead) if self.phase.has_left() => dead.letter,
@@ -175,7 +177,7 @@ impl MoveState {
     }
 }
 
-/// Reads the page behind `after`, which lies in one of this worker's key groups.
+/// Reads the page that follows the key `after`, which lies in one of this worker's key groups.
 fn read_page(
     now: Instant,
     storage: &Storage<impl BaseRead>,
@@ -203,7 +205,8 @@ fn damage(storage: &Storage<impl BaseRead>) -> Option<String> {
     is_damaged.then(|| "storage is damaged: run `fogfun doctor`".to_owned())
 }
 
-/// Messages for a function that the module lacks would keep the node from coming to rest.
+/// Reports messages for a function that is not in the module. They are never handled, so the node would never
+/// become idle.
 fn unbound(instances: &Instances) -> Option<String> {
     let (_, instance) = instances.iter().find(|(_, instance)| instance.status() == Status::Unbound)?;
     let name = instance.address.function_type();
@@ -229,7 +232,7 @@ fn for_gateway(caller: Option<Address>, argument: TypedValue) -> Message {
     Message { target, caller, argument, headers: None }
 }
 
-/// Handles a message in place of its function, which has left.
+/// Handles a message in place of its function, which has moved to Flink.
 #[cold]
 pub(crate) fn stand_in(
     target: &Address,
@@ -251,7 +254,7 @@ pub(crate) fn stand_in(
     }
 }
 
-/// What the node does with a message whose function has left.
+/// What the node does with a message whose function has moved to Flink.
 enum LocalWork {
     Operation(OperationEffect),
     Failed(DeadLetter),

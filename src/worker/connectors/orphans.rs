@@ -76,7 +76,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.end_session(now, Orphan { name: name.to_owned(), retired, ..Orphan::default() });
     }
 
-    /// Counts the records that wait for peers. An offline command has no module, so it names no connector.
+    /// Counts the records that wait for peers while the node is stopped. An offline command has no module, so
+    /// all stored sessions count as undeclared.
     pub(crate) fn count_records_at_rest(&mut self, identity: u64, connectors: StoredConnectors) {
         self.connectors.orphans =
             self.retire_unnamed(identity, connectors).map_err(|error| error.to_string());
@@ -111,7 +112,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(all)
     }
 
-    /// Ends a session, unless it has records to send when the module names it again.
+    /// Ends a session, unless it has unsent records. Those are sent when the module declares the session
+    /// again.
     pub(super) fn end_session(&mut self, now: Instant, orphan: Orphan) {
         let name = &orphan.name;
         if let unsent @ 1.. = orphan.unsent() {

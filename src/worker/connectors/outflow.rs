@@ -1,6 +1,6 @@
 //! Watches whether the results that wait at an egress leave it, and how late they are.
 //!
-//! The watch needs only counts, so it covers every kind of egress, and every cause.
+//! This needs only counts, so it works for every kind of egress and every cause of delay.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
@@ -9,7 +9,7 @@ use fogfun_core::watch::{Arrivals, Trend};
 #[derive(Default)]
 pub(super) struct Outflow {
     last: Counts,
-    /// Since when results wait and none has left.
+    /// Since when results have been waiting without any being delivered.
     unmoved_since: Option<Instant>,
     arrivals: Arrivals,
     trend: Trend,
@@ -18,7 +18,7 @@ pub(super) struct Outflow {
 /// The results of one egress at one moment.
 #[derive(Default, Clone, Copy)]
 pub(super) struct Counts {
-    /// All that have entered the outbox since the start.
+    /// The number of results that have entered the outbox since the start.
     pub(super) entered: u64,
     pub(super) in_outbox: u64,
     pub(super) in_backlog: u64,
@@ -52,8 +52,8 @@ impl Outflow {
         left
     }
 
-    /// `since_oldest` is the connector's count of records since the oldest in its outbox. It can only make
-    /// the results older than their number does.
+    /// `since_oldest` is the connector's count of records since the oldest one in its outbox. It is used only
+    /// if it gives a higher age than the number of waiting results does.
     pub(super) fn status(&self, now: Instant, queue: (QueueKind, &str), since_oldest: u64) -> QueueStatus {
         let waiting = self.last.waiting();
         let number = self.arrivals.count().saturating_sub(waiting.max(since_oldest + self.last.in_backlog));
@@ -61,8 +61,8 @@ impl Outflow {
         self.trend.status(now, queue, waiting, oldest)
     }
 
-    /// The peer is back. After a long outage the results get their time anew. A connection that keeps
-    /// breaking for a moment earns none.
+    /// Handles a reconnect. After a long outage, the measurement of the delay restarts. After a short one it
+    /// continues, so that a flapping connection cannot hide a delay.
     pub(super) fn on_peer_back(&mut self, now: Instant, away_since: Instant) {
         if now >= away_since + LONG_OUTAGE {
             self.unmoved_since = self.unmoved_since.and(Some(now));

@@ -26,7 +26,7 @@ use crate::instances::InstanceIndex;
 use crate::io::ConnectorIndex;
 use crate::{Notes, SESSION_TYPE, Worker};
 
-/// The latest failures for `status`, which would show no other trace of them. The oldest is first.
+/// The latest failed questions, oldest first. Without this list, `status` would not show them.
 #[derive(Default)]
 pub(super) struct Failures(Vec<FailedQuestions>);
 
@@ -47,7 +47,8 @@ impl Failures {
         });
     }
 
-    /// An answer shows neither that an overload has ended, nor that its asker can read it.
+    /// Clears only the failures of unanswered questions. One answer does not prove that an overload is over,
+    /// or that the asker can read answers.
     fn on_service_works(&mut self, asked: &str) {
         self.0.retain(|it| it.asked != asked || it.cause != QuestionFailure::Unanswered);
     }
@@ -116,8 +117,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.pass_envelope(now, ConnectorIndex(index), from, question);
     }
 
-    /// Tells the asker that its question to `asked` has had no effect. Returns `false`, and does nothing, if
-    /// the message is no question of a function.
+    /// Tells the asker that its question to `asked` had no effect. Returns `false`, and does nothing, if the
+    /// message is not a question from a function.
     pub(crate) fn reject_question(
         &mut self,
         now: Instant,
@@ -164,7 +165,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.send(now, from, message);
     }
 
-    /// Tells the log and `status` of an answer that the function at `index` could not read.
+    /// Reports in the log and in `status` that the function at `index` could not read an answer.
     #[cold]
     pub(crate) fn report_unread(&mut self, now: Instant, index: InstanceIndex, unread: &Unread) {
         let Unread { asked, reason, .. } = unread;
@@ -176,8 +177,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Sends an answer to the class that has the timer of its question.
     ///
-    /// A question keeps the former type of a renamed asker, because its key depends on that. The rename has
-    /// moved the timer, whose token belongs to the id under any type.
+    /// A question keeps the former type of a renamed asker, because the question's key depends on that type.
+    /// The rename has moved the timer to the new type. The timer is still found, because tokens belong to the
+    /// id.
     #[inline]
     pub(crate) fn follow_rename(&mut self, message: &mut Message) {
         if message.argument.typename == ANSWER_TYPENAME

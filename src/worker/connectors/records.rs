@@ -141,7 +141,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
 
     fn offer(&mut self, record: Decoded<'_>) -> Taken {
         let worker = &mut *self.worker;
-        // A full epoch refuses nothing: only few senders wait at a time.
+        // Offers are accepted even if the epoch is full, because only a few senders wait at a time.
         let is_open = worker.account.is_intake_open() && !worker.connectors.phase().closes_ingresses();
         let taken = if is_open && !worker.lifecycle.is_stopping() {
             worker
@@ -374,7 +374,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Err(size) = sizes.check_argument(record.value.bytes().len()) {
             return Err(Reason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
         }
-        // What an ingress without a home stores belongs to the record's id.
+        // If the ingress has no home, its entries are stored under the record's id.
         let slot = &self.connectors.slots[index];
         let id = record.id.as_deref().unwrap_or_default();
         let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.group);
@@ -428,7 +428,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.dead_letter_for(now, index, undecoded, reason);
     }
 
-    /// A record that shows no address is recorded under that of its ingress.
+    /// Records a refusal in the journal. A record without a recognisable address is recorded under the
+    /// address of its ingress.
     fn note_refusal(
         &mut self,
         now: Instant,
@@ -488,8 +489,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.storage.write(key, Some(value));
     }
 
-    /// Whether the sweep may delete a remembered entry that it has found due. One without an expiry time gets
-    /// one.
+    /// Whether the sweep may delete a remembered entry that it has found due. An entry without an expiry time
+    /// is given one instead.
     pub(crate) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
         let mut entry = DeduplicationEntry::new(key);
         if self.lifecycle.is_at_rest() || !entry.read(&self.storage)? {

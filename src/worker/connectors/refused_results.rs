@@ -54,7 +54,8 @@ struct Topic {
     /// A lower bound of the arrival numbers of its results.
     first: u64,
     state: TopicState,
-    /// The age of the result that was last retried, which its refusal does not report.
+    /// The age of the result that was last retried. It is kept here because a refusal does not include the
+    /// age.
     sent: Option<SentAt>,
 }
 
@@ -71,7 +72,7 @@ enum Pass {
     /// The next page is due.
     #[default]
     Reading,
-    /// The page has left once the outbox has only results that entered it after this many.
+    /// A page was sent. It is finished once the first `entered` results have left the outbox.
     Sent {
         entered: u64,
     },
@@ -143,7 +144,7 @@ impl RefusedResults {
         Step::Pause { until }
     }
 
-    /// Whether a result that the read has met may leave now.
+    /// Whether a held result of this topic may be retried now.
     pub(super) fn is_due(&self, topic: TopicHash) -> bool {
         self.topics.get(&topic).is_some_and(Topic::is_due)
     }
@@ -158,8 +159,8 @@ impl RefusedResults {
         }
     }
 
-    /// The read has met all results below `end`, or all results if that is `None`. Returns the number of
-    /// results that were counted, although storage no longer has them.
+    /// Finishes a read that has visited all results below `end`, or all results if `end` is `None`. Returns
+    /// the number of results that were counted but are missing from storage.
     pub(super) fn end_read(&mut self, end: Option<u64>) -> u64 {
         let mut lost = 0;
         for topic in self.topics.values_mut().filter(|topic| topic.is_due()) {
@@ -179,7 +180,8 @@ impl RefusedResults {
         }
     }
 
-    /// Makes all results due, for a read that drops them. Returns where that begins.
+    /// Makes all results due, for a read that drops them. Returns the arrival number at which that read
+    /// starts.
     pub(super) fn begin_drop(&mut self) -> Option<u64> {
         self.forget_empty_topics();
         for topic in self.topics.values_mut() {
@@ -188,7 +190,8 @@ impl RefusedResults {
         self.topics.values().map(|topic| topic.first).min()
     }
 
-    /// The topic under which a refused result is held. Beyond the bound of topics it keeps no order.
+    /// The topic under which a refused result is held. If too many topics are held, the result is held
+    /// without keeping its order.
     pub(super) fn hash_for(&self, topic: &str) -> TopicHash {
         let hash = TopicHash::of(topic);
         if self.topics.len() < TOPICS_MAX || self.holds(hash) { hash } else { TopicHash::UNORDERED }
@@ -198,7 +201,7 @@ impl RefusedResults {
         self.topics.contains_key(&topic)
     }
 
-    /// The age of a result of this topic that is refused now: that of its retry, if it is one.
+    /// The age of a result of this topic that was just refused. A retried result keeps its earlier age.
     pub(super) fn age_of_refused(&self, now: Instant, topic: TopicHash) -> SentAt {
         let is_retried = |topic: &&Topic| matches!(topic.state, TopicState::Trying | TopicState::Taken);
         let sent = self.topics.get(&topic).filter(is_retried).and_then(|topic| topic.sent);
@@ -246,7 +249,7 @@ impl Topic {
 }
 
 impl TopicHash {
-    /// Stands for all results that hold up no other.
+    /// The pseudo-topic of all results that block no other result.
     pub(super) const UNORDERED: Self = Self(0);
 
     pub(super) fn of(topic: &str) -> Self {
@@ -277,7 +280,7 @@ impl TopicHash {
 const HEADER: &str = "held";
 /// The topics whose order an egress keeps. They take about 300 KiB.
 const TOPICS_MAX: usize = 4_096;
-/// The pause between two passes grows by a millisecond for each refused byte, so that retries take about
-/// 1 kB/s of a metered link at most. Chosen: a corrected access list shows its effect while its owner looks.
+/// The pause between two passes grows by a millisecond for each refused byte, so that retries use at most
+/// about 1 kB/s of a metered link. Chosen: an operator who corrects an access list sees the effect quickly.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -14,8 +14,8 @@ use super::refused_results::{Step, TopicHash};
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Takes a result that has left its outbox undelivered. `topic` is set if the refusal concerns all
-    /// results of that topic.
+    /// Handles a result that was removed from its outbox without being delivered. `topic` is set if the
+    /// refusal applies to all results of that topic.
     pub(super) fn take_refused(
         &mut self,
         now: Instant,
@@ -85,7 +85,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if !slot.backlog.refused.is_due(topic) {
                 continue;
             }
-            // The look at its age may make the egress wait for a clock.
+            // Checking the result's age may make the egress wait for a clock.
             if !slot.has_expired(now, envelope) && slot.current_condition().is_closed {
                 end = Some(record.arrival);
                 break;

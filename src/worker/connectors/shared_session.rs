@@ -1,8 +1,9 @@
 //! Carries the posts and the news of a [shared session](fogfun_core::connector::shared) between its
 //! connectors.
 //!
-//! Neither needs credit. A worker whose backlog is full grants none, so two such workers could otherwise each
-//! wait for the session on the other. An egress bounds its posts by its share of the outboxes instead.
+//! Neither needs credit. A worker whose backlog is full grants no credit, so two such workers could otherwise
+//! deadlock, each waiting for the session on the other. An egress limits its posts by its share of the
+//! outboxes instead.
 
 use embassy_time::Instant;
 use fogfun_core::connector::shared_session::News;
@@ -29,7 +30,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn send_news(&mut self, to: ConnectorIndex, news: News) {
         match self.other_worker_of(to) {
             Some(worker) => self.channels.pass(worker, ChannelItem::News(Box::new((to, news)))),
-            // Damage may have kept the connector closed.
+            // The connector may not have been opened, because its key group is damaged.
             None if !self.connectors.open.contains(&to.0) => {}
             None => {
                 self.connectors.slots[to.0].news.push(news);

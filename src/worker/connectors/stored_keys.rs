@@ -47,7 +47,7 @@ impl StoredConnectors {
         Ok(entries.filter_map(live).collect())
     }
 
-    /// Removes and returns what is stored in these key groups under other names than the module's.
+    /// Removes and returns what these key groups store for connectors that the module does not declare.
     pub(super) fn take_unnamed(
         &mut self,
         base: &impl BaseRead,
@@ -75,7 +75,8 @@ impl StoredConnectors {
         Ok(unnamed)
     }
 
-    /// Adds the `Accepted` keys that outlast an unnamed connector, and seeks past all others.
+    /// Adds the `Accepted` keys that are kept after their connector was removed from the module, and skips
+    /// all other keys.
     fn read_lasting(
         &mut self,
         base: &impl BaseRead,

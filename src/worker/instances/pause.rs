@@ -10,7 +10,7 @@ use super::{InstanceIndex, Instances, Status};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Pause {
-    /// The mailboxes of these types take their own messages.
+    /// These types are paused, and each mailbox receives only the messages addressed to it.
     Apart(Vec<TypeName>),
     Joined(Renaming, Front),
 }
@@ -20,7 +20,8 @@ pub(crate) enum Pause {
 pub(crate) struct Detours {
     /// The types that must not run.
     pub(crate) held: Vec<TypeName>,
-    /// The namespaces of new types that may be misspelt. Any type there may be the one that is meant.
+    /// The namespaces of new types that may be misspelt. Every type in them is held, because it may be the
+    /// intended one.
     pub(crate) held_namespaces: Vec<String>,
     /// Messages for the new type wait under the old one, where a board with the old module finds them.
     pub(crate) pending: Vec<Renaming>,
@@ -42,7 +43,7 @@ pub(crate) struct Renaming {
     pub(crate) new: TypeName,
 }
 
-/// The mailbox that has the earlier messages of a joined queue.
+/// Which of the two mailboxes of a joined queue holds the earlier messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Front {
     Old,
@@ -75,7 +76,7 @@ impl Instances {
         self.detours = is_any.then_some(detours);
     }
 
-    /// Ends the pause, and queues the addresses that have waited for that.
+    /// Ends the pause, and queues the addresses that were paused.
     pub(crate) fn resume(&mut self) {
         self.pause = None;
         let paused = self.iter().filter(|(_, instance)| instance.status == Status::Paused);

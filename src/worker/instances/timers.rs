@@ -31,7 +31,7 @@ impl Cancellations {
         self.0.is_empty()
     }
 
-    /// The bytes of the values that are stored again.
+    /// The size of the cancelled timers' values, which the frame must store again.
     pub(crate) fn bytes(&self) -> usize {
         self.0.iter().map(|(_, timer)| timer.envelope.value.bytes().len()).sum()
     }
@@ -76,7 +76,8 @@ impl Instances {
             if is_sender && effects.iter().any(is_forget) {
                 marks.extend(mailbox.timer_marks());
             }
-            // A timer begins its batch, so only the first message can be one whose call has begun.
+            // A timer is always the first message of its batch, so only the first message can be a timer
+            // whose call has started.
             let is_in_call = is_sender || *status == Status::Calling || *called_envelopes > 0;
             let begun = if is_in_call { mailbox.first_arrival() } else { None };
             for arrival in mailbox.find_timers(&marks).filter(|arrival| Some(*arrival) != begun) {

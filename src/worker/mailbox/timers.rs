@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fogfun_core::state::value::{Envelope, TimerMark};
 
-/// Most mailboxes have no such timer, and pay only for a pointer.
+/// Boxed, because most mailboxes have no such timer and then need only a pointer.
 #[derive(Default, Debug)]
 pub(super) struct OwnTimers(Option<Box<MarkedTimers>>);
 

@@ -12,9 +12,9 @@ pub(super) struct Coordinator {
     is_announced: bool,
     /// The latest report of each worker in this stage.
     reports: Vec<MigrationReport>,
-    /// The sum of the check, once it has ended.
+    /// The totals of the stage `Check`, once it is complete.
     found: MigrationCounts,
-    /// The sum of the later stages that have ended.
+    /// The totals of the later stages that are complete.
     changed: MigrationCounts,
 }
 
@@ -43,7 +43,7 @@ impl Coordinator {
         &self.migration
     }
 
-    /// Returns the item that has a worker run the stage, once for each stage.
+    /// Returns the item that tells a worker to run the stage. It is returned only once for each stage.
     pub(super) fn announce(&mut self) -> Option<MigrationItem> {
         let was_announced = std::mem::replace(&mut self.is_announced, true);
         (!was_announced).then(|| MigrationItem::Run(self.migration.clone(), self.stage))

@@ -1,4 +1,4 @@
-//! A migration whose names are checked: which states it takes, and where it puts them.
+//! A validated migration: which states it applies to, and their new names.
 
 use fogfun_core::admin::{Action, Migration};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
@@ -47,13 +47,15 @@ impl Plan {
         Some(Renaming { old: self.source.function_type.clone(), new: target.function_type.clone() })
     }
 
-    /// The types between which a rename moves messages. Those of a state's function go aside and back.
+    /// The types between which a rename moves messages. If a state is renamed, its function's messages move
+    /// to a temporary type and back.
     pub(super) fn mailboxes(&self) -> Option<Renaming> {
         let target = self.target.as_ref()?;
         self.renaming().or_else(|| Some(Renaming { old: ASIDE, new: target.function_type.clone() }))
     }
 
-    /// If a message for `receiver` comes from the windows that are renamed, returns it with their new name.
+    /// If a message for `receiver` comes from the windows that are being renamed, returns the message with
+    /// the windows' new name.
     pub(super) fn rename_windows(&self, receiver: &TypeName, message: &TypedValue) -> Option<TypedValue> {
         if *receiver != self.source.function_type {
             return None;
@@ -87,7 +89,7 @@ impl Scope {
         Ok(Self { function_type, name: name.map(str::to_owned) })
     }
 
-    /// The name in this scope of the state that has `name` in the other scope of a rename.
+    /// Translates a state's `name` from the other scope of a rename to this scope.
     pub(super) fn name_for<'a>(&'a self, name: &'a str) -> &'a str {
         self.name.as_deref().unwrap_or(name)
     }

@@ -77,7 +77,7 @@ impl Renames {
         migration.rename().is_some_and(|rename| self.is_declared(&rename) && !self.is_settled(&rename))
     }
 
-    /// The declared rename whose former name the migration would fill again.
+    /// The declared rename that the migration would undo, by moving states back to its former name.
     pub(super) fn undone_by(&self, migration: &Migration) -> Option<&Rename> {
         let rename = migration.rename()?;
         self.declared().find(|declared| declared.retires(rename.present()))
@@ -127,7 +127,8 @@ impl Renames {
         detours
     }
 
-    /// The renames that wait for their programs. A missing answer matters only while messages wait.
+    /// The renames that wait for their programs to confirm the new name. A program that has not answered is
+    /// reported only while messages wait.
     pub(super) fn unconfirmed(&self, instances: &Instances) -> Vec<RenameStatus> {
         let holds_messages = || instances.iter().any(|(_, instance)| instance.status() == Status::Paused);
         let mut status = Vec::new();
@@ -139,7 +140,7 @@ impl Renames {
         status
     }
 
-    /// The renames that the module lacks, as far as messages wait because of that.
+    /// The stored renames that are missing from the module, if messages wait because of that.
     pub(super) fn missed(&self, instances: &Instances) -> Vec<RenameStatus> {
         let holds_messages = |rename: &&Rename| {
             let mut paused = instances.iter().filter(|(_, instance)| instance.status() == Status::Paused);

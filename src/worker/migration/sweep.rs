@@ -6,9 +6,10 @@
 //! | `Prepare` | deletes the states to be replaced; readdresses timers; joins each id's two mailboxes |
 //! | `Move` | moves messages, dead letters and states to the new name, or deletes the states |
 //!
-//! A mailbox takes messages only at its end. So the messages of the new type first go behind the earlier ones
-//! of the old type, and then all of them go to the new type. A stored message cannot change in place either.
-//! So if windows are renamed, each mailbox with a message of theirs takes the same way, through a spare type.
+//! Messages can only be appended to a mailbox. So the messages of the new type are first appended to the
+//! earlier ones of the old type, and then all of them move to the new type. A stored message cannot be
+//! changed in place either. So if windows are renamed, each mailbox with one of their messages moves to a
+//! temporary type and back.
 //!
 //! Invariant: while memory is short, a page is written only when the previous one is folded.
 
@@ -93,7 +94,7 @@ enum Task {
 }
 
 pub(super) enum Step {
-    /// The report is new.
+    /// The step made progress, and updated the report.
     Made,
     /// The report names the problem, and the next step tries again.
     Failed,
@@ -155,13 +156,13 @@ impl Sweep {
 
     pub(super) fn step(&mut self, parts: &mut Parts<'_, impl BaseRead>) -> Step {
         self.waits_for_fold = !parts.has_spare_memory && parts.epochs.folded() < self.written;
-        // In a full base, deletes are what makes room.
+        // A delete continues even if storage is full, because it makes room.
         let is_storage_full = parts.account.is_storage_full() && self.plan.action != Action::Delete;
         if self.stage != Stage::Check && (self.waits_for_fold || is_storage_full || parts.epochs.is_full()) {
             return Step::NoRoom;
         }
         self.report.problem = self.run_task(parts).err();
-        // A problem in the check refuses the migration. Later there is no way back.
+        // A problem during the check aborts the migration. A later stage cannot be undone, so it is retried.
         self.report.is_done = match self.report.problem {
             Some(_) => self.stage == Stage::Check,
             None => self.tasks.is_empty(),
@@ -280,7 +281,8 @@ impl Sweep {
             if !self.readdress(&mut sender, &mut renamed) {
                 continue;
             }
-            // The renamed class may have run already, and has then meant to replace this timer.
+            // The renamed class may have run already and set a timer with the new token. That timer replaces
+            // this one.
             let is_replaced = renamed.token != delayed.token && parts.has_timer(&sender, &renamed)?;
             parts.timers.take_shown(&timer, &delayed, parts.epochs);
             parts.epochs.add_dirty(entry_bytes(&timer, &delayed));
@@ -299,7 +301,8 @@ impl Sweep {
     fn readdress(&self, sender: &mut Address, timer: &mut DelayedMessage) -> bool {
         if let Some(message) = self.plan.rename_windows(timer.target.function_type(), &timer.envelope.value) {
             timer.envelope.value = message;
-            // The token has the old name. Windows ignore an outdated timer, so they need not replace it.
+            // Drop the token, which contains the old name. Windows ignore an outdated timer, so they need no
+            // token to replace it.
             timer.token = None;
             return true;
         }
@@ -332,7 +335,8 @@ impl Sweep {
         Ok(if moved == 0 { Rest::Nothing } else { Rest::More })
     }
 
-    /// Whether an address has a message of the windows that are renamed, or any that only the base holds.
+    /// Whether an address may have a message of the renamed windows: either it has one in memory, or it has
+    /// spilled messages.
     fn may_name_windows(&self, instances: &Instances, address: &Address) -> bool {
         let Some(Instance { mailbox, .. }) = instances.get(address) else { return false };
         let names_them = |waiting: &WaitingMessage| {
@@ -423,7 +427,7 @@ impl<B: BaseRead> Parts<'_, B> {
         Ok(())
     }
 
-    /// Returns the page of entries behind `after`, and the cursor of the next page if there may be one.
+    /// Returns the page of entries that follows `after`, and the cursor of the next page if there may be one.
     fn read_states(&self, scope: &Scope, after: &[u8]) -> Result<(Vec<Entry>, Option<Vec<u8>>), String> {
         let mut page = Vec::new();
         let mut room = self.account.page_bytes();
@@ -461,7 +465,7 @@ impl<B: BaseRead> Parts<'_, B> {
             downtime.note_written(address, &mutation);
         }
         let index = self.instances.find_or_insert(address);
-        // A call from before the pause may outlast it, and its result rests on the old state.
+        // A call from before the pause may finish after it, and its result is based on the old state.
         self.offload.discard_response(index);
         self.remote.outdate(index);
         self.instances.at(index).states.apply(address, mutation, self.account.limit());
@@ -470,7 +474,7 @@ impl<B: BaseRead> Parts<'_, B> {
         self.epochs.mark_dirty(self.now);
     }
 
-    /// Removes an address's first message, and makes a call that carries it void.
+    /// Removes an address's first message, and invalidates any call that carries it.
     fn take_first_message(
         &mut self,
         index: InstanceIndex,
@@ -515,5 +519,5 @@ fn mailboxes<'a>(
 const ENTRY_BYTES: usize = 512;
 /// Approximate bytes of a changed entry in a frame, without its value.
 const KEY_BYTES: usize = 128;
-/// The mailboxes that one step looks for. A page has room for the messages of no more.
+/// The most mailboxes that one step searches for. A page cannot hold the messages of more mailboxes.
 const MAILBOXES_MAX: usize = 128;

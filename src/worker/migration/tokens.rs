@@ -19,7 +19,7 @@ pub(super) fn prefix(sender: &Address, target: &Address) -> SmolStr {
     format_smolstr!("{}>{}", sender.function_type(), target.function_type())
 }
 
-/// Returns the token with the prefix `new` for `old`, if `message` is the call of a method.
+/// Returns the token with its prefix `old` replaced by `new`, if `message` is the call of a method.
 pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -> Option<SmolStr> {
     if message.typename != CALL_TYPENAME {
         return None;
@@ -30,7 +30,8 @@ pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -
 
 /// Returns the mark of a timer that has fired into its own mailbox, under the new type.
 ///
-/// A mark is only a hash. So this finds the token only if it has no key, or one of the arguments as its key.
+/// A mark is only a hash, so the token must be guessed. That works only if the token has no key, or if its
+/// key is one of the call's arguments.
 pub(super) fn renamed_mark(mark: TimerMark, message: &TypedValue, renaming: &Renaming) -> Option<TimerMark> {
     if message.typename != CALL_TYPENAME {
         return None;

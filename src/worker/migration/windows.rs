@@ -6,7 +6,7 @@
 use fogfun_core::admin::windows::MESSAGE_TYPENAME as TYPENAME;
 use fogfun_core::value::TypedValue;
 
-/// Returns the message for the windows `new`, if it is one of the windows `old`.
+/// If the message belongs to the windows named `old`, returns it with the name `new`.
 pub(crate) fn renamed(message: &TypedValue, old: &str, new: &str) -> Option<TypedValue> {
     if message.typename != TYPENAME {
         return None;

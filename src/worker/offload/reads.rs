@@ -15,7 +15,7 @@ use fogfun_core::state::base::BaseError;
 
 use crate::states::StateView;
 
-/// The reads that every request of a function type answers in advance.
+/// The reads whose results every request of a function type carries in advance.
 #[derive(Default)]
 pub(super) struct TypeReads(BTreeSet<Read>);
 
@@ -24,7 +24,8 @@ pub(super) struct TypeReads(BTreeSet<Read>);
 pub(super) struct MessageReads(Vec<Read>);
 
 impl TypeReads {
-    /// Returns whether every later request answers `read`.
+    /// Adds `read` to the type's reads if possible. Returns whether every later request will carry its
+    /// result.
     pub(super) fn learn(&mut self, read: &Read) -> bool {
         let is_of_table =
             !matches!(read, Read::Last(_)) && !matches!(read, Read::Entry(_, key) if key.is_empty());
@@ -85,9 +86,11 @@ fn copy(
 
 /// A table of this size in memory, about 100 small entries, costs the leader as much as one more call.
 const SMALL_TABLE_BYTES: Limit<usize> = Limit { real: 16 * 1024, tiny: 1024 };
-/// The entries of one table that a message gets one by one. Each costs a call, and repeats the invocation.
+/// The most entries of one table that a message fetches one by one. Each costs a call, and repeats the
+/// invocation.
 const ENTRIES_MAX: usize = 4;
-/// The reads that a function type learns. A function with more states asks for the others at each message.
+/// The most reads that are remembered for a function type. A function with more states must request the
+/// others for each message.
 const TYPE_READS_MAX: usize = 256;
 /// The calls that one message may need to collect its state.
 const MESSAGE_READS_MAX: usize = 64;

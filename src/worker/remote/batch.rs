@@ -1,4 +1,4 @@
-//! The first messages of an address on their way through a remote function, in one call or in several.
+//! Tracks an address's first messages while a remote function handles them, in one call or in several.
 //!
 //! ```text
 //!            the breaker admits the call           the request is sent
@@ -39,7 +39,8 @@ pub(super) struct Batch {
     pub(super) asked_at: Instant,
     /// When the circuit breaker last admitted the call.
     pub(super) began: Instant,
-    /// Since when the messages wait for their turn or for an answer. An error is an answer too.
+    /// Since when the messages have been waiting for their turn or for an answer. An error counts as an
+    /// answer.
     pub(super) waits_since: Option<Instant>,
 }
 
@@ -70,7 +71,7 @@ pub(super) enum Validity {
 #[derive(Clone, Debug)]
 pub(crate) struct ReceivedReply {
     pub(crate) body: Bytes,
-    /// The wall clock that the function was told.
+    /// The wall-clock time that was sent to the function.
     pub(super) unix_us: Option<u64>,
     /// The duration of the call.
     pub(super) took: Duration,
@@ -127,7 +128,7 @@ impl Batch {
         self.began = now;
     }
 
-    /// Notes that a request which has been sent no longer has the address's states.
+    /// Notes that the address's states have changed since the request was sent.
     pub(super) fn outdate(&mut self) {
         match &mut self.phase {
             Phase::InFlight(validity @ Validity::Current) => *validity = Validity::Outdated,
@@ -136,7 +137,7 @@ impl Batch {
         }
     }
 
-    /// Forgets all about the first `envelopes` messages, which have left the mailbox.
+    /// Discards all information about the first `envelopes` messages, which have left the mailbox.
     pub(super) fn pass(&mut self, envelopes: u32) {
         self.split.consumed(envelopes);
         self.envelopes = 0;

@@ -14,8 +14,8 @@
 //!   [`poll_timeout`](CircuitBreaker::poll_timeout). The owner must drain
 //!   [`released`](CircuitBreaker::released) after each ended call and each timeout.
 //!
-//! A Down does not open the breaker if another call was answered meanwhile. The caller must then back off
-//! itself; otherwise a call that always fails would be retried without a pause.
+//! A call that ends `Down` does not open the breaker if another call was answered since it began. The caller
+//! must then back off itself; otherwise a call that always fails would be retried without a pause.
 //!
 //! The queue has one entry per waiting caller, so at most one per address with a message. The breaker neither
 //! makes calls nor classifies their outcomes.
@@ -44,7 +44,7 @@ pub(crate) enum CallEnd {
     /// The endpoint responded, possibly with an error.
     Answered,
     Down,
-    /// The call shows nothing: it was not made after all, or its message may have caused the failure.
+    /// The call says nothing about the URL: it was never sent, or its message may have caused the failure.
     Unused,
 }
 

@@ -1,8 +1,9 @@
 //! Shares the memory for calls among the URLs of a worker, as they need it.
 //!
-//! A URL takes what the others leave of the budget, so one that is busy alone has all of it. A call is never
-//! taken back, so a URL that is stuck keeps what it has. The others then draw on a reserve of half the
-//! budget, up to an even share of that each. Beyond the reserve, each URL can still make one call at a time.
+//! A URL may use the part of the budget that the others do not use, so a single busy URL gets all of it.
+//! Calls are never cancelled, so a stuck URL keeps its memory. The other URLs then use a reserve of half the
+//! budget, each up to an equal share of it. When the reserve is used up, each URL can still make one call at
+//! a time.
 //!
 //! Budget and reserve together keep the memory account below the level that closes the intake.
 
@@ -32,7 +33,7 @@ impl CallBudget {
         self.urls.push(Usage::default());
     }
 
-    /// How many calls a URL may have in flight now, including those that it has.
+    /// How many calls a URL may have in flight now, including those already in flight.
     pub(super) fn window(&self, url: usize) -> usize {
         let usage = &self.urls[url];
         let reserve_bytes = self.bytes / 2;

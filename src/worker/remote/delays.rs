@@ -1,4 +1,4 @@
-//! Ends the wait for a late cut when a slow call holds up a message.
+//! Stops deferring the commit of an epoch when a slow call delays a message.
 //!
 //! The effects of that message are unknown. It may cancel a timer or cause a result, so a crash must not lose
 //! it merely because its function is slow or away.
@@ -10,7 +10,7 @@ use crate::epochs::Epochs;
 use crate::instances::Instances;
 
 impl Remote {
-    /// Checks the calls at intervals, but only while a deferrable epoch has some.
+    /// Checks for slow calls at intervals, but only while the epoch is deferrable and has calls.
     pub(crate) fn watch_delays(&mut self, now: Instant, instances: &Instances, epochs: &mut Epochs) {
         if self.calls.is_empty() || !epochs.is_deferrable() {
             self.delay_check = None;
@@ -28,6 +28,6 @@ impl Remote {
     }
 }
 
-/// The age from which a call is slow, and the time between two checks. Chosen: an ordinary function on a busy
-/// board answers sooner, and so still spares the card.
+/// The age at which a call counts as slow, and the time between two checks. Chosen: an ordinary function on a
+/// busy board answers sooner, so its commits are still deferred to reduce SD card wear.
 const DELAY_MAX: Duration = Duration::from_millis(100);

@@ -1,7 +1,7 @@
 //! Handles failed requests: their messages wait, are sent in smaller batches, or become dead letters.
 //!
-//! [`blame`] says whose fault a failure is. That can hit a harmless message: see `ALONE` and
-//! `Health::gives_one_up`.
+//! [`blame`] decides whether a message or the endpoint caused a failure. It can blame a harmless message: see
+//! `ALONE` and `Health::gives_one_up`.
 
 use std::sync::Arc;
 
@@ -37,7 +37,8 @@ impl Remote {
                 self.halve(context, &failure.text)
             }
             CallFailure::Broken => {
-                // The call has ended its program, so the supervisor must keep it apart from the others.
+                // The call has crashed its program, so the supervisor must run it separately from other
+                // calls.
                 if self.types[batch.function.0].is_program() {
                     batch.history.suspect();
                 }
@@ -65,8 +66,9 @@ impl Remote {
         next
     }
 
-    /// Schedules a retry with half of the request's messages. If a part meets the same fate, a program
-    /// gets them one by one, because local calls are cheap and each timeout may stop all its functions.
+    /// Schedules a retry with half of the request's messages. If that half fails in the same way, a program
+    /// gets the messages one by one, because local calls are cheap and each timeout may stop all its
+    /// functions.
     fn halve(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
         if batch.envelopes == 1 {
@@ -154,7 +156,7 @@ impl Remote {
         }
     }
 
-    /// Blames the messages for a size, without a probe, because the function has answered.
+    /// Blames the messages for exceeding a size limit. No probe is needed, because the function has answered.
     pub(super) fn refuse(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
@@ -214,7 +216,8 @@ impl Remote {
         if failure.kind.has_response() {
             batch.history.error = Some(failure.text.clone());
         } else if let Some(error) = &batch.history.error {
-            // Another address may have ended the endpoint, which says nothing about this message.
+            // Another address may have crashed the endpoint, so also report the error of this message's
+            // earlier attempt.
             failed.cause = format!("{}; an earlier attempt: {error}", failed.cause);
         }
         let is_too_large = failure.kind == CallFailure::TooLarge;
@@ -277,8 +280,8 @@ impl Remote {
         }
     }
 
-    /// Whether the function itself seems broken: another address fails too, and none has had a reply since
-    /// this one's second failure.
+    /// Whether the function itself seems broken: another address fails too, and no address has had a reply
+    /// since this address's second failure.
     fn fails_for_all(&mut self, context: &mut CallContext<'_, impl BaseRead>) -> bool {
         let others_fail = self.others_fail(context);
         let batch = self.calls.batch(context.index);

@@ -26,12 +26,13 @@ pub(super) struct FailureHistory {
     pub(super) has_outdated_specs: bool,
 }
 
-/// How likely it is that the first message hangs or ends its program.
+/// How likely it is that the first message hangs or crashes its program.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) enum Suspicion {
     #[default]
     None,
-    /// A request with the message has timed out, was broken by the end of its program, or is an offender's.
+    /// A request with the message timed out, was interrupted because its program exited, or came from an
+    /// address in quarantine.
     Suspect,
     /// The node has replaced the program because it left this suspect unanswered.
     PrimeSuspect,

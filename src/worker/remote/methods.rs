@@ -16,7 +16,7 @@ pub(super) struct Methods {
     by_name: BTreeMap<SmolStr, Method>,
     /// In the order in which they began.
     streaks: Vec<Streak>,
-    /// The name of a state, and that of an attribute in it.
+    /// Pairs of a state's name and the name of an unused attribute in that state.
     unused_attributes: BTreeSet<(String, String)>,
 }
 
@@ -62,8 +62,8 @@ pub(super) struct SkippedRecord {
 }
 
 impl Methods {
-    /// Notes the methods that have run for a record among the handled `messages` of `id`, and returns the
-    /// others.
+    /// Notes which methods ran for the records among the handled `messages` of `id`. Returns the records that
+    /// were skipped.
     pub(super) fn note_records<'a>(
         &mut self,
         now: Instant,
@@ -113,7 +113,8 @@ impl Methods {
         }
     }
 
-    /// At the bound, a new streak replaces the shortest, so that single skips displace no long one.
+    /// If the list is full, a new streak replaces the shortest one, so that single skips never displace a
+    /// long streak.
     fn extend_streak(&mut self, method: &str, id: &str, skip: &Skip) {
         if let Some(streak) = self.streaks.iter_mut().find(|it| it.id == id && it.method == method) {
             streak.records = streak.records.saturating_add(1);
@@ -195,7 +196,8 @@ impl Methods {
 
 /// The methods of one function that a worker watches. Chosen: far more than a class has, and 0.8 MB at most.
 const METHODS_MAX: usize = 256;
-/// Chosen: more than a home has devices without a key, and 0.7 MB at most. Each record searches them.
+/// The most streaks that are tracked. Chosen: more than the number of devices in a home that omit a key, and
+/// 0.7 MB at most. Each record searches the list.
 const STREAKS_MAX: usize = 256;
 /// Chosen: the longest topic in Kafka has 249 bytes.
 const NAME_BYTES_MAX: usize = 255;

@@ -54,7 +54,7 @@ impl Remote {
             None | Some(CallFailure::Refused | CallFailure::TooLarge | CallFailure::BadResponse) => {
                 CallEnd::Answered
             }
-            // The messages may have caused it. A probe will show.
+            // The messages may have caused the failure. A probe will show whether they did.
             Some(CallFailure::Broken | CallFailure::Hung) if call.has_messages() && !is_down => {
                 CallEnd::Unused
             }
@@ -75,9 +75,11 @@ impl Remote {
         }
         let batch = self.calls.batch(context.index);
         match (call.failure, &batch.probe) {
-            // The first address to time out is the likeliest cause. If it tries first, it is the one to rest.
+            // The first address to time out is the likeliest cause. It keeps its permit, so that it retries
+            // first and is the one that gets quarantined.
             (None, Some(Probe::Availability)) if batch.permit == Some(Pace::Suspect) => {}
-            // The address keeps its permit for the probe, which the next suspect could hang.
+            // The address keeps its permit for the probe. Otherwise the next suspect could hang the program
+            // during that probe.
             (Some(CallFailure::Hung), None) => self.note_hang(context),
             (None, None) => {
                 self.note_reply(context);

@@ -21,7 +21,8 @@ use crate::call_context::{ApplyError, CallContext, NextAction};
 use crate::instances::{InstanceIndex, Instances};
 use crate::journal_buffer::NextCall;
 
-/// The messages that a reply has handled. What they show is counted only once its effects are applied.
+/// The messages that a reply has handled. Their statistics are counted only once the reply's effects are
+/// applied.
 pub(crate) struct HandledMessages {
     pub(crate) messages: u32,
     /// The duration of the call.
@@ -45,8 +46,9 @@ impl HandledMessages {
 
 impl Remote {
     /// Decodes a reply into effects, and returns the messages that they consume. If the reply declares
-    /// missing states instead, registers them and queues the address again. A value of another type than
-    /// the declared one may come from a new version of the function, which then declares its states anew.
+    /// missing states instead, registers them and queues the address again. A value whose type differs from
+    /// the declared one may come from a new version of the function, which must then declare its states
+    /// again.
     pub(crate) fn read_reply(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
@@ -136,7 +138,8 @@ impl Remote {
         let skipped_records =
             function.methods.note_records(context.now, instance.address.id(), messages(), skips);
         function.methods.note_unused_attributes(&received.body);
-        // The time in which a call has waited for a start, or behind other suspects, is not its method's.
+        // Do not blame the method for time that the call waited for the program's start, or behind other
+        // suspects.
         if received.took >= SLOW && batch.began >= function.serving_since && !batch.history.is_suspect() {
             function.methods.note_duration(messages(), received.took);
         }
@@ -157,7 +160,8 @@ impl Remote {
                 let is_yielded = self.yield_reply(context.index, context.instances);
                 NextAction::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
             }
-            // The replies of all addresses that wait so could fill the account.
+            // Discard the reply, because the replies of all addresses that wait for this reason could fill
+            // the account.
             Err(ApplyError::TooManyIds) => {
                 self.discard_reply(context.index, context.instances);
                 NextAction::WaitForFewerIds
@@ -207,7 +211,8 @@ impl Remote {
         self.calls.batch(context.index).envelopes = 1;
         let instance = context.instance();
         instance.called_envelopes = 0;
-        // Otherwise each of many bad messages would cost a request with all that wait behind it.
+        // Reset the batch size. Otherwise each of many bad messages would cost a request that carries all the
+        // messages behind it.
         instance.timed_size = TimedSize::default();
         match stop.cause {
             StopCause::Failure => self.fail(context, Failure::new(CallFailure::BadResponse, stop.error)),
@@ -242,7 +247,7 @@ impl Remote {
     }
 
     /// Discards an address's reply if another address already waits for memory, and returns whether it did.
-    /// If all kept their replies, they could deadlock. The address calls again when there is room.
+    /// If all addresses kept their replies, they could deadlock. The address calls again when there is room.
     pub(crate) fn yield_reply(&mut self, index: InstanceIndex, instances: &mut Instances) -> bool {
         let yields = instances.awaited_bytes().is_some() && instances.at(index).called_envelopes > 0;
         if yields {
@@ -251,9 +256,9 @@ impl Remote {
         yields
     }
 
-    /// Forgets all that a batch knows about messages that the operator has dropped. A call in flight will be
-    /// ignored. The address keeps its position in whichever queue it waits. At its next turn it finds no
-    /// message, and only then returns what it holds, so no queue needs a way to remove it.
+    /// Resets a batch whose messages the operator has dropped. A call in flight will be ignored. The address
+    /// stays in whichever queue it is in. At its next turn it finds no message, and only then releases its
+    /// permit and memory, so the queues need no removal operation.
     pub(crate) fn drop_batch(&mut self, index: InstanceIndex, instances: &mut Instances) {
         let Some(batch) = self.calls.get_mut(index) else { return };
         batch.drop_messages();

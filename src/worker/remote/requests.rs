@@ -16,13 +16,14 @@ use crate::permits::Pace;
 
 /// Why a request cannot be built.
 pub(super) enum NoRequest {
-    /// The states were stored under higher limits, as this text says.
+    /// The states exceed a size limit that was higher when they were stored. The text describes the limit.
     TooLarge(String),
     Unread(BaseError),
 }
 
 impl Remote {
-    /// The caller has already loaded the first message, which a request has even if its states leave no room.
+    /// The caller has already loaded the first message. A request always carries that message, even if the
+    /// states alone reach the size limit.
     pub(super) fn request(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
@@ -103,5 +104,5 @@ fn messages_that_fit(sizes: impl Iterator<Item = usize>, most: u32, bytes_max: u
 }
 
 /// A request carries states of up to this multiple of their limit, so that their function can shrink them.
-/// Releases that did not check the total have stored up to one request and one reply.
+/// Earlier releases did not check the total, and could store as much as one request plus one reply.
 const STATES_EXCESS: usize = 2;

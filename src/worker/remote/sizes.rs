@@ -1,8 +1,9 @@
 //! The sizes of a call: the room for its reply, and the total of an address's states.
 //!
-//! A reply may be far larger than most are, and room for the largest one in every call would allow only a few
-//! calls. So a call has room for a reply like its function's recent ones, and for more while memory is to
-//! spare. If its reply is longer, the call is repeated with all the room that the endpoint allows.
+//! An occasional reply is far larger than the others, and reserving room for the largest in every call would
+//! allow only a few calls. So a call reserves room for a reply like its function's recent ones, and more if
+//! memory is plentiful. If the reply is longer, the call is repeated with all the room that the endpoint
+//! allows.
 
 use fogfun_core::function::FunctionError;
 use fogfun_core::function::effects::{Change, Effects, StateAccess, StateValue};
@@ -21,14 +22,14 @@ pub(super) struct CallSizes {
     request_bytes: usize,
     /// The longest reply that the latest call accepts.
     pub(super) room_bytes: usize,
-    /// Whether a reply has exceeded a smaller room.
+    /// Whether an earlier reply did not fit, so that the call needs the endpoint's full limit.
     needs_all_room: bool,
 }
 
 /// What bounds the room for a reply.
 #[derive(Clone, Copy)]
 pub(super) struct ReplyBounds {
-    /// The room beyond the size of the request that every call has.
+    /// The room that every call reserves in addition to the size of its request.
     pub(super) usual_bytes: usize,
     /// The endpoint's limit.
     pub(super) body_bytes_max: usize,
@@ -51,7 +52,8 @@ impl ReplyGrowth {
 }
 
 impl CallSizes {
-    /// The room without which the call cannot be made. A reply may rewrite the states of its request.
+    /// The minimum room for the reply. It includes the request's size, because a reply may rewrite all
+    /// states.
     pub(super) fn needed_bytes(&self, bounds: ReplyBounds, request_bytes: usize) -> usize {
         if self.needs_all_room {
             return bounds.body_bytes_max;
@@ -128,5 +130,6 @@ fn written_bytes(change: &Change) -> usize {
 
 /// A long reply is mostly forgotten after this many short ones (chosen).
 const FADING_REPLIES: usize = 16;
-/// A call takes one of this many parts of the spare memory (chosen: the first 15 calls get more than usual).
+/// A call may reserve the spare memory divided by this number (chosen: the first 15 calls get more than the
+/// usual room).
 const SPARE_PARTS: usize = 4;

@@ -84,8 +84,9 @@ impl Remote {
         })
     }
 
-    /// A function counts as failing only while it has a message that failed. One that was removed from its
-    /// endpoint never answers again. The hangs of a single id say nothing about other ids.
+    /// A function counts as failing only while it has a failed message, because a function that was removed
+    /// from its endpoint never sends the answer that would clear the failure. The hangs of a single id say
+    /// nothing about other ids.
     fn failing(&self, index: usize) -> Option<FailingFunction> {
         let function = &self.types[index];
         let since = function.health.fails_since()?;

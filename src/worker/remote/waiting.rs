@@ -22,7 +22,8 @@ impl Remote {
         }
     }
 
-    /// Lets all addresses of a process call again and begins their quarantine, because it now serves.
+    /// Handles a process that has started to serve: its addresses may call again, and their quarantine times
+    /// start.
     pub(crate) fn hasten(
         &mut self,
         now: Instant,

@@ -1,8 +1,8 @@
 //! The questions to egresses that wait for an answer: in the recording, and in the replay.
 //!
-//! A new question is the *twin* of a recorded one with the same asker, egress and value, whatever their
-//! tickets are. It gets that one's answer, in that answer's turn. A new question without a twin times out,
-//! and a recorded answer without one is left out.
+//! A new question is the *twin* of a recorded question with the same asker, egress and value, whatever their
+//! tickets are. It gets the recorded question's answer, at the recorded time. A new question without a twin
+//! times out, and a recorded answer without a twin is skipped.
 
 use fogfun_core::journal::{Call, Effect};
 use fogfun_core::state::value::Envelope;
@@ -14,7 +14,7 @@ use crate::SESSION_TYPE;
 #[derive(Default)]
 pub(super) struct Questions(Vec<Pair>);
 
-/// At least one side has the question.
+/// A recorded question and its twin in the replay. At least one of them exists.
 struct Pair {
     asker: Address,
     egress: Address,
@@ -40,7 +40,7 @@ impl Questions {
         }
     }
 
-    /// Returns the oldest pair of such questions that has room, or else a new one.
+    /// Returns the oldest matching pair that still lacks this side's question, or else a new pair.
     fn pair(
         &mut self,
         asker: &Address,

@@ -12,7 +12,7 @@ pub(super) type States = BTreeMap<(String, Vec<u8>), StateValue>;
 
 #[derive(Default)]
 pub(super) struct RecordedState {
-    /// An address is missing unless it has had a whole baseline.
+    /// An address appears here only after a complete baseline of it was read.
     pub(super) states: HashMap<Address, States, FixedState>,
     /// By the sender's id, since the function types of an id share their tokens.
     timers: HashMap<String, Vec<Timer>, FixedState>,
@@ -73,7 +73,7 @@ impl RecordedState {
     ) -> Option<Timer> {
         let timers = self.timers.get_mut(sender.id())?;
         let fits = |timer: &Timer| {
-            // A downtime that the node learns late makes timers fire before their recorded time.
+            // If the node learned of a downtime late, timers fired before their recorded due time.
             let may_fire = call.is_timer || timer.due_ms <= now_ms;
             may_fire
                 && timer.sender == *sender

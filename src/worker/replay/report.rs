@@ -10,7 +10,7 @@ use fogfun_core::value::question::Question;
 use fogfun_core::value::{Address, Builtin};
 use serde_json::Value;
 
-/// The most entries of each list of a report. The counts go on.
+/// The most entries in each list of a report. Further entries are only counted.
 const LISTED_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub struct Report {
     pub states: Listed<DifferentState>,
     /// The gaps, each with the Unix milliseconds of its beginning.
     pub gaps: Listed<(u64, Gap)>,
-    /// The addresses that have given way in the journal for some time.
+    /// The addresses that the journal left out for some time, because their calls were too many or too large.
     pub busy: Listed<Address>,
     /// The reasons for which only the new code has skipped records.
     pub skipped: Listed<String>,
@@ -34,13 +34,13 @@ pub struct Report {
     pub unknown: Listed<Address>,
 }
 
-/// The first items of a list, and the number of all.
+/// The first items of a list, and the total number of items.
 pub struct Listed<T> {
     pub first: Vec<T>,
     pub count: u64,
 }
 
-/// A result that only one side has.
+/// A result that appears only in the recording, or only in the replay.
 pub struct DifferentResult {
     pub side: Side,
     pub unix_ms: u64,
@@ -49,7 +49,7 @@ pub struct DifferentResult {
     pub is_timer: bool,
     /// An error is the reason of a dead letter.
     pub result: Result<Output, String>,
-    /// Whether the result may depend on which of two things came first.
+    /// Whether the result may depend on a race between two messages or timers.
     pub is_race: bool,
 }
 
@@ -74,7 +74,7 @@ impl Report {
         self.results.count > 0 || self.states.count > 0
     }
 
-    /// Compares a recorded call's results in their order with those of the new calls that took its turn.
+    /// Compares a recorded call's results, in order, with the results of the new calls that ran in its place.
     pub(super) fn compare(&mut self, recorded: Option<&Call>, new: &[Call], is_race: bool) {
         if recorded.is_some_and(|call| call.skipped.is_none()) {
             new.iter().filter_map(|call| call.skipped.clone()).for_each(|reason| self.skipped.push(reason));
@@ -143,7 +143,7 @@ fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
             one.0 == other.0 && is_same_content("", [&one.1, &other.1], |_| ())
         }
         (Ok(one), Ok(other)) => {
-            // A ticket is the asker's own matter, and changes when the new code asks more.
+            // Ignore tickets: they are internal to the asker, and change if the new code asks more questions.
             if let Some((first, second)) = Question::of(&one.value).zip(Question::of(&other.value)) {
                 return one.to == other.to && first.text() == second.text();
             }
@@ -153,7 +153,7 @@ fn is_same(one: CallResult<'_>, other: CallResult<'_>) -> bool {
                 && one.value.value.is_some() == other.value.value.is_some()
                 && is_same_content(&one.value.typename, [one.value.bytes(), other.value.bytes()], |_| ())
         }
-        // A reason names lines of code, and the number of attempts.
+        // Any two dead letters match, because their reasons contain line numbers and the number of attempts.
         (Err(_), Err(_)) => true,
         _ => false,
     }
@@ -169,8 +169,8 @@ pub(super) fn is_same_state(one: Option<&StateValue>, other: Option<&StateValue>
     }
 }
 
-/// JSON structures are compared as values, because a hash map orders its keys anew in each process.
-/// `normalise` removes further differences that do not count.
+/// JSON structures are compared as values, because a hash map orders its keys differently in each process.
+/// `normalise` removes other irrelevant differences.
 fn is_same_content(typename: &str, [one, other]: [&[u8]; 2], normalise: fn(&mut Value)) -> bool {
     let read = |bytes| {
         let text = match Builtin::decode(typename, bytes) {

@@ -56,7 +56,7 @@ impl Routes {
         let ends = [sender.clone(), target.clone()];
         let route = self.by_ends.get_mut(&ends)?;
         let position = route.recorded.iter().position(|recorded| recorded == value)?;
-        // The messages before it have arrived within a gap, or the operator has dropped them.
+        // The earlier messages on this route arrived during a gap, or the operator dropped them.
         for _ in 0..position {
             route.pass();
         }
@@ -67,7 +67,7 @@ impl Routes {
         Some(new.map_or(Turn::Unused, |value| Turn::Taken(envelope(sender, value))))
     }
 
-    /// Removes a new message for which the recording has no turn, and returns it with its target.
+    /// Removes a new message that has no recorded counterpart, and returns it with its target.
     pub(super) fn pop_surplus(&mut self) -> Option<(Address, Envelope)> {
         while let Some(ends) = self.changed.pop_front() {
             if let Some(route) = self.by_ends.get_mut(&ends)
@@ -89,7 +89,8 @@ impl Routes {
 }
 
 impl Route {
-    /// Ends the first turn. If the new code has left messages out, the others keep their own turns.
+    /// Removes the first recorded message, and returns its new counterpart, if any. If the new code has
+    /// omitted messages, its other messages wait for their own recorded counterparts.
     fn pass(&mut self) -> Option<TypedValue> {
         let recorded = self.recorded.pop_front()?;
         let is_last_turn = self.new.len() > self.recorded.len();

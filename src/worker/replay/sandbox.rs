@@ -148,7 +148,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         // The base has no timer, so the worker need not remember which ones are gone.
         self.worker.timers.folded(epoch);
         self.drain(target, shell, &mut entries)?;
-        // The entries have the recorded times, which may lie beyond those that a reader takes.
+        // The entries carry the recorded times, which may be outside the range that the decoder accepts.
         Entry::decode_all(&entries).ok_or_else(|| ReplayError::Damaged { address: target.to_string() })
     }
 

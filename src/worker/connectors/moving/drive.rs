@@ -17,7 +17,7 @@ use crate::io::{ChannelItem, MoveItem};
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Refuses a start with a module that cannot go on from the stored phase.
+    /// Refuses to start if the module cannot continue from the stored phase of the move.
     pub(crate) fn check_phase(&self) -> Result<(), BaseError> {
         let phase = self.connectors.phase();
         if phase != Phase::Here && self.connectors.moving.gateway().is_none() {
@@ -80,7 +80,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Report::Census(Census { waiting, undelivered, sent, received })
     }
 
-    /// Passes the first message of an address whose function has left to the gateway.
+    /// Passes an address's first message to the gateway, because its function has moved to Flink.
     pub(crate) fn relay_first(&mut self, now: Instant, at: InstanceIndex) {
         self.consume_first(now, at);
         let Instance { address, mailbox, group, .. } = self.instances.at(at);
@@ -93,7 +93,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.queue_next(at);
     }
 
-    /// Delivers what a function that has left sends to the node.
+    /// Delivers what a function on Flink sends to the node.
     pub(crate) fn take_from_gateway(&mut self, now: Instant, index: usize, message: Message) {
         let from = self.connectors.slots[index].home().group;
         self.epochs.add_dirty(credit_of(&message) as usize);
@@ -112,7 +112,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.functions.flows().went_out(function, self.connectors.flow_of(egress));
         }
         if message.argument.typename == QUESTION_TYPENAME {
-            // Its headers say when it was asked.
+            // The question's headers already contain the time at which it was asked.
             return self.pass_question(now, egress, from, split(message).1);
         }
         self.pass_to_connector(now, egress, from, message.caller, message.argument);
