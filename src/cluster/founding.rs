@@ -128,12 +128,13 @@ impl Founding {
         let wanted = self.wanted;
         let others = self.others();
         if others.len() > 1 {
-            "several boards have a state of their own; restart all but one with an empty data directory"
+            "several boards already have separate data; restart all but one with an empty data directory"
                 .to_owned()
         } else if self.may_join() && replacement.is_some_and(|it| it.new == self.own) {
             "this board is a spare, and will replace a member that is unreachable".to_owned()
         } else if self.waits_as_spare(admission) {
-            "the cluster is complete; this board joins if a member stays unreachable for long".to_owned()
+            "the cluster is complete; this board joins if a member stays unreachable for a long time"
+                .to_owned()
         } else if self.can_be_admitted(admission) {
             "the other boards already form a cluster, which admits two new boards at a time".to_owned()
         } else if self.may_join() {
@@ -297,7 +298,7 @@ mod tests {
             empty.handle_member_list(BoardId(board), list(board));
             assert_eq!((empty.founded(), empty.may_join()), (None, may_join));
         }
-        assert!(empty.waits_for(None).contains("a state of their own"));
+        assert!(empty.waits_for(None).contains("already have separate data"));
     }
 
     #[test]

@@ -343,6 +343,7 @@ impl Connector for Gateway {
     }
 }
 
-const MOVED_ON: &str = "Flink has results of a move that this node's data lacks, so results may repeat";
+const MOVED_ON: &str =
+    "this node's data is older than a move to Flink, and Flink already has results, so results may repeat";
 /// The move reads more state while the outbox has fewer bytes than this (chosen: a thousand small states).
 const OUTBOX_BYTES_MAX: usize = 256 * 1024;

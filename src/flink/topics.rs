@@ -45,19 +45,19 @@ pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted
     let mut lines = vec![format!("found the topic {name} ({shape})")];
     if *partitions < WANTED.partitions.into() {
         lines.push(format!(
-            "  Its partitions limit how many of Flink's tasks share the work, and must not change after the \
-             move. Before the move, delete the topic and run this again to get {}.",
+            "  The number of partitions limits how many Flink tasks share the work, and must not change \
+             after the move. To get {} partitions, delete the topic before the move and run this again.",
             WANTED.partitions
         ));
     }
     if replicas < replicas_wanted {
         lines.push(format!(
-            "  A broker that fails may take records with it. Give it {replicas_wanted} replicas."
+            "  Records may be lost if a broker fails. Give the topic {replicas_wanted} replicas."
         ));
     }
     if settings.is_empty() {
         lines.push(format!(
-            "  Kafka does not tell its settings. Check that it keeps records for {days} days."
+            "  Kafka did not report the topic's settings. Check that it keeps records for {days} days."
         ));
     }
     if let Some(ms) = bound("retention.ms").filter(|ms| *ms < WANTED.retention_ms) {
@@ -100,7 +100,7 @@ mod tests {
     fn each_weakness_of_an_existing_topic_is_named() {
         let for_ever = ("retention.ms", "-1");
         assert_eq!(found(8, 3, for_ever), Ok(String::new()));
-        assert!(found(1, 3, for_ever).unwrap().contains("to get 8"));
+        assert!(found(1, 3, for_ever).unwrap().contains("To get 8"));
         assert!(found(8, 1, for_ever).unwrap().contains("3 replicas"));
         assert!(found(8, 3, ("retention.ms", "604800000")).unwrap().contains("168 hours"));
         assert!(found(8, 3, ("retention.bytes", "1000")).unwrap().contains("1000 bytes"));

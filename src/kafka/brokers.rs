@@ -437,7 +437,7 @@ impl Brokers {
 
     fn pause_group(&mut self, now: Instant, error: i16) {
         let remedy =
-            if error == code::GROUP_FORBIDDEN { "; the user needs the right Read on it" } else { "" };
+            if error == code::GROUP_FORBIDDEN { "; the user needs Read permission on it" } else { "" };
         self.pause(now, error, format!("the consumer group: {}{remedy}", describe(error)));
     }
 
@@ -483,11 +483,11 @@ impl Brokers {
             }
             (Request::InitProducerId, _) if error == code::CLUSTER_FORBIDDEN => {
                 let remedy =
-                    "the user needs Write on a topic, or before Kafka 2.8 IdempotentWrite on the cluster";
-                self.pause(now, error, format!("a producer id: {}; {remedy}", describe(error)));
+                    "the user needs Write on a topic (before Kafka 2.8: IdempotentWrite on the cluster)";
+                self.pause(now, error, format!("cannot get a producer id: {}; {remedy}", describe(error)));
             }
             (Request::InitProducerId, _) => {
-                self.pause(now, error, format!("a producer id: {}", describe(error)));
+                self.pause(now, error, format!("cannot get a producer id: {}", describe(error)));
             }
             (Request::FindCoordinator(_), _) => {
                 self.refresh();

@@ -192,12 +192,12 @@ impl Consumer {
             && self.partitions.is_empty()
         {
             let text =
-                format!("`storedAs` names `{id}`, which has no offsets; reading begins at `startupPosition`");
+                format!("`storedAs: {id}` has no stored offsets, so reading begins at `startupPosition`");
             worker.event(AlarmKind::KafkaNoOffsets, &text);
         }
         for topic in self.forget_replaced_topics() {
             let text =
-                format!("`{topic}` is not the topic of the stored offsets; it is read from its beginning");
+                format!("`{topic}` was replaced after its offsets were stored; it is read from the start");
             worker.event(AlarmKind::KafkaNewTopic, &text);
         }
         for (topic, metadata) in &self.brokers.topics {
@@ -370,9 +370,9 @@ impl Consumer {
             partition.has_shrunk = true;
             partition.is_dirty = true;
             let text = format!(
-                "partition {} of `{}` has another record at offset {} than the node has read there: the topic \
-                 was created again, or has lost records. Reading continues at {}, and skips the new records \
-                 before that",
+                "partition {} of `{}` has a different record at offset {} than when the node read it: the \
+                 topic was created again, or has lost records. Reading continues at {}, and skips the new \
+                 records before that offset",
                 part.of.partition, part.of.topic, offset, partition.next
             );
             self.report_shrinkage(text, worker);
@@ -409,7 +409,7 @@ impl Consumer {
         } else if from >= 0 && offset > from {
             partition.missed = Some(partition.missed.unwrap_or(0).saturating_add(offset - from));
             let place = if has_skipped {
-                "its end, by `autoOffsetResetPosition`"
+                "its end, as set by `autoOffsetResetPosition`"
             } else if self.config.skips_after_gap {
                 "its beginning"
             } else {
@@ -530,7 +530,7 @@ fn start_of(config: &Ingress, of: &TopicPartition, worker: &mut dyn WorkerApi) -
 /// Reports a partition that has an offset neither in `specific-offsets` nor in the group.
 fn warn_if_left_out(config: &Ingress, of: &TopicPartition, worker: &mut dyn WorkerApi) {
     if matches!(&config.start, Start::Offsets(all) if !all.is_empty()) {
-        let place = if config.reset == LATEST { "end, and skips its records so far" } else { "beginning" };
+        let place = if config.reset == LATEST { "end, and skips its existing records" } else { "beginning" };
         let text = format!(
             "`specific-offsets` leaves out partition {} of `{}`, so the ingress starts at its {place}",
             of.partition, of.topic

@@ -93,8 +93,9 @@ pub fn refusals(module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -
             };
             refusals.push(format!(
                 "the ingress `{}` would skip or repeat records of `{topic}`, whose offsets are stored under \
-                 `{id}`. To continue there, read the topic in an ingress with `storedAs: {id}`. To leave them \
-                 unused, add `ignoreOffsetsOf: [{id}]` to the topic's entry (docs/reference/kafka.md)",
+                 `{id}`. To continue from those offsets, read the topic in an ingress with `storedAs: {id}`. \
+                 To ignore them, add `ignoreOffsetsOf: [{id}]` to the topic's entry \
+                 (docs/reference/kafka.md)",
                 config.name
             ));
         }

@@ -14,7 +14,8 @@ use super::config::{KafkaConfig, Role};
 use super::topics::{NewTopic, Preparation, PreparedTopic, TopicRefusal};
 use super::wire::{Operation, Rights, TopicPartition, is_retriable};
 
-/// Asks for the metadata, and logs in at each broker. Time stands still, so nothing is tried twice.
+/// Asks for the metadata, and logs in at each broker. The probe's clock never advances, so nothing is
+/// retried.
 pub struct Probe {
     brokers: Brokers,
     has_producer_id: bool,
@@ -26,7 +27,7 @@ pub struct Probe {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Usable {
     pub brokers: usize,
-    /// The missing rights without which the connector still moves records.
+    /// The missing permissions that do not stop the connector from transferring records.
     pub warnings: Vec<String>,
 }
 
@@ -63,7 +64,7 @@ impl Probe {
         }
     }
 
-    /// Why a broker does not answer, or refuses the login. A missing topic is no failure.
+    /// Why a broker does not answer, or refuses the login. A missing topic does not count as a failure.
     pub fn failure(&self) -> Option<&String> {
         self.brokers.failure()
     }
@@ -77,7 +78,7 @@ impl Probe {
         Err(PrepareError::NoBroker)
     }
 
-    /// An error names all that is wrong.
+    /// Finishes the probe. An error lists every problem that was found.
     pub fn finish(mut self) -> Result<Usable, Unusable> {
         // A new cluster refuses the first request for a producer id or a coordinator.
         if is_retriable(self.brokers.refusal) {
@@ -94,7 +95,7 @@ impl Probe {
                 if let (Some(group), Some(rights)) = (&ingress.group, self.group_rights)
                     && rights.lack(Operation::Read)
                 {
-                    errors.push(format!("the user lacks the right Read on the group `{group}`"));
+                    errors.push(format!("the user has no Read permission on the group `{group}`"));
                 }
             }
             Role::Egress(_) => {
@@ -113,7 +114,7 @@ impl Probe {
     /// Describes each topic on which the user lacks this right.
     fn lacks(&self, operation: Operation) -> impl Iterator<Item = String> {
         let topics = self.brokers.topics.iter().filter(move |(_, topic)| topic.rights.lack(operation));
-        topics.map(move |(name, _)| format!("the user lacks the right {operation:?} on the topic `{name}`"))
+        topics.map(move |(name, _)| format!("the user has no {operation:?} permission on the topic `{name}`"))
     }
 }
 
@@ -177,9 +178,10 @@ impl PeerProbe for Probe {
     }
 }
 
-const ADVICE: &str = "correct module.yaml, or Kafka's listeners, topics or rights. The node waits for it";
-const ADVICE_FOR_RIGHTS: &str = "grant that right at Kafka (docs/reference/kafka.md)";
-const ADVICE_FOR_GATEWAY: &str = "run `fogfun flink files`, which creates the topics, or correct module.yaml, or Kafka's listeners or rights";
+const ADVICE: &str = "correct module.yaml, or Kafka's listeners, topics or ACLs. The node keeps trying";
+const ADVICE_FOR_RIGHTS: &str = "grant that permission in Kafka's ACLs (docs/reference/kafka.md)";
+const ADVICE_FOR_GATEWAY: &str =
+    "run `fogfun flink files`, which creates the topics, or fix module.yaml, or Kafka's listeners or ACLs";
 
 /// All that keeps a connector from working with a Kafka.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -254,19 +256,19 @@ mod tests {
             with(&KafkaConfig::sample_ingress(), WRITE, READ)
                 .unwrap_err()
                 .to_string()
-                .ends_with("Read on the topic `t`")
+                .ends_with("Read permission on the topic `t`")
         );
         assert!(
             with(&KafkaConfig::sample_ingress(), READ, DESCRIBE)
                 .unwrap_err()
                 .to_string()
-                .ends_with("Read on the group `g`")
+                .ends_with("Read permission on the group `g`")
         );
         assert!(
             with(&KafkaConfig::sample_egress(), READ, 0)
                 .unwrap_err()
                 .to_string()
-                .ends_with("Write on the topic `t`")
+                .ends_with("Write permission on the topic `t`")
         );
         assert!(with(&KafkaConfig::sample_egress(), WRITE, 0).unwrap()[0].contains("may arrive twice"));
     }

@@ -221,8 +221,8 @@ impl Producer {
             lane.give_up_reading(self.now);
             if let Some(count) = lane.take_doubt() {
                 let text = format!(
-                    "`{}` was created again without partition {}. {count} results that the deleted topic may have \
-                     had are sent to the new one",
+                    "`{}` was created again without partition {}. {count} results are sent to the new topic, \
+                     although they may already have reached the deleted one",
                     of.topic, of.partition
                 );
                 worker.event(AlarmKind::KafkaDoubt, &text);
@@ -287,7 +287,7 @@ impl Producer {
             (Action::Produce, code::INVALID_TIMESTAMP) if !self.is_time_refused => {
                 worker.event(
                     AlarmKind::KafkaClock,
-                    "Kafka refuses this board's time, so records leave without one",
+                    "Kafka refuses this board's timestamps, so records are sent without a timestamp",
                 );
                 self.is_time_refused = true;
                 lane.refuse(part.error);
@@ -319,8 +319,8 @@ impl Producer {
         }
         if let Some(count) = self.lanes.get_mut(of).and_then(Lane::take_doubt) {
             let text = format!(
-                "partition {} of `{}` may get a batch of {count} results twice: reading back has not ruled out \
-                 that an earlier attempt has arrived, and Kafka may have forgotten their producer",
+                "partition {} of `{}` may get a batch of {count} results twice: the node could not rule out \
+                 that an earlier attempt arrived, and Kafka may no longer detect the duplicate",
                 of.partition, of.topic
             );
             worker.event(AlarmKind::KafkaDoubt, &text);

@@ -49,7 +49,7 @@ impl Quota {
             "Kafka delivers no records, because the next batch is larger than the node's quota allows at once"
                 .to_owned()
         } else {
-            format!("the node is over its quota at Kafka, which has it wait up to {ms} ms at a time")
+            format!("the node is over its quota, so Kafka delays each request by up to {ms} ms")
         };
         ConnectorProblem { kind: AlarmKind::KafkaQuota.into(), text, since_ms: self.since.as_millis() }
     }

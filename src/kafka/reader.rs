@@ -314,8 +314,8 @@ fn hint(key: &str) -> Option<&'static str> {
         }
         "address" | "properties" => "it belongs directly under `spec`",
         "id" => {
-            "it belongs only under `spec`, where it names the document. The id of the targets is the \
-             record's key"
+            "it belongs only under `spec`, where it identifies the ingress or egress. The record's key is \
+             the id of the target function"
         }
         _ if key.contains('.') => "a setting of Kafka's clients belongs under `properties`",
         _ => return None,

@@ -585,7 +585,7 @@ pub(super) fn describe(error: i16) -> String {
     match error {
         code::UNKNOWN_TOPIC | 100 => "it does not exist".to_owned(),
         22 | 25 | 27 => {
-            "another consumer uses it; give this ingress a `consumerGroupId` of its own".to_owned()
+            "another consumer uses it; give this ingress a different `consumerGroupId`".to_owned()
         }
         code::TOPIC_FORBIDDEN | code::GROUP_FORBIDDEN | code::CLUSTER_FORBIDDEN => {
             "the broker's access list (ACL) forbids it".to_owned()

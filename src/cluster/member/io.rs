@@ -121,7 +121,7 @@ pub enum Restart {
     #[error("{0}")]
     GivesWay(String),
     /// The next start must keep this board's base and log aside, and copy the state of the others.
-    #[error("the active board lacks at least {entries} log entries that were committed")]
+    #[error("the active board is missing at least {entries} log entries that were committed")]
     GivesUp { entries: u64 },
     /// The next start may use this board's state, unless another board is running with it.
     #[error("no other board has this board's state any more")]

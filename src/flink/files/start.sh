@@ -2,9 +2,9 @@
 # Runs the application on Flink StateFun 3.3. It needs Java 11 or 17. `fogfun flink files` does not replace it.
 #
 #   start.sh fetch          downloads Flink's jars into lib/ (needs Maven and pip)
-#   start.sh                runs `serve`, a JobManager and a TaskManager, until Ctrl-C or until one of them ends
+#   start.sh                runs `serve`, a JobManager and a TaskManager, until Ctrl-C or until one exits
 #   start.sh PART           runs one of them: serve, jobmanager or taskmanager
-#   start.sh --from DIR     begins with this checkpoint instead of the newest; `jobmanager` takes it too
+#   start.sh --from DIR     starts from this checkpoint instead of the newest; also works with `jobmanager`
 #   start.sh --from         lists the last checkpoint of each start, with its time
 #
 # Flink has no login, so it listens only on 127.0.0.1. For several machines, set JOBMANAGER on each to the host
@@ -37,7 +37,7 @@ setting() {
 
 # Flink's own jars come from PyFlink's libraries, which have the same ones as Flink's archive.
 fetch() {
-    command -v mvn >/dev/null || fail "Maven is missing: install it, or see the head of $self"
+    command -v mvn >/dev/null || fail "Maven is missing: install it, or see the comment at the top of $self"
     mkdir -p lib/bin
     for jar in core distribution; do
         mvn --quiet --batch-mode dependency:copy -DoutputDirectory=lib \
@@ -64,7 +64,7 @@ need_flink() {
 checkpoints_url() {
     place=$(setting state.checkpoints.dir)
     case $place in
-        '') fail "flink-conf.yaml lacks state.checkpoints.dir" ;;
+        '') fail "flink-conf.yaml does not set state.checkpoints.dir" ;;
         *:/*) echo "$place" ;;
         /*) echo "file://$place" ;;
         *) echo "file://$PWD/$place" ;;
@@ -100,7 +100,7 @@ list_checkpoints() {
         written=$(date -r "$checkpoint/_metadata" '+%Y-%m-%d %H:%M:%S %Z' 2>/dev/null) || continue
         echo "  $written  $checkpoint"
     done
-    echo "After a wrong start, take the newest one from before that start, and run: $self --from CHECKPOINT"
+    echo "After a wrong start, choose the newest checkpoint from before it, and run: $self --from CHECKPOINT"
     # No job has started, which a service with an empty variable behind `--from` must not take for success.
     exit 2
 }
@@ -195,7 +195,7 @@ all() {
     processes="$processes $!"
     while :; do
         for process in $processes; do
-            kill -0 "$process" 2>/dev/null || fail "a part has ended, so the others are stopped: see its last lines"
+            kill -0 "$process" 2>/dev/null || fail "a part exited, so the others are stopped: see its output"
         done
         sleep 1
     done
@@ -213,7 +213,7 @@ while [ $# != 0 ]; do
                 break
             fi
             shift
-            [ -f "$1/_metadata" ] || fail "$1 is no complete checkpoint: it lacks the file _metadata"
+            [ -f "$1/_metadata" ] || fail "$1 is not a complete checkpoint: the file _metadata is missing"
             from=$(cd "$1" && pwd)
             ;;
         *) usage ;;

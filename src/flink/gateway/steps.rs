@@ -149,7 +149,7 @@ impl Move {
             }
             order::MOVE_ANYWAY if self.is_held() => {
                 self.events
-                    .push((AlarmKind::FlinkDecided, "the operator lets the held results pass".to_owned()));
+                    .push((AlarmKind::FlinkDecided, "the operator released the held results".to_owned()));
                 self.progress.guard.release(now);
                 self.progress.is_outdated = false;
                 self.is_dirty = true;
@@ -166,7 +166,7 @@ impl Move {
     }
 
     pub(super) fn on_discarded(&mut self) {
-        self.events.push((AlarmKind::FlinkDecided, "the operator has discarded the held results".to_owned()));
+        self.events.push((AlarmKind::FlinkDecided, "the operator discarded the held results".to_owned()));
         self.progress.guard.on_discarded();
         self.is_dirty = true;
         self.hellos.heard = None;

@@ -157,16 +157,16 @@ impl EgressConfig {
         let place = self.place();
         let (text, grade) = match probed {
             Outcome::Taken if self.format == BodyFormat::Influx => {
-                ("takes an empty batch".to_owned(), Grade::Ok)
+                ("accepted an empty test batch".to_owned(), Grade::Ok)
             }
-            Outcome::Taken => ("connected; path and login were not tried".to_owned(), Grade::Ok),
+            Outcome::Taken => ("connected; path and login were not tested".to_owned(), Grade::Ok),
             Outcome::Failed(failure) if failure.cause.is_refusal() => {
-                let advice = "correct the egress's `url`, unless the server only objects to the empty batch";
-                (format!("to an empty batch, {}", failure.text), Grade::Warn { advice })
+                let advice = "correct the egress's `url`, unless the server only rejects empty batches";
+                (format!("for an empty test batch, {}", failure.text), Grade::Warn { advice })
             }
             Outcome::Failed(failure) => {
                 let advice =
-                    "check that the server is running, and the egress's `url` and login. Results wait for it";
+                    "check the egress's `url` and login, and that the server is running. Results wait for it";
                 let cause = match failure.cause {
                     Cause::Unreachable => connection_cause(&failure.text, &place),
                     _ => &failure.text,

@@ -177,7 +177,7 @@ impl Failure {
                 format!(". If that means success, write `delivered: [2xx, {status}]`")
             }
             Some(status @ (200..=299 | 400 | 402..=499)) => {
-                format!(". To set such results aside, write `refused: [{status}]`")
+                format!(". To turn such results into dead letters, write `refused: [{status}]`")
             }
             _ => String::new(),
         }

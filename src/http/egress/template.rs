@@ -291,18 +291,18 @@ fn check_segments(path: &str) -> Result<(), DotSegment> {
 const FILE: &str = "file:";
 /// Marks a parameter without a value. No URL has this character otherwise.
 const LEFT_OUT: char = '\0';
-const UNKNOWN_PLACEHOLDER: &str = "unknown placeholder: there are `{caller.id}`, `{caller.type}`, \
-                                   `{caller.namespace}`, `{value}`, `{idempotencyKey}`, `{file:PATH}`, \
-                                   and names of your own, such as `{page}`";
+const UNKNOWN_PLACEHOLDER: &str = "unknown placeholder: the valid ones are `{caller.id}`, `{caller.type}`, \
+    `{caller.namespace}`, `{value}`, `{idempotencyKey}`, `{file:PATH}`, and names of your own, such as \
+    `{page}`";
 /// The longest path and query, in bytes. RFC 9110 asks servers to take 8,000.
 const PATH_BYTES_MAX: usize = 8_000;
 
 /// Why a text is no template.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateError {
-    #[error("write the host here and only the path into the file, or use `${{VARIABLE}}`")]
+    #[error("`{{file:…}}` cannot supply the host: keep only the path in the file, or use `${{VARIABLE}}`")]
     FileAsHost,
-    #[error("a placeholder may stand only in the path or the query, and not in the host")]
+    #[error("a placeholder is allowed only in the path or the query, and not in the host")]
     PlaceholderInHost,
     #[error("a URL must begin with `http://` or `https://`")]
     Scheme,

@@ -107,7 +107,7 @@ fn headers(node: &Yaml, files: &mut Vec<NamedFile>, report: &mut Report) -> Vec<
         };
         if name == "idempotency-key" && !value.has_key() && !value.varies_by_record() {
             let help = r#"for quotation marks, write `'"{idempotencyKey}"'`"#.to_owned();
-            report.add(entry.value.place, "all results would have the same key", help);
+            report.add(entry.value.place, "all results would have the same `Idempotency-Key`", help);
         }
         headers.push((name, value));
     }
@@ -141,21 +141,21 @@ fn check_influx(egress: &Declared<EgressConfig>, report: &mut Report) {
         report.add(egress.place(&["format"]), message, "put the id into a tag of the point".to_owned());
     }
     if egress.answers {
-        let message = "`format: influx` sends many records in one request, so none has an answer of its own";
-        report.add(egress.place(&["answers"]), message, "leave `answers` out".to_owned());
+        let message = "`format: influx` sends many records in one request, so it cannot answer a single one";
+        report.add(egress.place(&["answers"]), message, "remove `answers`".to_owned());
     }
     if egress.method == Method::GET {
         report.add(
             egress.place(&["method"]),
             "a GET has no body for the points",
-            "leave `method` out".to_owned(),
+            "remove `method`".to_owned(),
         );
     }
     let parameters = egress.url.path().literals().flat_map(|text| text.split(['?', '&']));
     let mut precisions = parameters.filter_map(|parameter| parameter.strip_prefix("precision="));
     if precisions.any(|precision| !["n", "ns", "nanosecond"].contains(&precision)) {
-        let message = "the points have their times in nanoseconds, but the URL names another `precision`";
-        report.add(egress.place(&["url"]), message, "leave `precision` out".to_owned());
+        let message = "FogFun sends times in nanoseconds, but the URL sets a different `precision`";
+        report.add(egress.place(&["url"]), message, "remove `precision`".to_owned());
     }
 }
 

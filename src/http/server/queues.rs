@@ -87,11 +87,11 @@ struct EgressRecord {
 /// Why a record is not queued.
 #[derive(Debug, thiserror::Error)]
 pub enum Dropped {
-    #[error("a value of type `{0}`; `{EGRESS_RECORD}` is fetched")]
+    #[error("a value of type `{0}`; clients can fetch only `{EGRESS_RECORD}`")]
     OtherType(String),
     #[error("an invalid `{EGRESS_RECORD}`: {0}")]
     Invalid(#[source] serde_json::Error),
-    #[error("the topic `{0}`, which the egress does not name")]
+    #[error("the topic `{0}`, which is not in the egress's `topics`")]
     UnknownTopic(String),
     #[error("no client fetches the records: {0} are waiting")]
     Full(usize),

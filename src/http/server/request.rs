@@ -91,7 +91,7 @@ pub fn read(
     };
     let (target, function_method) = target(ingress, functions, url.path)?;
     if headers.contains_key(CONTENT_ENCODING) {
-        let text = "the body is compressed, which is not understood: leave out `content-encoding`";
+        let text = "compressed bodies are not supported: send a plain body without `content-encoding`";
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
     if ingress.dialect == Dialect::Playground {
@@ -161,7 +161,7 @@ fn target<'i>(
     functions: &impl Functions,
     path: &str,
 ) -> Result<(Address, Option<&'i str>), Refusal> {
-    let form = || format!("the form is `{}/<namespace>/<name>/<id>`", ingress.path);
+    let form = || format!("the path must be `{}/<namespace>/<name>/<id>`", ingress.path);
     let nowhere = |text: String| {
         // StateFun's playground answers 500 here.
         let status = match ingress.dialect {
@@ -176,7 +176,7 @@ fn target<'i>(
         return Err(nowhere(format!("nothing is at `{path}`: {}", form())));
     };
     let undecodable = || {
-        let text = format!("`{path}` is not UTF-8 in percent encoding");
+        let text = format!("`{path}` is not valid percent-encoded UTF-8");
         Refusal::new(StatusCode::BAD_REQUEST, text)
     };
     let decoded = |text: &str| percent_decoded(text).ok_or_else(undecodable);
@@ -277,7 +277,7 @@ fn declared_type(headers: &HeaderMap, named: Option<TypeName>) -> Result<BodyTyp
             let charset = parameters.split(';').find_map(|parameter| parameter.strip_prefix("charset="));
             match charset {
                 None | Some("utf-8" | "utf8" | "us-ascii") => Ok(BodyType::Text),
-                Some(charset) => unsupported(format!("text in `{charset}` is not understood: UTF-8")),
+                Some(charset) => unsupported(format!("the charset `{charset}` is not supported: use UTF-8")),
             }
         }
         JSON => Ok(BodyType::Json(named.map_or_else(|| JSON.to_owned(), |name| name.to_string()))),
@@ -305,10 +305,10 @@ fn idempotency(ingress: &HttpIngress, headers: &HeaderMap) -> Result<Option<(Vec
         return wrong(format!("more than one `{IDEMPOTENCY_HEADER}`"));
     }
     if key.is_empty() || key.len() > MESSAGE_ID_BYTES_MAX {
-        return wrong(format!("an `{IDEMPOTENCY_HEADER}` has 1 to {MESSAGE_ID_BYTES_MAX} bytes"));
+        return wrong(format!("an `{IDEMPOTENCY_HEADER}` must have 1 to {MESSAGE_ID_BYTES_MAX} bytes"));
     }
     if ingress.idempotency_keys == 0 {
-        return wrong(format!("no `{IDEMPOTENCY_HEADER}` is remembered here: `idempotencyKeys` is 0"));
+        return wrong(format!("this ingress accepts no `{IDEMPOTENCY_HEADER}`: `idempotencyKeys` is 0"));
     }
     Ok(Some((key.as_bytes().to_vec(), ingress.idempotency_keys)))
 }

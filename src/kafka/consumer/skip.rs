@@ -37,7 +37,7 @@ impl Consumer {
             (Some(offset), Some(end), _) if offset <= end => {
                 worker.event(
                     AlarmKind::KafkaSkipped,
-                    &format!("{text}; reading continues at {offset}, by `skipTo`"),
+                    &format!("{text}; reading continues at {offset}, as set by `skipTo`"),
                 );
                 partition.next = offset;
                 partition.last_epoch = None;
@@ -45,9 +45,9 @@ impl Consumer {
                 return;
             }
             (Some(offset), Some(end), _) => {
-                format!("{text}; `skipTo` names {offset}, but the partition ends at {end}")
+                format!("{text}; `skipTo` is {offset}, but the partition ends at {end}")
             }
-            (None, _, Some(end)) => format!("{text}; `skipTo: {{partition-{number}: {end}}}` passes it"),
+            (None, _, Some(end)) => format!("{text}; `skipTo: {{partition-{number}: {end}}}` skips it"),
             (None, _, None) => text,
         };
         partition.stopped_until = Some(self.now + STOPPED_TIME);

@@ -55,7 +55,7 @@ pub fn read<'n>(
         let help = "add `user` and `passwordFile`".to_owned();
         report.add_unless_any(
             protocol_node.map_or(fields.place(), |node| node.place),
-            "the login lacks a user or a password",
+            "the login needs both a user and a password",
             help,
         );
     }
@@ -101,7 +101,7 @@ fn tls<'n>(
     if let Some(node) = properties.take("ssl.endpoint.identification.algorithm")
         && !node.text().is_some_and(|text| text.eq_ignore_ascii_case("https"))
     {
-        let help = "leave the property out, and give the brokers certificates for their names".to_owned();
+        let help = "remove the property, and give each broker a certificate for its host name".to_owned();
         report.add(node.place, "FogFun always checks a broker's host name against its certificate", help);
     }
     let trusted = store("truststore", properties, report);

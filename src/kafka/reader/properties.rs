@@ -27,9 +27,9 @@ impl<'n> Properties<'n> {
             let help = match key.as_str() {
                 _ if key.ends_with(".class") || key.ends_with(".classes") => "FogFun runs no Java classes",
                 _ if key.starts_with("sasl.kerberos.") || key.starts_with("sasl.oauthbearer.") => LOGINS,
-                "ssl.truststore.certificates" => "write them into a file, and name it with `caFile`",
+                "ssl.truststore.certificates" => "put the certificates in a file, and set `caFile`",
                 "ssl.keystore.key" | "ssl.keystore.certificate.chain" => {
-                    "write them into files, and name these with `clientCertificateFile` and `clientKeyFile`"
+                    "put certificate and key in files, and set `clientCertificateFile` and `clientKeyFile`"
                 }
                 _ => {
                     report.warn(*key_place, format!("the property `{key}` has no effect"), None);

@@ -75,7 +75,7 @@ fn what_cannot_work_is_refused_by_name() {
         (&[SASL, "sasl.jaas.config: com.sun.security.auth.module.Krb5LoginModule required;"], "Kerberos"),
         (&[SASL, "sasl.mechanism: OAUTHBEARER"], "OAuth is not supported"),
         (&[SASL, "sasl.mechanism: AWS_MSK_IAM"], "AWS IAM is not supported"),
-        (&[SASL], "lacks a user or a password"),
+        (&[SASL], "needs both a user and a password"),
         (&["security.protocol: SSL", "ssl.truststore.location: t.jks"], "a truststore of type JKS"),
         (&["security.protocol: SSL", "ssl.keystore.location: k", "ssl.keystore.type: PKCS12"], "type PKCS12"),
         (&["security.protocol: SSL", "ssl.endpoint.identification.algorithm: ''"], "always checks"),
@@ -104,7 +104,7 @@ fn a_mistake_in_a_topics_entry_gets_a_hint_that_works() {
     let errors = entry("target: [a/f]").unwrap_err();
     assert!(errors.contains("did you mean `targets`?"), "{errors}");
     let text = warnings(&entry("targets: [a/f], id: /name").unwrap());
-    assert!(text.contains("The id of the targets is the record's key"), "{text}");
+    assert!(text.contains("The record's key is the id of the target function"), "{text}");
 }
 
 #[test]

@@ -416,8 +416,8 @@ fn retry_after_pauses_all_senders_despite_a_success() {
 fn a_wrong_login_or_address_holds_all_records_and_the_alarm_quotes_the_answer() {
     for (code, words) in [
         (401, "401 Unauthorized: why"),
-        (403, "403 Forbidden: why. To set such results aside, write `refused: [403]`"),
-        (404, "404 Not Found: why. To set such results aside, write `refused: [404]`"),
+        (403, "403 Forbidden: why. To turn such results into dead letters, write `refused: [403]`"),
+        (404, "404 Not Found: why. To turn such results into dead letters, write `refused: [404]`"),
     ] {
         let mut rig = Rig::new(PER_ID);
         let open = rig.commit(&[("c", "earlier")]);

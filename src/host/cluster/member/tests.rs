@@ -304,7 +304,7 @@ fn two_boards_with_state_stay_apart_and_a_third_waits_for_the_operator() {
         ..Disk::default()
     };
     let (mut boards, _) = three([disk(5), disk(3), Disk::default()]);
-    let waits = |board: &Board| board.status().waits.unwrap_or_default().contains("a state of their own");
+    let waits = |board: &Board| board.status().waits.unwrap_or_default().contains("have separate data");
     wait_until("the third to hear of both", || waits(&boards[2]));
     for board in &boards[..2] {
         wait_until("a leader of its own", || board.leads());

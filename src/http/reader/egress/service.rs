@@ -24,7 +24,7 @@ pub(super) fn meaning(spec: &mut Fields<'_>, report: &mut Report) -> Meaning {
             report.add(
                 node.place,
                 "a status is both `delivered` and `refused`",
-                "remove it from one".to_owned(),
+                "remove it from one of the two lists".to_owned(),
             );
         }
     }

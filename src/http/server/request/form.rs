@@ -42,7 +42,7 @@ pub(super) fn decoded_fields(texts: &[&str], count_max: usize) -> Result<Vec<(St
             return Err(bad(format!("this request may have at most {count_max} fields")));
         }
         let undecodable =
-            || bad(format!("field {number} is not UTF-8 in percent encoding; a `%` is written `%25`"));
+            || bad(format!("field {number} is not valid percent-encoded UTF-8; a `%` is written `%25`"));
         fields.push(field.ok_or_else(undecodable)?);
     }
     Ok(fields)

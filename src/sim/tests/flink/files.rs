@@ -91,7 +91,7 @@ fn without_a_node_the_module_has_the_applications_topics() {
 #[test]
 fn the_document_is_checked() {
     for (yaml, expected) in [
-        (FLINK.replace("home", "Home"), "small letters"),
+        (FLINK.replace("home", "Home"), "lower-case letters"),
         (FLINK.replace("http://functions:8000", "functions"), "http://"),
         (format!("{FLINK}{FLINK}"), "declared twice"),
         (

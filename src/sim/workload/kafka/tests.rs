@@ -121,7 +121,7 @@ fn timers_wait_after_a_start_until_each_partition_is_read_to_its_end() {
 #[test]
 fn a_batch_beyond_the_bound_stops_only_its_partition() {
     // A batch with an even number of records is compressed.
-    for (records, remedy) in [(1, ""), (2, "; `skipTo: {partition-1: 2}` passes it")] {
+    for (records, remedy) in [(1, ""), (2, "; `skipTo: {partition-1: 2}` skips it")] {
         let mut books = calm(&[]);
         books.await_start().unwrap();
         let logs = books.simulation.kafka().topic("in");
@@ -169,7 +169,7 @@ fn a_batch_that_cannot_be_read_back_is_repeated_and_counted() {
 fn after_a_gap_reading_continues_at_the_beginning_unless_the_module_says_otherwise() {
     let latest = "consumerGroupId: sim\n  autoOffsetResetPosition: latest";
     for (keys, offset, kept) in
-        [("consumerGroupId: sim", "2 (its beginning,", 3), (latest, "5 (its end, by", 0)]
+        [("consumerGroupId: sim", "2 (its beginning,", 3), (latest, "5 (its end, as set by", 0)]
     {
         let mut books = calm(&[("consumerGroupId: sim", keys)]);
         books.await_start().unwrap();
@@ -332,7 +332,7 @@ fn a_skip_to_beyond_the_end_of_the_partition_loses_no_good_record() {
         books.simulation.restart_with(skip_to(410));
         books.pass(Duration::from_secs(20));
         if records == 1 {
-            assert!(books.problems().concat().ends_with("`skipTo` names 410, but the partition ends at 4"));
+            assert!(books.problems().concat().ends_with("`skipTo` is 410, but the partition ends at 4"));
             books.simulation.restart_with(skip_to(1));
         }
         books.assert_balanced();
@@ -405,7 +405,7 @@ fn a_quota_is_waited_out_and_named_and_starves_no_partition() {
     }
     assert_eq!(
         books.problems(),
-        ["the node is over its quota at Kafka, which has it wait up to 40000 ms at a time"]
+        ["the node is over its quota, so Kafka delays each request by up to 40000 ms"]
     );
     let kafka = books.simulation.kafka();
     assert!(kafka.produced_at_ms.is_sorted_by(|one, next| one + 40_000 <= *next));
@@ -486,6 +486,6 @@ fn a_topic_without_an_id_that_is_created_again_and_refilled_is_reported() {
         books.written.remove("skipped");
         books.count(0, "new", 2);
         books.assert_balanced();
-        assert!(books.problems().concat().starts_with("partition 0 of `in` has another record at offset 2"));
+        assert!(books.problems().concat().starts_with("partition 0 of `in` has a different record at offset 2"));
     }
 }
