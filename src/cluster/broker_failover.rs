@@ -84,7 +84,7 @@ impl BrokerFailover {
         }
     }
 
-    /// Takes the result of [`BrokerFailoverOutput::Probe`]: the number of sessions whose broker this board
+    /// Handles the result of [`BrokerFailoverOutput::Probe`]: the number of sessions whose broker this board
     /// reaches.
     pub fn handle_probed(&mut self, asked_ms: u64, sessions: usize) {
         if self.info.asked_ms != asked_ms {
@@ -116,7 +116,8 @@ impl BrokerFailover {
         self.lead.as_ref().is_some_and(|lead| lead.away.iter().all(Option::is_none))
     }
 
-    /// Starts the pause for a move that has another reason. Returns false during a pause.
+    /// Starts the pause between leadership transfers, for a transfer that is not caused by the brokers.
+    /// Returns false if a pause is still running.
     pub fn begin_move(&mut self, runtime_ms: u64) -> bool {
         let may_move = self.info.is_over(runtime_ms);
         if may_move {

@@ -35,9 +35,10 @@ use super::peer_info::{Fault, Table};
 /// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
 pub struct Fitness {
     probes: Probes,
-    /// The obstacles that the programs and the node's calls show.
+    /// The obstacles that were observed in the programs and in the node's function calls.
     seen: Vec<Fault>,
-    /// The calls fail because the functions are unreachable. They may go on failing until their next retry.
+    /// Whether unreachable functions explain the failing calls. The calls may keep failing until their next
+    /// retry.
     is_failure_explained: bool,
     failed: Option<FunctionsFailure>,
     /// Whether the leader was in trouble at the last round.
@@ -102,17 +103,17 @@ impl Fitness {
         }
     }
 
-    /// This board's node has been built, so its calls show anew whether the functions work.
+    /// This board's node has been built, so its calls will show again whether the functions work.
     pub fn handle_built(&mut self) {
         self.failed = None;
     }
 
-    /// Takes the obstacles that the programs and the node's calls show at present.
+    /// Records the obstacles that are currently observed in the programs and in the node's function calls.
     pub fn handle_seen(&mut self, obstacles: Vec<Fault>) {
         self.seen = obstacles;
     }
 
-    /// Takes the result of [`FitnessOutput::Probe`].
+    /// Handles the result of [`FitnessOutput::Probe`].
     pub fn handle_probed(&mut self, now: Instant, obstacles: Vec<Fault>) {
         let probes = &mut self.probes;
         let began = probes.began.take().unwrap_or(now);
@@ -139,7 +140,8 @@ impl Fitness {
         }
         let has_trouble = view.leader.is_some_and(|leader| !obstacles_of(view.table, leader).is_empty());
         self.probe(now, has_trouble || is_leader && !self.is_connected);
-        // A board that lacks only a few entries may still need a base, and so never catch up with this one.
+        // Prefer the board with the longest log. A board that is only a few entries behind may still need a
+        // copy of the base, and would then never catch up with this one.
         let furthest = |board: &BoardId| Reverse(view.table.of(*board).map(|row| row.synced));
         let fitter = fitter(view.own, view.table, &view.successors).into_iter().min_by_key(furthest);
         match fitter {
@@ -199,7 +201,8 @@ impl Fitness {
         }
         let is_due = match self.departure {
             Departure::Leaves { again_at } => again_at <= now,
-            // Damage is this board's own and outlasts a restart, so it cannot pass leadership back and forth.
+            // Hand over at once. Damage is specific to this board and survives a restart, so leadership
+            // cannot bounce back.
             _ if other.damage < own.damage => true,
             Departure::Waits { since } => {
                 now >= since + PATIENCE && broker_failover.begin_move(view.runtime_ms)
@@ -232,11 +235,12 @@ pub(super) fn has(faults: &[Fault], kind: &FaultKind) -> bool {
     faults.iter().any(|fault| fault.kind == *kind)
 }
 
-/// A board's obstacles by kind. Those that stop most come first: damage stops only the key groups it hit.
+/// A board's obstacles by kind. The most serious kinds come first. Damage is the least serious, because it
+/// stops only the affected key groups.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct Handicap {
     brokers: usize,
-    /// Includes the kinds of later versions.
+    /// Also counts obstacles of unknown kinds, which later versions may report.
     unreachable: usize,
     failing: usize,
     damage: usize,
@@ -261,7 +265,8 @@ impl Handicap {
 const PROBE_EVERY: Duration = Duration::from_secs(20);
 /// Probes must fail for this long to count, and are repeated this often meanwhile. A restart takes less.
 pub const OUTAGE_MIN: Duration = Duration::from_secs(3);
-/// How long another board must look fitter: time for it to find out that it has the same obstacle.
+/// How long another board must look fitter before the leader hands over. This gives that board time to
+/// discover whether it has the same obstacle.
 const PATIENCE: Duration = Duration::from_secs(9);
 /// Interval between attempts to hand over. Each holds up commits for half a second at most.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(3);

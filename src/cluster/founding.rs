@@ -108,14 +108,14 @@ impl Founding {
         clusters.any(|members| members.voters.intersection(&self.open).count() >= members.majority())
     }
 
-    /// Whether the peers have a cluster that may have a leader, without which no board joins. `admission` is
-    /// the plan that a leader gossips.
+    /// Whether this board can be admitted: the peers must form a cluster that may have a leader, because only
+    /// a leader admits boards. `admission` is the plan that a leader gossips.
     pub fn can_be_admitted(&self, admission: Option<&Admission>) -> bool {
         self.may_join() && (self.reaches_majority() || admission.is_some())
     }
 
     /// Whether this board waits because the cluster is complete. Its own `--boards` counts only if the leader
-    /// does not say.
+    /// has not gossiped whether the cluster is complete.
     pub fn waits_as_spare(&self, admission: Option<&Admission>) -> bool {
         let is_complete = admission.map_or_else(|| self.is_spare(), |it| it.is_complete);
         self.can_be_admitted(admission) && is_complete

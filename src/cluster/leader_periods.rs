@@ -76,11 +76,12 @@ fn millis(at: Instant) -> u64 {
 pub const SPANS_MAX: usize = 16;
 /// Gaps up to this long are bridged. An election takes less, unless disks hang.
 const GAP_MAX: Duration = Duration::from_secs(2);
-/// How far before and after a recovery a leader counts (chosen: longer than a board takes to reboot). After a
-/// longer outage the recovered board wins, since it has done the work meanwhile.
+/// How long before or after a recovery a period with a leader still counts as service (chosen: longer than a
+/// board takes to reboot). After a longer outage the recovered board wins, since it has done the work
+/// meanwhile.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// The time with a leader that proves service after a recovery. A board that has stalled may believe in a
-/// lost leader for some seconds, but not for this long (chosen).
+/// How long a branch must have a leader after a recovery to count as in service. A stalled board may believe
+/// in a lost leader for some seconds, but not for this long (chosen).
 const SERVICE_MIN: Duration = Duration::from_secs(5);
 /// An offset of 35 years, for periods that began before this board booted.
 const EPOCH_MS: u64 = 1 << 40;

@@ -22,7 +22,8 @@ pub struct Position {
 }
 
 impl Position {
-    /// The lost end of a log of which nothing is left. No log is as up to date.
+    /// Stands for the unknown last position of a log that was lost completely. It compares greater than every
+    /// real position.
     pub const ANY: Self = Self { term: ANY_END.0, index: ANY_END.1 };
 }
 

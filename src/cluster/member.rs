@@ -78,7 +78,8 @@ pub struct Member {
     clear_suspects_at: Option<Instant>,
     /// When this board last knew that another one leads.
     followed_at: Option<Instant>,
-    /// Until when the other boards may not have been heard yet. `None` once this board has known a leader.
+    /// The end of the startup period in which silence from the other boards is normal. `None` once this board
+    /// has known a leader.
     starts_until: Option<Instant>,
     /// Since when this board has known no leader.
     leaderless_since: Option<Instant>,
@@ -212,7 +213,8 @@ impl Member {
         self.takeovers.are_too_many(now)
     }
 
-    /// Whether `board` lacks committed entries, and has long stored none although it was connected.
+    /// Whether `board` is missing committed entries, and has stored no new entry for a long time although it
+    /// was connected.
     pub fn is_stuck(&self, board: BoardId) -> bool {
         self.lag.is_stuck(board)
     }
@@ -395,7 +397,8 @@ impl Member {
     fn report_committed(&mut self) {
         let Some(status) = self.membership.status() else { return };
         let index = status.committed.min(status.synced.get(&self.own).copied().unwrap_or(0));
-        // What is folded is committed anyway, and a process that knows no more must not lower the note.
+        // Report only an index above the folded one. Folded entries are known to be committed anyway, and
+        // reporting their index could lower the index that an earlier process stored.
         if index > self.committed.max(status.folded) {
             self.committed = index;
             self.emit(MemberOutput::Committed { index });
@@ -576,13 +579,15 @@ impl Member {
     }
 }
 
-/// Covers a new leader's first attempt at a suspect, and a retry some seconds later.
+/// How long a leader must serve before all boards clear their suspects. This covers a new leader's first
+/// attempt at a suspect, and a retry some seconds later.
 pub const SUSPECTS_LAST: Duration = Duration::from_secs(30);
 /// A longer time without a leader is an outage, in which a broker may have crashed and restarted unnoticed.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(5);
-/// An election on slow disks takes less (chosen).
+/// How long a board may be without a leader before it counts as leaderless. Even an election on slow disks
+/// takes less (chosen).
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
-/// Boards that run have connected by then: they dial at least once a second (chosen).
+/// The time after a start within which all running boards connect: they dial at least once a second (chosen).
 const START_TIME: Duration = Duration::from_secs(5);
 /// How long an exiting leader waits for another board to take over.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);

@@ -79,7 +79,7 @@ pub struct Settings {
     pub replace_after: Duration,
     /// Why the board must not serve: an earlier [`MembershipOutput::LeftBehind`], or peers have its state.
     pub left_behind: Option<Exclusion>,
-    /// The identity at the brokers of a state that this board has and that is not replicated yet.
+    /// If this board has data that is not replicated yet: the identity that this data uses at the brokers.
     pub brings: Option<u64>,
     /// The Unix time.
     pub at_seconds: u32,
@@ -103,8 +103,8 @@ pub struct Membership {
     foreign_peers: BTreeSet<BoardId>,
     /// Members that were recovered alone while this branch served. They never return under their old ids.
     gone: BTreeSet<BoardId>,
-    /// The peers whose latest member list omits this voter. A list that names it outweighs none of them,
-    /// because it may come from another removed board.
+    /// The peers whose latest member list omits this voter. A list that includes this voter does not cancel
+    /// them, because that list may come from another removed board.
     omitted_by: BTreeSet<BoardId>,
     at_seconds: u32,
     /// The branch that this process started, and when.
@@ -613,7 +613,7 @@ impl Membership {
             self.outputs.push_back(MembershipOutput::Member(output));
         }
         if is_raised {
-            // Do not wait: the other branch may disturb the sessions at the brokers.
+            // Do not wait, because the other branch may be disturbing this branch's sessions at the brokers.
             self.refused = None;
             self.send_member_list(now);
         }

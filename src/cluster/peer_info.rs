@@ -83,13 +83,14 @@ pub struct PeerInfo {
     /// keys.
     #[n(16)]
     pub listener_port: Option<u16>,
-    /// The listener's address, if it has one of the board's addresses and not all of them.
+    /// The listener's address, if it is bound to one specific address of the board and not to all interfaces.
     #[n(17)]
     pub listener_address: Option<IpAddr>,
     /// A fingerprint of the listener's file of users and its access list.
     #[n(18)]
     pub users: Option<u64>,
-    /// The term in which the board leads, if it has ports. A spare gets no Raft messages that say so.
+    /// The term in which the board leads, if it has ports. A spare learns the leader from this field, because
+    /// it gets no Raft messages.
     #[n(19)]
     pub leads_in: Option<u64>,
     /// Why the board cannot pass clients on to the leader's listener.
@@ -230,7 +231,7 @@ pub struct StoredSnapshot {
 /// The load of a board's helpers in the last second, as a CBOR array in its [`PeerInfo`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct ComputeInfo {
-    /// A fingerprint of module and program. The leader calls only boards that have its own.
+    /// A fingerprint of module and program. The leader calls only boards whose fingerprint equals its own.
     #[n(0)]
     pub module: u64,
     #[n(1)]
@@ -420,7 +421,7 @@ impl Table {
         self.rows.get(&board).map(|row| &row.peer_info)
     }
 
-    /// What this board and all members support. A member without a row counts as `unknown` says.
+    /// What this board and all members support. For a member without a row, `unknown` is used.
     pub fn support(&self, members: &Members, unknown: Support) -> Support {
         let of_board = |board| self.of(board).map_or(unknown, PeerInfo::support);
         members.all().map(of_board).fold(of_board(self.own), Support::common)

@@ -463,8 +463,9 @@ impl Raft {
         match rpc {
             Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
             Rpc::VoteGranted { ballot, last, committed, runtime_ms, runtime_term } => {
-                // A majority has seen the time of the last answer to a client, so at least one voter has. A
-                // voter that has missed a leader may be ahead of it, so its time does not count.
+                // Adopt the voter's runtime time. A majority has seen the time of the last answer to a
+                // client, so at least one voter knows it. A voter that missed a leader may be ahead of that
+                // leader's time, so its time is ignored.
                 let runtime_term = runtime_term.max(last.term);
                 if runtime_ms != 0 && self.log.last().term <= runtime_term && self.leader().is_none() {
                     self.runtime.advance(now, runtime_term, runtime_ms);

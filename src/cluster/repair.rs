@@ -5,7 +5,7 @@
 //! leads. As a follower it copies the base of a sound board.
 //!
 //! Invariants:
-//! - The source is connected, and knows of no damage. If that changes, the copy begins anew from another.
+//! - The source is connected, and knows of no damage. If that changes, the copy restarts from another board.
 //! - The source has folded at least as far as this board, whose log reaches back no further. Sound boards
 //!   fold to make that true, because an idle cluster would never do so.
 //! - A sound board that is too far behind a damaged leader copies the base of a sound board too.
@@ -85,7 +85,8 @@ impl Repair {
                 return Some(RepairOutput::CatchUp { from });
             }
             let is_ahead = |board| view.is_damaged(board) && view.folded(view.own) < view.folded(board);
-            // A board whose base does not open connects under a random id, so it is no voter.
+            // A board whose base does not open connects under a random id, so the check covers all connected
+            // boards, not only voters.
             return view.heard().any(is_ahead).then_some(RepairOutput::Fold);
         }
         let sources = view.sources();

@@ -410,8 +410,8 @@ impl ReplicatedStore {
         }
     }
 
-    /// Whether this board was just elected, and leaves the serving to a fitter one. A degraded leader serves,
-    /// because its successor would not know of the loss.
+    /// Whether this newly elected board passes the leadership to a fitter board instead of serving. A
+    /// degraded leader serves anyway, because its successor would not know that entries were lost.
     fn passes_on(&self, now: Instant) -> bool {
         let Some(Lead { phase: LeadPhase::New { is_degraded: false, since }, .. }) = self.lead else {
             return false;
@@ -669,7 +669,8 @@ impl ReplicatedStore {
     }
 }
 
-/// Finds a divergence before it has spread far. More frequent folds would wear SD cards (chosen).
+/// The interval between checkpoints: short enough to find a divergence before it spreads far. More frequent
+/// folds would wear SD cards (chosen).
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(600);
 /// A leader hands over if one write takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(5);

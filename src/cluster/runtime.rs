@@ -1,6 +1,6 @@
 //! A member's copy of the leader's runtime time, from which the next leader continues.
 //!
-//! A follower takes the time of each heartbeat, even an earlier one. So it is never ahead of the leader,
+//! A follower adopts the time of each heartbeat, even an earlier one. So it is never ahead of the leader,
 //! whatever the speed of its own clock, and no timer fires early after a failover.
 //!
 //! A leader that starts without the time continues from the log, and so behind all earlier leaders. Times are
@@ -12,7 +12,7 @@ use embassy_time::{Duration, Instant};
 pub struct RuntimeClock {
     /// The board's own time at which runtime time was `runtime_ms`.
     at: Instant,
-    /// `None` if no node has told its time since this board, or its leader, started.
+    /// `None` if no node has reported its time since this board, or its leader, started.
     runtime_ms: Option<u64>,
     /// The term of the leader whose time this is.
     term: u64,
@@ -23,7 +23,7 @@ impl RuntimeClock {
         Self { at: now, runtime_ms: None, term: 0 }
     }
 
-    /// Takes the [encoded](Self::encode) time of a leader's heartbeat.
+    /// Adopts the [encoded](Self::encode) time of a leader's heartbeat.
     pub(super) fn follow(&mut self, now: Instant, term: u64, runtime_ms: u64) {
         self.runtime_ms = None;
         self.term = term;
@@ -32,7 +32,7 @@ impl RuntimeClock {
         }
     }
 
-    /// Takes the time of a term's leader, unless the clock knows a later term, or a later time of this one.
+    /// Adopts the time of a term's leader, unless the clock knows a later term, or a later time of this one.
     pub(super) fn advance(&mut self, now: Instant, term: u64, runtime_ms: u64) {
         if (self.term, self.read(now).map(|own| own.as_millis())) < (term, Some(runtime_ms)) {
             *self = Self { at: now, runtime_ms: Some(runtime_ms), term };

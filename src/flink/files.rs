@@ -13,13 +13,13 @@ use super::parcel::Parcel;
 use super::topics::{WANTED, own_cluster};
 use super::{DOOR, Deployment, Edge, RECORD_OF};
 
-/// Flink's module. It is generated anew each time, while the other files are the user's to change.
+/// Flink's module. It is overwritten at each run, while the user may edit the other files.
 pub const MODULE: &str = "flink-module.yaml";
 /// Begins the part of the URL's path that has the [tags](tag_of) of all namespaces.
 pub const NAMESPACES: &str = "namespaces";
 /// Begins the part of the URL's path that has the job's name, so that `serve` needs no module with that name.
 pub(super) const JOB: &str = "fogfun-job.";
-/// The largest reply that Flink takes.
+/// The largest reply that Flink accepts.
 pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// How Flink reaches `serve`, and how the start script runs it.
@@ -30,7 +30,7 @@ pub struct Serving<'a> {
     pub module: Option<&'a Path>,
 }
 
-/// Returns each file's name and text. `offset_ms` is Unix time less runtime time.
+/// Returns each file's name and text. `offset_ms` is Unix time minus runtime time.
 pub fn files(
     deployment: &Deployment,
     serving: &Serving<'_>,
@@ -44,7 +44,7 @@ pub fn files(
     let base = serving.url.trim_end_matches('/');
     let url = format!("{base}/{JOB}{}/{NAMESPACES}{tags}/{offset_ms}", deployment.name);
     let start = start_script(serving, &host, port);
-    // An address cannot be the name of a service.
+    // An IP address cannot be the name of a Compose service.
     let host = if host.parse::<IpAddr>().is_ok() { "functions" } else { &*host };
     let settings = include_str!("files/flink-conf.yaml").replace("{name}", &deployment.name);
     let compose = include_str!("files/compose.yaml").replace("{name}", &deployment.name);
@@ -75,7 +75,8 @@ fn start_script(serving: &Serving<'_>, host: &str, port: u16) -> String {
         .replace("{program}", &within_quotes(serving.program))
 }
 
-/// Stands for a namespace in the URL, by which `serve` knows what Flink can deliver.
+/// The tag of a namespace in the endpoint's URL. From these tags, `serve` knows to which namespaces Flink can
+/// deliver.
 pub fn tag_of(namespace: &str) -> String {
     format!("-{:08x}", xxhash_rust::xxh3::xxh3_64(namespace.as_bytes()) >> 32)
 }
@@ -227,7 +228,7 @@ fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> 
     Ok(text)
 }
 
-/// A string of JSON, which is one of YAML too.
+/// Quotes text as a JSON string, which is also a valid YAML string.
 fn json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

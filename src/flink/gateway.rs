@@ -1,8 +1,8 @@
 //! The node's connector to Flink: wires the [move](steps) to the two topics, and carries messages.
 //!
 //! Until a move begins it writes and stores nothing. It only *looks* once through Flink's topic: a result
-//! there shows that the node's data is older than a move. A move that ends on the node deletes its outbox and
-//! offsets, so that none of its parcels can reach the topics of a later one.
+//! there shows that the node's data is older than a move. An aborted move deletes its outbox and offsets, so
+//! that none of its parcels can reach the topics of a later move.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(super) struct Gateway {
     look: Look,
     /// What the other connectors were last told.
     is_flink_away: bool,
-    /// Whether the shell knows that the functions have left.
+    /// Whether the shell was told that the functions have moved to Flink.
     has_told_shell: bool,
     /// The keys of the last pair, which the next frame deletes.
     discarded: Vec<Vec<u8>>,
@@ -62,7 +62,8 @@ pub(super) struct Gateway {
     seed: u64,
 }
 
-/// The look through Flink's topic, at a start and after a move that has ended on the node.
+/// The state of the one-time scan of Flink's topic for results, which runs at a start and after an aborted
+/// move.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Look {
     Due,
@@ -113,7 +114,7 @@ impl Gateway {
         self.pairs += 1;
     }
 
-    /// Opens and closes the pair as the move and the look need it.
+    /// Opens and closes the Kafka producer and consumer, as the move and the scan of Flink's topic require.
     fn keep_pair(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         let Move { has_missed_move, .. } = self.steps;
         let has_begun = self.steps.has_begun();
@@ -148,7 +149,8 @@ impl Gateway {
         }
     }
 
-    /// Discards the held results once their end is known. One frame has the new offsets and ends the hold.
+    /// Discards the held results once their end is known. The same frame stores the new offsets and ends the
+    /// hold.
     fn skip_held_results(&mut self, now: Instant) {
         self.skip_until.take_if(|until| *until <= now || !self.steps.may_discard());
         if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(Pair::skip_to_ends) {
@@ -157,7 +159,7 @@ impl Gateway {
         }
     }
 
-    /// The pair, unless it only looks.
+    /// The Kafka producer and consumer, unless they are open only to scan Flink's topic.
     fn pair(&self) -> Option<&Pair> {
         if self.look == Look::UnderWay { None } else { self.kafka.as_ref() }
     }
@@ -335,7 +337,8 @@ impl Connector for Gateway {
         status.problems.extend(self.steps.gap());
         let mut flink = self.steps.status();
         if flink.has_restarted || flink.awaits_start {
-            // The operator stops the job then. Its open transaction ends with the next start.
+            // In these states the operator stops the job, so its open transaction is expected. The
+            // transaction ends when the job starts again.
             status.problems.retain(|problem| problem.kind != AlarmKind::KafkaTransaction);
         }
         flink.round_trip_ms.take_if(|_| !status.is_connected());

@@ -4,7 +4,7 @@
 //! ingresses ─▶ workers ─▶ gateway ─▶ Kafka NAME.in ──▶ Flink ◀─ HTTP ─▶ serve ─▶ Rust, programs, URLs
 //! egresses ◀── workers ◀─ gateway ◀─ Kafka NAME.out ◀──┘
 //! ```
-//! The node keeps all that faces the world, and Flink keeps state and timers. The two ends talk in
+//! The node keeps the ingresses and egresses, and Flink keeps state and timers. The two ends talk in
 //! [parcels](parcel). Each hop is exactly once: the gateway's by the rules of [`kafka`](fogfun_kafka), and
 //! Flink's by its checkpoints.
 //!
@@ -195,7 +195,8 @@ impl ConnectorConfig for FlinkConfig {
         self.cluster.bootstrap.clone()
     }
 
-    /// Probes each of the two topics as an egress. A node that has begun to move keeps the name of that time.
+    /// Probes each of the two topics as an egress. Once a move has begun, the topics keep the name that the
+    /// module had then.
     fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
         let Purpose::Doctor(status) = purpose else { return Vec::new() };
         let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
@@ -208,7 +209,7 @@ impl ConnectorConfig for FlinkConfig {
 /// What `fogfun flink move` tells the gateway, as the names of triggers.
 pub mod order {
     pub const MOVE: &str = "move";
-    /// Moves, and leaves behind the states that no function takes.
+    /// Moves, and leaves behind the states that no function accepts.
     pub const MOVE_ANYWAY: &str = "move-anyway";
     pub const CANCEL: &str = "cancel";
     /// Drops the results that are held back.

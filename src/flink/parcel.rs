@@ -37,7 +37,7 @@ pub struct Hello {
     pub number: u64,
     #[n(1)]
     pub sent_ms: u64,
-    /// M6: whether this move takes the job, unless another has it.
+    /// M6: whether this move claims the job, unless another move has already claimed it.
     #[n(2)]
     pub claims: bool,
 }
@@ -54,7 +54,7 @@ pub struct Welcome {
     /// What functions get as `now_ms`.
     #[n(3)]
     pub now_ms: u64,
-    /// Why `serve` has lately made Flink wait.
+    /// Why `serve` recently delayed or refused a request from Flink.
     #[n(4)]
     pub trouble: Option<String>,
 }
@@ -64,7 +64,8 @@ pub struct Welcome {
 pub struct States {
     #[n(0)]
     pub number: u64,
-    /// If set, nothing is stored. The receipt repeats it, and says whether such entries could be.
+    /// If set, this is only a test, and nothing is stored. The receipt repeats this number, and says whether
+    /// such entries could be stored.
     #[n(1)]
     pub trial: Option<u64>,
     #[n(2)]
@@ -95,7 +96,7 @@ pub struct Receipt {
     pub number: u64,
     #[n(1)]
     pub trial: Option<u64>,
-    /// Why the entries were not taken.
+    /// Why the entries were refused.
     #[n(2)]
     pub refusal: Option<String>,
     /// In the answer to a mark: the trial of the first mark under its key that the job's state remembers.
@@ -139,7 +140,7 @@ impl Entry {
 }
 
 impl States {
-    /// Answers the parcel. `refusal` says why its entries were not taken.
+    /// Answers the parcel. `refusal` says why its entries were refused.
     pub fn receipt(&self, refusal: Option<&str>) -> Receipt {
         let what = match self.entries.first() {
             Some(entry) => format!("the state `{}` of {}", entry.name, self.function_type),
@@ -150,7 +151,7 @@ impl States {
     }
 }
 
-/// The key of a parcel for or from this id. Flink fails at a record without a key.
+/// The key of a parcel for or from this id. Flink's job fails if a record has no key.
 pub(super) fn key_of(id: &str) -> &[u8] {
     if id.is_empty() { b"-" } else { id.as_bytes() }
 }

@@ -6,7 +6,8 @@
 //!            ─▶ remote     calls a program or a URL                    ─▶ answer ─▶ FromFunction
 //! ```
 //! Invariants:
-//! - A reply has nothing at which Flink fails its job: every effect has passed a `Context`, as on a node.
+//! - A reply contains nothing that would make Flink's job fail: every effect has passed a `Context`, as on a
+//!   node.
 //! - A message that keeps failing becomes a dead letter, and its batch goes on.
 //! - Only an endpoint that is down, or a function that fails for every id, makes Flink repeat a request.
 //!
@@ -42,13 +43,14 @@ pub trait Functions: Provider {
     fn endpoint_of(&self, function_type: &TypeName) -> Option<EndpointIndex>;
 }
 
-/// What all requests share. Losing it loses nothing.
+/// What all requests share. It holds no durable data, so a restart may discard it.
 pub struct Endpoint {
     functions: Arc<dyn Functions>,
     deployment: Arc<Deployment>,
     helper: Helper,
     remotes: remote::Remotes,
-    /// When, for which address and why Flink has had to repeat a request that it has not had answered since.
+    /// The time, address and reason of a request that was refused with 503. Cleared when a request for that
+    /// address succeeds.
     refused: Option<(Instant, Address, String)>,
     /// The requests that wait for an endpoint, oldest first.
     waiting: Vec<Weak<(Instant, Address)>>,
@@ -82,7 +84,8 @@ impl Endpoint {
         self.refused.as_ref().map(|(_, address, why)| format!("{address}: {why}"))
     }
 
-    /// Keeps the first address that was refused, since those that follow may only suffer from it.
+    /// Records the outcome of a request. Keeps the first address that was refused, because later refusals may
+    /// only be a consequence of the first.
     fn note(&mut self, now: Instant, address: &Address, next: &Next) {
         match next {
             Next::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),

@@ -43,9 +43,11 @@ pub struct HttpIngress {
     pub origins: Vec<String>,
     /// Whether a `GET` sends a record too. Off by default, because programs follow links unasked.
     pub allows_get: bool,
-    /// The longest body, in bytes; if it is less than the limit of a value. A longer one is refused unread.
+    /// The size limit for a body, in bytes, if it is lower than the limit for values. A longer body is
+    /// refused without being read.
     pub payload_bytes_max: Option<usize>,
-    /// Idempotency keys remembered per target. A repeat of a forgotten key counts again. Zero remembers none.
+    /// Idempotency keys remembered per target. A request that repeats a forgotten key is handled as a new
+    /// record. Zero remembers none.
     pub idempotency_keys: u16,
     /// The longest that `Prefer: wait=…` may hold a request open; zero never waits for a reply.
     pub wait_max: Duration,

@@ -25,7 +25,8 @@ pub struct Fetched {
     aborted: Vec<(i64, i64)>,
     /// The batch that is being read. Its records are inflated, and shrink from the front.
     open: Option<Batch>,
-    /// The size of the answer and of the open batch. Neither is freed in part.
+    /// The size of the answer and of the open batch. Each stays allocated in full until it is completely
+    /// read.
     bytes: (usize, usize),
     /// The leader epoch of the last batch that was opened, if it has one.
     pub leader_epoch: Option<i32>,
@@ -66,13 +67,15 @@ impl Fetched {
         }
     }
 
-    /// Returns the first record at or after `next`, and moves `next` past it and past all that is no record.
+    /// Returns the first record at or after `next`, and moves `next` past it and past all offsets that hold
+    /// no visible record.
     pub fn read(&mut self, next: &mut i64, inflated_bytes_max: usize) -> Result<Option<Record>, BatchError> {
         loop {
             if let Some(batch) = &mut self.open {
                 while !batch.records.is_empty() {
                     let record = batch.take_record().ok_or(BatchError::Malformed)?;
-                    // I3: a broker sends whole batches.
+                    // I3: a broker sends whole batches, so the first batch may begin with records before
+                    // `next`.
                     if record.offset >= *next {
                         *next = record.offset + 1;
                         return Ok(Some(record));
@@ -128,7 +131,7 @@ pub struct Batch {
     records: Bytes,
 }
 
-/// What a broker recognises a repeated batch by.
+/// The fields by which a broker recognises a repeated batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
     pub producer: i64,

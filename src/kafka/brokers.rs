@@ -34,7 +34,7 @@ pub(super) struct Brokers {
     pub(super) refusal: i16,
     /// When to ask for metadata. `None` from then until it arrives.
     refresh_at: Option<Instant>,
-    /// When metadata last arrived, and how often in a row it did so soon after the one before.
+    /// When metadata last arrived, and how many refreshes in a row came in quick succession.
     refreshed: (Instant, u32),
     coordinator: Option<i32>,
     /// The end of the pause after a request for a producer id or the coordinator was refused.
@@ -45,7 +45,8 @@ pub(super) struct Brokers {
     failure: Option<String>,
     /// What the shell was last told: whether there is no [`failure`](Self::failure).
     is_reached: bool,
-    /// Each with whether it is logged. A topic's has the partition -1, and the cluster's has no topic.
+    /// The current problems, each with a flag that says whether it was logged. A topic's problem is keyed by
+    /// partition -1, and the cluster's problem by an empty topic.
     problems: BTreeMap<TopicPartition, (ConnectorProblem, bool)>,
     answers: VecDeque<Answer>,
     events: Vec<(AlarmKind, String)>,
@@ -132,7 +133,8 @@ impl Brokers {
             ConnectorInput::Disconnected { connection, cause } => {
                 let Some(id) = self.id_of(connection) else { return };
                 match self.channels.get_mut(&id) {
-                    // Brokers close idle connections. The request for metadata shows whether more is wrong.
+                    // Brokers close idle connections, so this is not a failure. The next metadata request
+                    // shows whether anything is wrong.
                     Some(channel) if channel.is_idle() => _ = channel.close(&mut self.sockets),
                     Some(channel) => {
                         let cause = channel.explain(without_error_number(&cause));
@@ -212,12 +214,12 @@ impl Brokers {
         self.problems.retain(|of, _| of.topic != topic);
     }
 
-    /// The leader of a partition if it can take a request now. Connects to it if necessary.
+    /// The leader of a partition if it is ready for a request. Connects to it if necessary.
     pub(super) fn idle_leader(&mut self, of: &TopicPartition) -> Option<i32> {
         self.leader(of).map(|(id, _)| id).filter(|id| self.is_free(*id))
     }
 
-    /// The coordinator of a group if it can take a request now. Looks for it if necessary.
+    /// The coordinator of a group if it is ready for a request. Looks for it if necessary.
     pub(super) fn idle_coordinator(&mut self, now: Instant, group: &str) -> Option<i32> {
         if self.coordinator.is_none() && self.paused_until.is_none() {
             self.ask_any(now, Request::FindCoordinator(group.to_owned()));
@@ -231,7 +233,8 @@ impl Brokers {
         }
     }
 
-    /// Does nothing if the coordinator is too old to name them.
+    /// Asks for the user's permissions on the group. Does nothing if the coordinator is too old to report
+    /// them.
     pub(super) fn ask_for_group_rights(&mut self, now: Instant, group: &str) {
         let request = Request::DescribeGroup(group.to_owned());
         if let Some(id) = self.idle_coordinator(now, group)
@@ -276,7 +279,8 @@ impl Brokers {
         self.refresh();
     }
 
-    /// Takes the error code of an answer from the coordinator, which is looked for again after an error.
+    /// Handles the error code of the coordinator's response. After an error, the coordinator is looked up
+    /// again.
     pub(super) fn note_group(&mut self, now: Instant, error: i16) {
         if error == 0 {
             return self.clear_problem(&TopicPartition::default());
@@ -285,8 +289,9 @@ impl Brokers {
         self.pause_group(now, error);
     }
 
-    /// Shows a problem in `status` until [`clear_problem`](Self::clear_problem), and logs it once. One that
-    /// only waits is logged only if it lasts: a new topic or a moving leader is no news.
+    /// Shows a problem in `status` until [`clear_problem`](Self::clear_problem), and logs it once. A
+    /// `KafkaWaits` problem is logged only if it persists, because short waits for a new topic or a new
+    /// leader are normal.
     pub(super) fn report(&mut self, now: Instant, of: &TopicPartition, kind: AlarmKind, text: String) {
         let since_ms = now.as_millis();
         let new = || (ConnectorProblem { since_ms, ..ConnectorProblem::default() }, false);
@@ -309,7 +314,7 @@ impl Brokers {
         self.problems.contains_key(&TopicPartition::default())
     }
 
-    /// The error of a whole topic stands for the problems of its partitions.
+    /// The problems to show. If a whole topic has an error, the problems of its partitions are omitted.
     pub(super) fn problems(&self) -> impl Iterator<Item = &ConnectorProblem> {
         let is_shown = |of: &TopicPartition| {
             of.partition < 0 || self.topics.get(&of.topic).is_none_or(|topic| topic.error == 0)
@@ -317,7 +322,8 @@ impl Brokers {
         self.problems.iter().filter(move |(of, _)| is_shown(of)).map(|(_, (problem, _))| problem)
     }
 
-    /// Why no broker or one of the leaders cannot be reached. It is empty before the first attempt has ended.
+    /// Why a partition's leader is unreachable, or why all brokers are. The text is empty until the first
+    /// connection attempt has ended.
     pub(super) fn failure(&self) -> Option<&String> {
         let mut failures =
             self.channels.iter().filter_map(|(id, channel)| Some((*id, channel.failure.as_ref()?)));
@@ -395,7 +401,8 @@ impl Brokers {
             }
             return self.ask(now, id, request);
         }
-        // A channel that keeps failing may be opening all the time, and must not keep the others from trying.
+        // A failing channel may be reconnecting all the time, and must not stop the other channels from
+        // connecting.
         if self.channels.values().all(|channel| channel.number().is_none() || channel.failures > 0) {
             let closed = self.channels.values_mut().rev().filter(|channel| channel.is_closed());
             closed

@@ -71,7 +71,7 @@ impl BrokerChannel {
         Self { address, failure: None, failures: 0, throttled_until: None, state: State::Closed }
     }
 
-    /// Whether the channel can take a request now.
+    /// Whether the channel is ready for a request.
     pub(super) fn is_free(&self) -> bool {
         self.is_idle() && self.throttled_until.is_none()
     }
@@ -120,7 +120,8 @@ impl BrokerChannel {
         of_state.into_iter().chain(self.throttled_until).min()
     }
 
-    /// Handles the timeout that is due. An error ends the connection, here and in the other methods.
+    /// Handles the timeout that is due. If this or any other method returns an error, the caller must close
+    /// the connection.
     pub(super) fn handle_timeout(&mut self, now: Instant, sockets: &mut Sockets) -> Result<(), String> {
         if self.throttled_until.take_if(|until| *until <= now).is_some() {
             return Ok(());
@@ -172,7 +173,7 @@ impl BrokerChannel {
         request
     }
 
-    /// Adds the likely reason to the cause for which a new connection has ended.
+    /// Appends the likely explanation to the error with which a new connection closed.
     pub(super) fn explain(&self, cause: &str) -> String {
         let Some(connection) = self.connection() else { return cause.to_owned() };
         match (self.asked(), connection.correlation) {
@@ -196,7 +197,7 @@ impl BrokerChannel {
             Some(&(_, oldest, newest)) => (oldest, newest),
             // The first request asks for the broker's versions, in version 0.
             None if connection.correlation == 0 => (0, 0),
-            // The broker lacks this request, so the range is empty.
+            // The broker does not support this request, so the range is empty.
             None => (0, -1),
         };
         let is_controller = known.is_none() && matches!(request, Request::Metadata { .. });
@@ -224,7 +225,7 @@ impl BrokerChannel {
         Ok(())
     }
 
-    /// Takes received bytes. Returns the outcome of the caller's request once its answer is complete.
+    /// Handles received bytes. Returns the outcome of the caller's request once its answer is complete.
     pub(super) fn receive(
         &mut self,
         now: Instant,
@@ -291,7 +292,8 @@ impl BrokerChannel {
 }
 
 impl Connection {
-    /// Takes an answer of the handshake. Returns the next request, or `None` if the connection is ready.
+    /// Handles a response during the handshake. Returns the next request, or `None` if the connection is
+    /// ready.
     fn continue_handshake(
         &mut self,
         now: Instant,
@@ -338,7 +340,8 @@ const RECONNECT: Backoff = Backoff::millis(100, 10_000);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 /// How long a broker may take for a step of the handshake, or pause within an answer (chosen).
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// The longest throttle time that is believed (chosen: a full request at a quota of 150 bytes a second).
+/// The cap on the throttle time that a broker can request (chosen: a full request at a quota of 150 bytes a
+/// second).
 const THROTTLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// The slowest uplink over which a request still arrives in time: 32 kbit/s (chosen).
 const UPLOAD_BYTES_PER_MS: u64 = 4;

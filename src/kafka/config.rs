@@ -22,7 +22,7 @@ impl Cluster {
         Self { bootstrap, client_id: "fogfun".to_owned(), tls: None, login: None }
     }
 
-    /// The addresses to begin with, as Kafka's clients take them.
+    /// The bootstrap addresses, in the format that Kafka's clients accept.
     pub fn place(&self) -> String {
         self.bootstrap.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
     }
@@ -51,7 +51,7 @@ impl KafkaConfig {
 /// How to reach the brokers.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The brokers that are asked for the others.
+    /// The brokers that the connector contacts first, to discover the others.
     pub bootstrap: Vec<BrokerAddress>,
     pub client_id: String,
     pub tls: Option<TlsFiles>,
@@ -123,7 +123,7 @@ pub struct Topic {
     pub ignored: Vec<TypeName>,
     /// Partitions, each with the offset at which it continues if a batch below that offset cannot be read.
     pub skip_to: Vec<(i32, i64)>,
-    /// Whether a record without a value is passed over, instead of becoming a dead letter.
+    /// Whether a record without a value is skipped, instead of becoming a dead letter.
     pub ignores_tombstones: bool,
 }
 
@@ -141,7 +141,7 @@ pub const LATEST: i64 = -1;
 
 #[derive(Clone, Debug)]
 pub struct Egress {
-    /// The topic of values that name none.
+    /// The default topic, for values that do not specify one.
     pub topic: Option<SmolStr>,
     pub format: Format,
     /// A batch ends before it exceeds this size, unless it has only one record.

@@ -45,7 +45,7 @@ use partition::{Partition, Seek};
 pub(super) struct Origin {
     partition: i32,
     pub(super) is_transactional: bool,
-    /// Whether the record was in its partition when that was first read after the start.
+    /// Whether the record was already in its partition at the first fetch after the node's start.
     is_queued: bool,
 }
 
@@ -74,9 +74,9 @@ pub(super) struct Consumer {
     /// When the group gets the offsets again although they have not changed. An operator may have reset them,
     /// and Kafka drops them after a week.
     repeat_at: Option<Instant>,
-    /// The earliest time at which a closed intake asks for the partitions' ends again.
+    /// While the intake is closed: the earliest time at which to ask for the partitions' end offsets again.
     measure_at: Option<Instant>,
-    /// Draws the partition with which a fetch begins.
+    /// Randomly chooses the partition that comes first in a fetch.
     random: fastrand::Rng,
     stop_deadline: Option<Instant>,
     /// The last report of records that Kafka deleted before they were read.
@@ -166,8 +166,8 @@ impl Consumer {
             || !self.partitions.is_empty() && self.partitions.values().all(is_read)
     }
 
-    /// Whether the ingress has read what its topics held at the start. A topic that is missing or refused
-    /// holds nothing for it.
+    /// Whether the ingress has read what its topics held at the start. A topic that is missing or forbidden
+    /// counts as empty.
     fn has_caught_up(&self) -> bool {
         self.brokers.topics.iter().all(|(topic, metadata)| match metadata.error {
             0 | code::LEADER_NOT_AVAILABLE => {
@@ -186,7 +186,7 @@ impl Consumer {
     }
 
     /// Adds the partitions that the metadata shows. I2: only those that a topic has when it is first seen
-    /// begin at the start position. Any other was created while the ingress existed, and is read whole.
+    /// begin at the start position. A partition that is added later is read from its beginning.
     fn discover(&mut self, worker: &mut dyn WorkerApi) {
         if let Some(id) = &self.config.stored_as
             && self.partitions.is_empty()
@@ -245,7 +245,7 @@ impl Consumer {
         replaced
     }
 
-    /// Stores the first offsets of each topic that has all of them.
+    /// Stores a topic's start offsets once they are known for all its partitions.
     fn store_starts(&mut self) {
         let seeking = self.partitions.iter().filter(|(_, it)| it.is_new && it.seek.is_some());
         let seeking: Vec<_> = seeking.map(|(of, _)| of.topic.clone()).collect();
@@ -295,7 +295,7 @@ impl Consumer {
                     partition.seek = Some(Seek::Time(LATEST));
                 }
                 0.. => self.move_to(&part.of, part.offset, worker),
-                // No record is as young as the date.
+                // No record is at or after the start date, so reading begins at the end.
                 _ if time >= 0 => partition.seek = Some(Seek::Time(LATEST)),
                 _ => self.brokers.retry(now, &part),
             },
@@ -304,7 +304,7 @@ impl Consumer {
                 let offset = part.offset.min(partition.next);
                 self.move_to(&part.of, offset, worker);
             }
-            // The answer is to a question about a topic that has been replaced.
+            // The response concerns a topic that has since been replaced.
             (Action::ListOffsets { .. }, 0, _) => {}
             (Action::Fetch { .. }, _, None) if partition.identity.unchecked_offset() == Some(asked) => {
                 self.check_witness(part, worker);
@@ -359,7 +359,8 @@ impl Consumer {
         }
     }
 
-    /// Reports a partition that has another record in the place of its witness.
+    /// Reports a partition whose last read record (its *witness*) has been replaced by a different record at
+    /// the same offset.
     fn check_witness(&mut self, part: Part, worker: &mut dyn WorkerApi) {
         if ![0, code::OFFSET_OUT_OF_RANGE, code::MESSAGE_TOO_LARGE].contains(&part.error) {
             return self.brokers.retry(self.now, &part);
@@ -397,7 +398,7 @@ impl Consumer {
         partition.identity = Identity::default();
         partition.is_dirty = !is_new;
         let has_skipped = self.config.skips_after_gap && from >= 0;
-        // I2: a partition that was created later had to be read whole.
+        // I2: a partition that was created later should have been read from offset 0.
         let from = if is_new { from } else { from.max(0) };
         if offset < from {
             partition.has_shrunk = true;
@@ -490,8 +491,8 @@ impl Consumer {
         }
     }
 
-    /// The offsets between the ingress and the ends of its partitions; `None` until it has begun to read all,
-    /// and while Kafka is away.
+    /// The number of offsets that the ingress has yet to read, over all partitions. `None` until it has begun
+    /// to read every partition, and while Kafka is unreachable.
     fn lag(&self) -> Option<u64> {
         let mut lag = 0_u64;
         for partition in self.partitions.values().filter(|it| it.is_new || it.next >= 0) {
@@ -635,5 +636,5 @@ impl Connector for Consumer {
 
 /// How long a transaction may hold up a partition without an alarm: the default timeout of Java's producer.
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
-/// What the worker gets between two looks at its memory, in bytes of messages (chosen).
+/// The bytes of messages that are passed to the worker between two checks of its memory (chosen).
 const SLICE_BYTES_MAX: usize = 64 * 1024;

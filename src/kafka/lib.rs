@@ -184,7 +184,7 @@ impl ConnectorConfig for KafkaConfig {
         })]
     }
 
-    /// An ingress reads without a group, from the end of its topics.
+    /// The stand-in of an ingress reads without a group, from the end of its topics.
     fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
         let Role::Ingress(ingress) = &self.role else { return StandIn::Printer };
         let ingress = Ingress { group: None, start: Start::Time(LATEST), ..ingress.clone() };

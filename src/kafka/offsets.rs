@@ -14,7 +14,7 @@ use fogfun_core::state::value::encode;
 use super::config::{KafkaConfig, Topic};
 use super::values::{Position, position_of, topic_number};
 
-/// Looks after the keys that Kafka's connectors have stored under an id, and that none of them uses now.
+/// Handles the keys that Kafka's connectors have stored under an id, and that none of them uses now.
 pub fn retire(leftover: Leftover<'_>) -> Retired {
     let mut unused = UnusedOffsets::survey(leftover.name, &leftover.stored);
     if unused.topics.is_empty() {

@@ -1,7 +1,7 @@
-//! A producer and a consumer that work for one connector, which gives their records a meaning of its own.
+//! A producer and a consumer that work for one connector, which interprets their records itself.
 //!
-//! Both store their keys under that connector's name, so one frame has what it has read, and what it has
-//! written in return.
+//! Both store their keys under that connector's name, so one frame commits both the offsets that were read
+//! and the records that were written in response.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -40,7 +40,8 @@ pub struct PairConfig<'a> {
     pub read: SmolStr,
     pub memory_bytes: usize,
     pub seed: u64,
-    /// The number of pairs that the connector has had before, whose connections must keep their numbers.
+    /// The number of pairs that the connector opened earlier. It keeps this pair's connection numbers
+    /// distinct from theirs.
     pub earlier: u64,
 }
 
@@ -117,8 +118,8 @@ impl Pair {
         self.consumer.handle_timeout(now);
     }
 
-    /// Flushes the consumer. `take` gets each record, and whether it was written in a transaction. After a
-    /// break it gets no further one in this call.
+    /// Flushes the consumer. `take` gets each record, and whether it was written in a transaction. Once
+    /// `take` returns `Break`, it gets no further record in this call.
     pub fn read(
         &mut self,
         now: Instant,
@@ -143,7 +144,7 @@ impl Pair {
         self.consumer.forget_ends();
     }
 
-    /// Passes over all unread records. Returns false until the ends have been measured.
+    /// Skips all unread records. Returns false until the ends have been measured.
     pub fn skip_to_ends(&mut self) -> bool {
         self.consumer.skip_to_ends()
     }

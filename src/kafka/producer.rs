@@ -58,7 +58,7 @@ pub(super) struct Producer {
     bytes: usize,
     /// The records that Kafka has refused or the operator has dropped since the start.
     refused: u64,
-    /// Unix time less runtime time, in milliseconds, unless the clock is only a guess.
+    /// Unix time minus runtime time, in milliseconds, unless the clock is only a guess.
     clock_ms: Option<i64>,
     /// Whether a broker has refused the time of a batch since the start.
     is_time_refused: bool,
@@ -141,7 +141,7 @@ impl Producer {
         self.stranded = ConnectorProblem::of_other_kind(stranded, self.now.as_millis());
     }
 
-    /// Adds a record that no function has made.
+    /// Adds a record that comes from the connector itself, not from a function.
     pub(super) fn push(&mut self, topic: SmolStr, key: &[u8], value: Vec<u8>, message_id: MessageId) {
         self.enqueue(topic, Record::new(self.next, key, value, message_id));
     }
@@ -201,8 +201,9 @@ impl Producer {
         self.forget_unused_topics();
     }
 
-    /// If a topic was created again with fewer partitions, all its queued records are sorted anew. The batch
-    /// of a partition that still exists stays, because the new topic may have it.
+    /// If a topic was created again with fewer partitions, all its queued records are assigned to partitions
+    /// again. The batch of a partition that still exists stays, because it may already have reached the new
+    /// topic.
     fn dissolve_lost_lanes(&mut self, worker: &mut dyn WorkerApi) {
         let mut shrunk = BTreeSet::new();
         for (of, lane) in self.lanes.iter_mut().filter(|(_, lane)| !lane.is_empty()) {
@@ -257,7 +258,7 @@ impl Producer {
         let unused: Vec<_> =
             topics.map(|(topic, _)| topic).filter(|topic| !is_used(topic)).cloned().collect();
         for topic in unused {
-            // A lane takes its sequence number along, so the producer id must not be used again.
+            // Removing a lane loses its sequence number, so the producer id must not be used again.
             self.lanes.retain(|of, _| of.topic != topic);
             self.producer = None;
             self.brokers.unwatch(&topic);
@@ -342,13 +343,14 @@ impl Producer {
                 led.entry(id).or_default().push((wanted, of, lane));
             }
         }
-        // E6: a time of -1 is none. A broker refuses a time that is far ahead.
+        // E6: a time of -1 means "no timestamp". A broker refuses a time that is far ahead.
         let clock_ms = if self.is_time_refused { None } else { self.clock_ms };
         let time_ms = clock_ms.map_or(-1, |clock_ms| clock_ms + now.as_millis().cast_signed());
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(REQUEST_BYTES_MAX);
         for (id, mut lanes) in led {
             let urgent = if self.brokers.quota.is_some() {
-                // During each throttle the first lane gets a new batch, and would starve the others.
+                // Serve the lane with the oldest record. Otherwise the first lane would get a new batch
+                // during each throttle, and starve the others.
                 lanes.sort_by_key(|(_, _, lane)| lane.oldest());
                 lanes.first().map(|(wanted, ..)| *wanted)
             } else {
@@ -499,7 +501,7 @@ impl Connector for Producer {
     fn drop_unsent(&mut self, _: Instant) -> u64 {
         let mut dropped: Vec<_> = std::mem::take(&mut self.unsorted).into_values().flatten().collect();
         for (of, lane) in &mut self.lanes {
-            // A batch in flight stays, because its answer would be taken for that of the next one.
+            // A batch in flight stays, because its answer would be mistaken for the answer to the next batch.
             if !lane.is_asked {
                 lane.dissolve();
                 self.brokers.clear_problem(of);

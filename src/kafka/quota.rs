@@ -1,15 +1,15 @@
-//! Remembers that a broker throttles the connector, so that its waits are not taken for an outage.
+//! Remembers that a broker throttles the connector, so that its waits are not mistaken for an outage.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectorProblem};
 
-/// A time in which one throttle follows the other.
+/// A period in which a broker throttles the connector repeatedly.
 pub(super) struct Quota {
     since: Instant,
     /// Shortly after the end of the last throttle.
     pub(super) until: Instant,
     longest: Duration,
-    /// The first and the last fetch that were refused since one has brought records.
+    /// The times of the first and the last refused fetch since a fetch last returned records.
     refused: Option<(Instant, Instant)>,
 }
 
@@ -33,12 +33,13 @@ impl Quota {
         self.refused = None;
     }
 
-    /// Whether an operator would take the connector for stuck.
+    /// Whether the throttling is so severe that the connector would look stuck to an operator.
     pub(super) fn is_tight(&self) -> bool {
         self.longest >= TIGHT || self.is_starved()
     }
 
-    /// Kafka does not count a fetch that it refuses, so a batch beyond its window's allowance never arrives.
+    /// Whether the quota blocks all fetches. Kafka does not count a refused fetch, so a batch that exceeds
+    /// the allowance of one quota window never arrives.
     fn is_starved(&self) -> bool {
         self.refused.is_some_and(|(first, last)| last >= first + STARVED_TIME)
     }
@@ -55,10 +56,11 @@ impl Quota {
     }
 }
 
-/// Bridges the few requests between one throttle and the next (chosen).
+/// How long a throttled period lasts after a throttle, to span the few requests before the next one (chosen).
 const LINGER: Duration = Duration::from_secs(10);
 const TIGHT: Duration = Duration::from_secs(5);
-/// Kafka measures a quota over 11 seconds by default. Earlier fetches cannot be the cause for longer.
+/// After fetches are refused for this long, the next batch is assumed to be too large for the quota. Earlier
+/// fetches cannot be the cause, because Kafka measures a quota over 11 seconds by default.
 pub(super) const STARVED_TIME: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -91,7 +91,7 @@ fn read_ingress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig
 fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `io.statefun.kafka.v1/egress`", report)?;
     let mut properties = Properties::read(fields.optional("properties"), report);
-    // Every semantic gets exactly once, without a transaction that could time out.
+    // Delivery is exactly once whichever semantic is set, and uses no transaction that could time out.
     if let Some(node) = fields.optional("deliverySemantic")
         && let Some(mut semantic) = Fields::of(node, "`deliverySemantic`", report)
     {
@@ -183,8 +183,8 @@ fn topic(node: &Yaml, report: &mut Report) -> Option<Topic> {
     let skip_to = fields.optional("skipTo").map(|node| skip_to(node, report)).unwrap_or_default();
     let ignores_tombstones =
         fields.optional("ignoreTombstones").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
-    // StateFun requires `targets`. Without them an unknown key may be their misspelling, and the error that
-    // the records go nowhere would hide a warning.
+    // StateFun requires `targets`. If it is missing, an unknown key may be a misspelling of it. Report that
+    // key as an error, because the error about missing targets would hide a warning.
     if targets.is_empty() {
         fields.finish(report);
     } else {

@@ -18,7 +18,8 @@ pub struct PreparedTopic {
     pub replicas: usize,
     /// The replicas that a new topic gets in this cluster.
     pub replicas_wanted: usize,
-    /// The name and value of each setting. It is empty for a new topic, and if the broker refuses to tell.
+    /// The name and value of each setting. It is empty for a new topic, and if the broker refuses to report
+    /// them.
     pub settings: Vec<(String, String)>,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct Preparation {
     asked: Vec<i32>,
     /// What the topic is, or will be, if the request in flight succeeds.
     expected: Option<PreparedTopic>,
-    /// The outcome so far, and whether another broker could not change it.
+    /// The outcome so far. `is_final` is set once asking another broker could not change it.
     outcome: Option<Result<PreparedTopic, TopicRefusal>>,
     is_final: bool,
 }

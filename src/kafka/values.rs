@@ -34,7 +34,7 @@ pub struct Position {
     /// The offset of the next record, or -2 for the partition's beginning.
     #[n(0)]
     pub next: i64,
-    /// Tells a topic from an earlier one of the same name; 0 if the brokers have no ids.
+    /// Distinguishes a topic from an earlier one of the same name; 0 if the brokers have no ids.
     #[n(1)]
     pub(super) topic_id: u64,
     /// The leader epoch of the record before `next`.

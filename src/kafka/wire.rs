@@ -111,7 +111,7 @@ pub(super) enum Response {
     ProducerId(i64, i16),
     Coordinator(i32),
     GroupRights(Rights),
-    /// The broker's words, if it has not created a topic.
+    /// The broker's error message, if it did not create a topic.
     Refusal(Option<String>),
     /// The name and value of each setting of a topic.
     Settings(Vec<(String, String)>),
@@ -150,8 +150,8 @@ pub(super) enum Operation {
 }
 
 impl Rights {
-    /// Whether the broker has named the rights, and this one is not among them. It answers only about what
-    /// the user may describe, so rights without that one are none that it has named.
+    /// Whether the broker reported the user's permissions, and `operation` is not among them. A real report
+    /// always includes Describe, so a set without Describe means that the broker reported nothing.
     pub(super) fn lack(self, operation: Operation) -> bool {
         let has = |operation: Operation| self.0 & (1 << (operation as u8)) != 0;
         has(Operation::Describe) && !has(operation)
@@ -570,13 +570,14 @@ pub(super) mod code {
     pub(crate) const THROTTLED: i16 = i16::MIN;
     /// The topic does not exist, by its name or by its id, or it is forbidden.
     pub(crate) const OF_TOPIC: [i16; 3] = [UNKNOWN_TOPIC, 100, TOPIC_FORBIDDEN];
-    /// The batch is too large (twice), for an invalid topic, or has an invalid record.
+    /// The batch is too large (two codes), for an invalid topic, or has an invalid record.
     pub(crate) const UNFIT: [i16; 4] = [MESSAGE_TOO_LARGE, 18, 17, 87];
-    /// The sequence number, the producer's epoch (twice) or its id (twice) is refused.
+    /// The broker refuses the sequence number, the producer's epoch (two codes) or the producer's id (two
+    /// codes).
     pub(crate) const STAMP_REFUSED: [i16; 5] = [45, 47, 90, 49, 59];
 }
 
-/// Whether Kafka's protocol marks the error as one that passes by itself.
+/// Whether Kafka's protocol marks the error as temporary.
 pub(super) fn is_retriable(error: i16) -> bool {
     ResponseError::try_from_code(error).is_some_and(|error| error.is_retriable())
 }

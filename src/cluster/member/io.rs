@@ -20,7 +20,7 @@ pub enum MemberInput {
     Probed { asked_ms: u64, sessions: usize },
     /// The answer to [`MemberOutput::Probe`]: the brokers and endpoints that this board cannot use.
     Unreachable(Vec<Fault>),
-    /// The obstacles that this board's programs and calls show.
+    /// The obstacles that were observed in this board's programs and function calls.
     Seen(Vec<Fault>),
     /// The fingerprints of this board's binary and programs.
     Code(Vec<(String, u64)>),
@@ -163,7 +163,7 @@ pub enum Refusal {
     /// A recovery is not needed.
     HasLeader,
     MajorityMayRun,
-    /// The link to this member has opened or closed during the watch before a recovery.
+    /// The link to this member opened or closed during the wait before a recovery, so the member is alive.
     SignOfLife {
         board: BoardId,
     },

@@ -45,5 +45,6 @@ impl Lag {
     }
 }
 
-/// About 10 s. A disk that hangs is reported by its own board after 5 s, with the better advice (chosen).
+/// The number of gossip rounds without progress after which a board counts as stuck: about 10 s. A board
+/// whose disk hangs reports that itself after 5 s, with more specific advice (chosen).
 const ROUNDS_MAX: u32 = 10;

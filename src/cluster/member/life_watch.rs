@@ -1,8 +1,8 @@
 //! The watch for signs of life that precedes a recovery.
 //!
 //! A board that is missing at one instant may only be stalling or restarting. So `cluster recover` watches
-//! for [`LifeWatch::TIME`], and refuses if a missing member shows up meanwhile, however briefly. Silence
-//! throughout is still no proof: beyond the watch, the operator's word counts.
+//! for [`LifeWatch::TIME`], and refuses if a missing member shows up meanwhile, however briefly. Silence for
+//! the whole time does not prove that the members are lost, but the command then trusts the operator.
 //!
 //! The shell keeps the time, and watches the brokers.
 

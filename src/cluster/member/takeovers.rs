@@ -1,8 +1,8 @@
-//! Notices that no leader lasts.
+//! Detects that the leader keeps changing.
 //!
-//! A network that carries votes but drops large packets elects one leader after another, and each falls at
-//! its first large entry. Every other observation begins again with each leader, so none of them lasts long
-//! enough to be reported. This one counts the leaders themselves, whatever deposes them.
+//! On a network that delivers votes but drops large packets, one leader after another is elected, and each is
+//! deposed at its first large entry. All other health checks restart with each new leader, so none of them
+//! runs long enough to report a problem. This check counts the leaders, whatever deposes them.
 
 use embassy_time::{Duration, Instant};
 
@@ -41,5 +41,5 @@ impl Takeovers {
 
 /// On a network that drops large packets, a leader follows the previous one after about 2 s (measured).
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
-/// A quick rolling restart shows a board at most this many leaders (chosen).
+/// A board sees at most this many leaders during a quick rolling restart, so more indicate a fault (chosen).
 const IN_A_ROW_MAX: u64 = 5;

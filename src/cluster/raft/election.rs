@@ -84,7 +84,7 @@ impl Raft {
             return;
         }
         if self.ballot.term == term && ![0, from.0].contains(&self.ballot.vote) {
-            // A pre-candidate may not know that this term is taken.
+            // A pre-candidate may not know that this term is already in use.
             return self.send(from, Rpc::StaleTerm);
         }
         if ballot == BallotKind::PreVote {
@@ -207,7 +207,7 @@ impl Raft {
         self.election_at = now + ELECTION_TIMEOUT + self.election_stagger(now, leader);
     }
 
-    /// Staggers elections: boards with lower ids stand first, and each gets time to win.
+    /// Staggers elections: boards with lower ids campaign first, and each gets time to win.
     fn election_stagger(&self, now: Instant, gone: BoardId) -> Duration {
         let voters = self.log.members().voters.iter().take_while(|board| **board < self.id);
         let before = voters.filter(|board| **board != gone && self.open.contains(board)).count();

@@ -13,7 +13,7 @@ pub(super) struct Follower {
     pub(super) leader: Option<BoardId>,
     /// The last contact with the leader.
     pub(super) heard: Instant,
-    /// When the leader last had reason to hear from this follower.
+    /// When this follower last received a message that it answers, or last repeated its answer to the leader.
     answered: Instant,
     /// The log matches that of this term's leader up to this index.
     matched: u64,
@@ -130,8 +130,10 @@ impl Raft {
         follower.round = follower.round.max(round);
         if has_matched && !follower.copies {
             follower.matched = follower.matched.max(last);
-            // A leader whose entries match counts no acknowledgement of a lost entry any more, so only its
-            // committed entries depend on this board. A later term's first entry passes the lost end anyway.
+            // Lower the lost end to the commit index. A leader whose log matches no longer counts this
+            // board's acknowledgements of lost entries, so only its committed entries still depend on this
+            // board. A lost end of an earlier term needs no change: the first entry of a later term is beyond
+            // it anyway.
             if let Some(end) = self.lost_end.as_mut().filter(|end| end.term == self.ballot.term) {
                 end.index = end.index.min(committed);
             }
@@ -154,8 +156,8 @@ impl Raft {
         self.committed.max(self.committed_earlier)
     }
 
-    /// The leader's log differs at the committed entry `index`. If both logs reach further back, has the
-    /// leader send its entries from there, to find the first that differs.
+    /// The leader's log differs at the committed entry `index`. If both logs reach further back, asks the
+    /// leader for its earlier entries, to find the first entry that differs.
     fn search_contradiction(&mut self, index: u64, is_oldest: bool) -> Result<bool, Contradiction> {
         let before = self.log.before().index;
         if is_oldest || index <= before {

@@ -60,7 +60,7 @@ impl Raft {
         }
     }
 
-    /// Takes the current term as the last one in which this board has voted or acknowledged entries.
+    /// Treats the current term as the last one in which this board has voted or acknowledged entries.
     pub(super) fn end_recall(&mut self) {
         if self.recalled_from.take().is_none() {
             return;

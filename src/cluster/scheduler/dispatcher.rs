@@ -162,7 +162,8 @@ impl Dispatcher {
 
     /// Chooses the board with the fewest calls per helper. Boards with equally few take turns.
     fn choose(&self, pending: &PendingJob) -> Option<BoardId> {
-        // A request that is too large for a slow link would make each board look silent in turn.
+        // Keep a repeatedly lost request on the leader. If it is too large for a slow link, it would make
+        // each board look silent in turn.
         let avoids = |board: BoardId| pending.losses >= LOSSES_MAX && board != self.settings.board;
         let with_room =
             self.boards.iter().filter(|(_, board)| board.calls < board.helpers * CALLS_PER_HELPER);
@@ -181,9 +182,10 @@ impl Dispatcher {
 pub(super) const CALLS_PER_HELPER: usize = 8;
 /// The interval between rounds while requests are open.
 pub(super) const BUSY_ROUND: Duration = Duration::from_millis(50);
-/// The longest interval between rounds in a cluster. A board that joins computes after this time.
+/// The longest interval between rounds in a cluster. A board that joins gets calls after at most this time.
 pub(super) const IDLE_ROUND: Duration = Duration::from_secs(1);
-/// The calls of a board without power wait for at most one round more than this: 0.2 s.
+/// The number of unanswered rounds after which a board's calls go to other boards. If a board loses power,
+/// its calls wait for at most one round more than this: 0.2 s.
 const SILENT_ROUNDS: u64 = 3;
 /// After this many lost calls, a request goes to the leader's own helpers if they have room.
 const LOSSES_MAX: u32 = 2;

@@ -41,7 +41,7 @@ pub enum ComputeInput {
     Message { from: BoardId, message: Message },
     /// The link to a board has closed.
     Closed { board: BoardId },
-    /// Answers [`ComputeOutput::Start`]: the helper has responded, or has ended while it was invoking.
+    /// Answers [`ComputeOutput::Start`]: the helper has responded, or exited during the invocation.
     Finished { helper: usize, outcome: Outcome },
     /// Answers [`ComputeOutput::Start`]: the helper's process could not start, so no message is to blame.
     NotStarted { helper: usize, why: String },
@@ -57,7 +57,7 @@ pub enum ComputeOutput {
     Answer { worker: WorkerIndex, number: u64, outcome: Outcome },
     /// Give a request to an idle helper, and start its process if it has none.
     Start { helper: usize, request: Vec<u8> },
-    /// End a helper's process at once, and answer its [`Start`](Self::Start) with this reason.
+    /// Kill a helper's process at once, and answer its [`Start`](Self::Start) with this reason.
     Kill { helper: usize, why: String },
     /// Report this to the operator, until the next one.
     Load(ComputeInfo),

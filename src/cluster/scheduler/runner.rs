@@ -1,4 +1,4 @@
-//! Every board's side: queues calls, gives them to idle helpers, and ends a helper that exceeds its time.
+//! Every board's side: queues calls, gives them to idle helpers, and kills a helper that times out.
 //!
 //! The runner may drop any call that has not started. The dispatcher notices at its next probe.
 //!
@@ -42,7 +42,7 @@ struct RunningCall {
     caller: Caller,
     function_type: String,
     began: Instant,
-    /// `None` once the helper has been told to end.
+    /// `None` once the helper is being killed.
     deadline: Option<Instant>,
 }
 

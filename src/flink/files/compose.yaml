@@ -18,7 +18,7 @@ services:
   taskmanager:
     <<: *flink
     command: [taskmanager]
-    # Each has one slot, so keep this equal to `parallelism.default` in flink-conf.yaml.
+    # Each TaskManager has one slot, so keep this equal to `parallelism.default` in flink-conf.yaml.
     scale: 2
   {host}:
     image: ${APPLICATION:?the image of your application, with its module at /etc/fogfun/module.yaml}

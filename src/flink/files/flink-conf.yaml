@@ -5,11 +5,11 @@ statefun.remote.module-name: file:///opt/statefun/flink-module.yaml
 statefun.async.max-per-task: 1024
 classloader.parent-first-patterns.additional: org.apache.flink.statefun;org.apache.kafka;com.google.protobuf
 
-# Results leave Flink at checkpoints, so the interval is most of the delay. Without it they may repeat.
+# Results leave Flink at checkpoints, so the interval is most of the delay. Unset, results may repeat.
 execution.checkpointing.interval: 1s
 execution.checkpointing.tolerable-failed-checkpoints: 2147483647
 execution.checkpointing.externalized-checkpoint-retention: RETAIN_ON_CANCELLATION
-# The application's state. start.sh takes a relative path from its own directory; Flink alone needs a URL.
+# The application's state. start.sh resolves a relative path against its directory; Flink itself needs a URL.
 # With several machines, name storage that all of them share, such as file:///mnt/shared/{name}.
 state.checkpoints.dir: checkpoints
 state.backend: rocksdb

@@ -16,7 +16,7 @@
 # into lib/bin/.
 set -eu
 
-# How `serve` is started. An empty module stands for the one that is built into the program.
+# How `serve` is started. If `module` is empty, the program's built-in module is used.
 program='{program}'
 module='{module}'
 listen='{listen}'
@@ -71,7 +71,7 @@ checkpoints_url() {
     esac
 }
 
-# Prints the last checkpoint of each start, newest first. Each start has a directory of its own.
+# Prints the last checkpoint of each start, newest first. Each start has a separate directory.
 # Flink writes `_metadata` last. So a directory without that file is incomplete, even if it is the newest.
 last_checkpoints() {
     case $checkpoints in
@@ -101,11 +101,11 @@ list_checkpoints() {
         echo "  $written  $checkpoint"
     done
     echo "After a wrong start, choose the newest checkpoint from before it, and run: $self --from CHECKPOINT"
-    # No job has started, which a service with an empty variable behind `--from` must not take for success.
+    # Fail, because no job started: a service that passes an empty variable to `--from` must not see success.
     exit 2
 }
 
-# Of several lines with one key, Flink takes the last.
+# If a key appears on several lines, Flink uses the last one.
 settings() {
     echo "jobmanager.rpc.address: ${JOBMANAGER:-127.0.0.1}"
     if [ -z "${JOBMANAGER:-}" ]; then
@@ -173,7 +173,7 @@ serve() {
     exec "$program" serve ${module:+"$module"} --listen "$listen"
 }
 
-# The JobManager ends first, so that the TaskManager can still commit the results of the last checkpoint.
+# The JobManager stops first, so that the TaskManager can still commit the results of the last checkpoint.
 stop_all() {
     trap '' INT TERM HUP
     for process in $processes; do

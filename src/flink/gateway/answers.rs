@@ -31,14 +31,16 @@ pub(super) enum Answer {
     InOrder,
     /// The job has answered this hello before, so it has gone back to an older checkpoint.
     Repeated,
-    /// The job has not read the claim. After a move it has started empty, and reads its topic again.
+    /// The job has not read the hello that claims it. After a move, this means that it started without state
+    /// and is reading its topic again.
     Unclaimed,
-    /// The job has started empty behind the claim, so it has not read the states of the move either.
+    /// The job started without state at an offset after the claim, so it has not read the states of the move
+    /// either.
     StateLost,
 }
 
 impl Answers {
-    /// Returns the time for a new hello, which no earlier one has.
+    /// Returns a timestamp for a new hello that is later than those of all earlier hellos.
     pub(super) fn stamp(&mut self, now: Instant) -> u64 {
         let least_ms = self.asked_ms.map_or(0, |asked_ms| asked_ms + 1);
         *self.asked_ms.insert(now.as_millis().max(least_ms))

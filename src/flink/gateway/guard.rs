@@ -8,10 +8,10 @@
 //! - M7: once a hello or a mark is answered again, or by a job that has lost its state, no result passes
 //!   until the operator has decided.
 //! - M8: a mark that follows a missing one is reported until the operator accepts the loss.
-//! - M9: results are also held once a job goes on behind a mark whose answer was discarded.
+//! - M9: results are also held once a job continues after a mark whose answer was discarded.
 //!
-//! The guard does not know the steps of the move. Its owner calls [`Guard::hold`] when a check asks for
-//! that and the application has left.
+//! The guard does not know the steps of the move. Its owner calls [`Guard::hold`] when a check asks for that
+//! and the application has moved to Flink.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
@@ -24,7 +24,7 @@ use crate::parcel::Hello;
 
 #[derive(Default, Encode, Decode)]
 pub(super) struct Guard {
-    /// The progress stores it.
+    /// Stored in the move's `Progress`, not with the other fields.
     #[cbor(skip)]
     hold: Hold,
     #[n(0)]
@@ -55,7 +55,7 @@ pub(super) enum Hold {
     Released { at_ms: u64 },
 }
 
-/// What an answer of Flink calls for.
+/// What an answer from Flink shows about its job.
 #[derive(Clone, Copy)]
 pub(super) enum JobCheck {
     Pass,
@@ -76,7 +76,8 @@ impl Guard {
     pub(super) fn hold(&mut self) {
         if self.released_ms().is_none() {
             self.hold = Hold::Held;
-            // M9: a job that has read these marks cannot go on unnoticed after a discard.
+            // M9: send marks now. If the job reads them and the results are then discarded, it cannot
+            // continue unnoticed.
             self.marks.hasten();
         }
     }
@@ -97,7 +98,8 @@ impl Guard {
         self.marks.begin_anew(now);
     }
 
-    /// Ends the hold. The next job must go on behind the last hello and marks that were answered before it.
+    /// Ends the hold. The next job must continue from the last hello and marks that were answered before the
+    /// hold.
     pub(super) fn on_discarded(&mut self) {
         self.hold = Hold::Open;
         self.held_ms = None;
@@ -107,14 +109,14 @@ impl Guard {
         self.marks.on_discarded();
     }
 
-    /// Returns the time for a new hello, which no earlier one has.
+    /// Returns a timestamp for a new hello that is later than those of all earlier hellos.
     pub(super) fn stamp_hello(&mut self, now: Instant) -> u64 {
         self.answers.stamp(now)
     }
 
-    /// Whether the next hello must claim the job. One that goes on without its state is claimed again, so
-    /// that the next loss is noticed too. Data of an earlier version does not say whether a released job has
-    /// a claim.
+    /// Whether the next hello must claim the job. A job that continues without its state is claimed again, so
+    /// that the next loss of state is noticed too. A released job is also claimed if no claim was seen,
+    /// because earlier versions did not store that.
     pub(super) fn wants_claim(&self) -> bool {
         self.released_ms().is_some() && (self.has_lost_state || !self.answers.has_seen_claim())
     }
@@ -152,7 +154,7 @@ impl Guard {
 
     /// `first_mark` is missing in the answer of an older `serve`.
     pub(super) fn judge_mark(&mut self, now: Instant, trial: u64, first_mark: Option<u64>) -> JobCheck {
-        // Such an answer does not count, because the right job will give it again.
+        // An answer from a job that lost its state is not recorded, because the right job will send it again.
         if first_mark.is_some_and(|first_mark| self.marks.has_forgotten(first_mark)) {
             return self.on_lost_state();
         }
@@ -212,7 +214,7 @@ impl Guard {
     }
 
     fn on_lost_state(&mut self) -> JobCheck {
-        // The operator may have agreed to repeats, but not yet to this.
+        // The operator may have agreed to repeats, but not yet to the loss of state.
         if !self.has_lost_state {
             self.has_lost_state = true;
             self.end_release();

@@ -1,4 +1,4 @@
-//! When the gateway sends a hello around the loop, and what the answers say about Flink.
+//! Decides when the gateway sends a hello to Flink, and tracks whether and how quickly Flink answers.
 //!
 //! Each hello is a write to storage, so an idle node sends few.
 
@@ -7,13 +7,13 @@ use fogfun_core::admin::FlinkStatus;
 
 #[derive(Default)]
 pub(super) struct Hellos {
-    /// When the last one left. `None` makes the next one due at once.
+    /// When the last hello was sent. `None` makes the next hello due at once.
     sent: Option<Instant>,
-    /// Whether a message has left since then.
+    /// Whether a message was sent to Flink since the last hello.
     pub(super) has_traffic: bool,
-    /// When the first one left that has no answer, although no later one has.
+    /// Since when a hello has been waiting for an answer. `None` once the last hello is answered.
     pub(super) silent_since: Option<Instant>,
-    /// The messages that have left behind that hello.
+    /// The number of messages that were sent to Flink while a hello was waiting for an answer.
     pub(super) unanswered: u64,
     pub(super) round_trip_ms: Option<u64>,
     /// When a parcel of any kind last came from Flink.
@@ -45,7 +45,7 @@ impl Hellos {
         self.silent_since.is_some_and(|since| now >= since + Duration::from_millis(FlinkStatus::SILENT_MS))
     }
 
-    /// An old round trip says nothing about a Flink that is silent.
+    /// Forgets the measured round trip while Flink is silent, because the value would be misleading.
     pub(super) fn forget_round_trip(&mut self, now: Instant) {
         if self.is_silent(now) {
             self.round_trip_ms = None;

@@ -7,10 +7,11 @@
 //!                           7 8 7   M7: the job has gone back to an older checkpoint
 //!                           7 | 9   M9: after the discard at |, the job has not returned to its checkpoint
 //! ```
-//! Hellos cannot do this: they use one partition, and Kafka trims each partition at its own time. A mark
-//! travels as a trial for the door, which every version of `serve` answers with a receipt under the same key.
-//! The door also names the first mark of the partition that the job's state remembers. If that becomes a
-//! later one, the job has started empty (M7).
+//! Hellos cannot do this: they use one partition, and Kafka trims each partition at its own time. A mark is
+//! encoded as a trial (a state that is not stored) and sent to the door function, because every version of
+//! `serve` answers a trial with a receipt under the same key. The receipt also reports the partition's first
+//! mark that the job's state remembers. If that first mark changes to a later one, the job has restarted
+//! without state (M7).
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
@@ -37,10 +38,10 @@ pub(super) struct Marks {
     /// The first round that the job remembers in each partition, once an answer has named it.
     #[n(4)]
     remembered: Vec<Option<u64>>,
-    /// When the last round left. `None` makes the next one due at once.
+    /// When the last round of marks was sent. `None` makes the next round due at once.
     #[cbor(skip)]
     sent_at: Option<Instant>,
-    /// Whether a message has left since the last round.
+    /// Whether a message was sent to Flink since the last round.
     #[cbor(skip)]
     has_traffic: bool,
 }
@@ -60,7 +61,8 @@ impl Marks {
         self.has_traffic = true;
     }
 
-    /// When the next round is due. One without an answer is followed up, since only a later mark shows a gap.
+    /// When the next round is due. An unanswered round is followed by another, since only a later mark shows
+    /// a gap.
     pub(super) fn due(&self, has_room: bool) -> Option<Instant> {
         let Some(sent_at) = self.sent_at else { return Some(Instant::MIN) };
         if self.has_traffic {
@@ -84,8 +86,8 @@ impl Marks {
         keys.into_iter().zip(trials).collect()
     }
 
-    /// Takes the first mark that the job remembers in a partition. Returns whether it has remembered an
-    /// earlier one before.
+    /// Records the first mark that the job remembers in a partition. Returns true if the job reported an
+    /// earlier first mark before, which means that it has lost its state.
     pub(super) fn has_forgotten(&mut self, first_mark: u64) -> bool {
         let (partition, round) = partition_and_round(first_mark);
         self.remembered.resize(self.answered.len(), None);
@@ -104,7 +106,7 @@ impl Marks {
         let is_returning = self.after_discard.is_some_and(|first| first > before);
         let has_gap = round > self.checked_from.max(before + 1);
         if has_gap && is_returning {
-            // This answer does not count, because the right job will go on behind `before`.
+            // This answer does not count, because the right job will continue after round `before`.
             return Mark::AfterDiscarded;
         }
         *answered = before.max(round);
@@ -134,8 +136,9 @@ impl Marks {
         self.after_discard.is_some_and(|first| self.answered.iter().any(|round| *round < first))
     }
 
-    /// Leaves the rounds so far unchecked, and makes a new one due. Its number is at least the time, and so
-    /// exceeds those of rounds that a restored snapshot does not know.
+    /// Stops checking the rounds sent so far, and makes a new round due. The new round's number is at least
+    /// the current time in milliseconds, so it also exceeds rounds that were sent after a restored snapshot
+    /// was taken.
     pub(super) fn begin_anew(&mut self, now: Instant) {
         self.sent = self.answered.iter().copied().fold(self.sent.max(now.as_millis()), u64::max);
         self.checked_from = self.sent + 1;
@@ -169,7 +172,8 @@ fn keys(partitions: usize) -> Vec<String> {
 const ROUND_BITS: u32 = 48;
 /// The partitions that get marks (chosen: Flink's key groups). Each takes 18 bytes in the stored progress.
 const PARTITIONS_MAX: usize = 128;
-/// The records of this time can repeat or vanish before a mark shows it (chosen: the pause of hellos).
+/// The interval between rounds while messages flow. Records can repeat or be lost for this long before a mark
+/// reveals it (chosen: equal to the interval between hellos).
 const BUSY_PAUSE: Duration = Duration::from_secs(5);
 const AWAITED_PAUSE: Duration = Duration::from_secs(30);
 

@@ -7,7 +7,7 @@ use minicbor::{Decode, Encode};
 
 use super::guard::{Guard, Hold};
 
-/// What a frame stores of a move, behind its phase.
+/// The progress of a move. A frame stores it after the byte for the phase.
 #[derive(Default, Encode, Decode)]
 pub(super) struct Progress {
     #[n(0)]
@@ -17,7 +17,7 @@ pub(super) struct Progress {
     /// Whether the operator lets states stay behind.
     #[n(2)]
     pub(super) may_leave: bool,
-    /// The key behind which the next page begins; `None` after the last.
+    /// The key after which the next page begins; `None` after the last.
     #[n(3)]
     pub(super) cursor: Option<ByteVec>,
     /// Parcels without a receipt.
@@ -31,13 +31,15 @@ pub(super) struct Progress {
     /// The kinds of entries that stay behind.
     #[n(7)]
     pub(super) left: Vec<u64>,
-    /// What stays behind; or why the last move has ended on the node.
+    /// Descriptions of the states that stay on the node, or the reasons why the last move was aborted.
     #[n(8)]
     pub(super) findings: Vec<String>,
-    /// The name under which the move has begun. It stays, because parcels wait for its topics.
+    /// The name under which the move has begun. It does not follow changes of the module, because queued
+    /// parcels are addressed to the topics of this name.
     #[n(9)]
     pub(super) name: String,
-    /// The guard's [`Hold`] is stored in these two fields, because 638647f knows them but not the guard.
+    /// The guard's [`Hold`] is stored in these two fields, because the release 638647f reads them and does
+    /// not know the guard.
     #[n(10)]
     is_held: bool,
     #[n(11)]
@@ -101,7 +103,8 @@ impl Progress {
     }
 }
 
-/// Marks the stored form in data that has gone back in time. `None` if no move had begun.
+/// Returns the stored progress with `is_outdated` set, for data that was restored to an earlier state. `None`
+/// if no move had begun.
 pub fn outdated(stored: &[u8]) -> Option<Vec<u8>> {
     let mut progress = Progress::from_stored(stored).filter(|progress| progress.step != Step::Here)?;
     progress.is_outdated = true;

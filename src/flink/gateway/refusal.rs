@@ -1,11 +1,11 @@
-//! The reasons for which a move ends on the node, in the words that the operator reads.
+//! The reasons for aborting a move, which leaves the application on the node, as the operator reads them.
 
-/// Why a move ends on the node.
+/// Why a move is aborted.
 #[derive(Clone, Copy)]
 pub(super) enum Refusal<'a> {
     /// The findings of the check already say why.
     Findings,
-    /// The job or its topics have had another move, so the next attempt needs new ones.
+    /// The job or its topics were used by another move, so the next attempt needs new ones.
     Used,
     Other(&'a str),
 }

@@ -11,7 +11,7 @@
 //! - A move leaves the check only while every board could go on with it.
 //! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
 //!
-//! Once the application has left, the [guard](super::guard) decides whether Flink's results may pass.
+//! Once the application has moved, the [guard](super::guard) decides whether Flink's results may pass.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
@@ -48,11 +48,11 @@ pub(super) struct Move {
     /// What the gateway must write to Flink, each parcel with its id.
     pub(super) parcels: Vec<(String, Parcel)>,
     hellos: Hellos,
-    /// What the last answer to a hello has revealed.
+    /// The problem that the last answer to a hello revealed, if any.
     trouble: Option<String>,
     /// The boards that could not go on with a move, each with its reason. `None` until the shell has said so.
     pub(super) lagging: Option<Vec<String>>,
-    /// Whether Flink has written results although this node has not left.
+    /// Whether Flink has written results although this node's application has not moved.
     pub(super) has_missed_move: bool,
     /// The number of partitions of the topic to Flink; 0 while it is unknown.
     pub(super) partitions: usize,
@@ -70,7 +70,7 @@ struct StepState {
     ask_at: Option<Instant>,
     deadline: Option<Instant>,
     census: Option<Census>,
-    /// Whether Flink has answered a hello as this step needs it.
+    /// Whether Flink has sent the answer to a hello that this step is waiting for.
     is_welcome: bool,
     /// Whether the findings rule the move out, whatever the operator allows.
     is_refused: bool,
@@ -81,7 +81,8 @@ impl Move {
     /// `stored` is the value of [`PHASE_KEY`], or empty.
     pub(super) fn recover(now: Instant, config: Arc<FlinkConfig>, identity: u64, stored: &[u8]) -> Self {
         let told = Phase::decode(stored);
-        // A later version has written it. The application must not come back by that.
+        // The fallback for progress that a later version wrote. An application that has moved must not return
+        // to the node only because its progress is unreadable.
         let unread = || Progress::at(if told.has_left() { Step::Moved } else { Step::Here });
         let mut steps = Self {
             config,
@@ -137,7 +138,8 @@ impl Move {
         self.progress.is_outdated
     }
 
-    /// Whether the functions' messages would only gather in Kafka or on the node.
+    /// Whether the application has moved and Flink does not answer, so that messages for its functions would
+    /// pile up in Kafka or on the node.
     pub(super) fn is_flink_away(&self, now: Instant) -> bool {
         self.has_left() && self.hellos.is_silent(now)
     }
@@ -160,7 +162,8 @@ impl Move {
         }
     }
 
-    /// Before the move has ended, the held records include receipts that it needs.
+    /// Whether the operator may discard the held results. Not before the move is complete, because until then
+    /// the held records include receipts that the move needs.
     pub(super) fn may_discard(&self) -> bool {
         self.progress.step == Step::Moved && self.progress.guard.is_held() && !self.is_outdated()
     }
@@ -205,7 +208,7 @@ impl Move {
         }
     }
 
-    /// Ends the move on the node, unless it is too late for that.
+    /// Aborts the move, unless the application has already moved to Flink.
     fn refuse(&mut self, refusal: Refusal<'_>) {
         if !self.has_begun() || self.has_left() {
             return;
@@ -284,7 +287,8 @@ impl Move {
         self.is_dirty |= self.progress.guard.accept_gap();
     }
 
-    /// The number that marks bear in place of the move's, so that no trial of the check passes for one.
+    /// The number that marks carry instead of the move's number, so that a receipt for a trial of the check
+    /// is not mistaken for the answer to a mark.
     fn number_of_marks(&self) -> u64 {
         !self.progress.number
     }
@@ -339,7 +343,7 @@ impl Move {
         }
     }
 
-    /// Makes the parcel of a timer that a worker has given up.
+    /// Makes the parcel of a timer that a worker has handed over.
     pub(super) fn timer(&mut self, bytes: &[u8]) -> Option<Parcel> {
         let (due_ms, delayed) = bytes.split_first_chunk()?;
         self.progress.timers += 1;
@@ -450,7 +454,8 @@ impl Move {
 
     fn on_census(&mut self, now: Instant, census: Census) {
         let before = self.step.census.replace(census);
-        // Workers count at different times. Only two equal counts prove that no message was between them.
+        // Workers count at different times. Only two equal counts prove that no message was in transit
+        // between workers.
         let is_at_rest = before == Some(census) && census.waiting == 0 && census.sent == census.received;
         match self.progress.step {
             Step::Rest if is_at_rest => self.enter(now, Step::States),
@@ -574,7 +579,8 @@ impl Move {
     }
 }
 
-/// How long the check and the rest may take. A Flink that has just been started answers within that time.
+/// How long the steps `Check` and `Rest` may take. A Flink that has just been started answers within that
+/// time.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The pauses between two queries, in which the workers do their other work.
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
@@ -585,7 +591,7 @@ const SKEW_MS_MAX: u64 = 2_000;
 const TRIAL_ID: &str = "fogfun-trial";
 /// Findings that are stored and shown.
 const FINDINGS_MAX: usize = 20;
-/// A finding of this length names no further states.
+/// Once a finding has this many bytes, no further state names are appended to it.
 const FINDING_BYTES: usize = 500;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Turns pages of state into parcels: trials before a move, and the entries themselves during it.
 //!
 //! A *kind* of entry is a function type, a state's name, a value's type, and whether the entry has a subkey.
-//! A function takes all entries of a kind or none, so one trial per kind shows what would stay behind (M5).
+//! A function accepts all entries of a kind or none, so one trial per kind shows what would stay behind (M5).
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
@@ -48,7 +48,7 @@ impl Survey {
                 ));
             }
             let kind = kind_of(function_type, name, subkey, &value);
-            // Further kinds move without a trial. If one is refused then, the move ends on the node.
+            // Further kinds move without a trial. If one is refused then, the move is aborted.
             if !self.kinds.contains(&kind) && self.kinds.len() < KINDS_MAX {
                 self.kinds.push(kind);
                 let entry = Entry::new(name, subkey, &StateValue { value: Payload::EMPTY, ..value });

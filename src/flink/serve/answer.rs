@@ -43,14 +43,15 @@ impl Answer {
         }
     }
 
-    /// Writes to the topic of the job with this name. Flink fails its job at any other.
+    /// Writes to the topic of the job with this name. Writing to any other topic would make Flink's job fail.
     pub(super) fn write_for(&mut self, name: &str) {
         if let Edge::Node(_) = self.deployment.edge {
             self.topic = topic_out(name);
         }
     }
 
-    /// Whether Flink can deliver a message to this function. It fails its job at any other.
+    /// Whether Flink can deliver a message to this function. A message to an unreachable function would make
+    /// Flink's job fail.
     pub(super) fn reaches(&self, target: &Address) -> bool {
         self.knows(target.function_type().namespace())
     }
@@ -134,7 +135,7 @@ impl Answer {
             let subject = if function_type == SESSION_TYPE.as_str() { target.id() } else { function_type };
             self.dead_letters.push(EventText::at(subject, target, why));
         }
-        // Kafka would refuse the record, and Flink would fail at that.
+        // Kafka would refuse the record, which would make Flink's job fail.
         letter.value.value.take_if(|value| value.len() > VALUE_BYTES_DEFAULT);
         if let Edge::Kafka(_) = self.deployment.edge {
             let json = serde_json::json!({

@@ -42,7 +42,7 @@ pub(super) struct Batch<'a> {
     pub(super) failures: u32,
     /// The time that was spent between attempts.
     paused: Duration,
-    /// Whether Flink's patience with the request is nearly spent.
+    /// Whether Flink's timeout for the request is about to expire.
     pub(super) is_late: bool,
 }
 
@@ -101,7 +101,7 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Gives a record that Flink has read from Kafka the value that its topic's `format` makes of it.
+    /// Converts a record that Flink has read from Kafka into a value, according to its topic's `format`.
     fn decode_record(&self, name: &str, record: &Envelope) -> Result<Envelope, String> {
         let all = if let Edge::Kafka(all) = &self.deployment.edge { &all[..] } else { &[] };
         let mut topics = all.iter().flat_map(|config| match &config.role {
@@ -136,14 +136,14 @@ impl<'a> Batch<'a> {
         self.consume(1);
     }
 
-    /// Answers the next message, which has states.
+    /// Sends the receipt for the next message, which is a parcel of states, and consumes that message.
     pub(super) fn acknowledge(&mut self, receipt: Receipt) {
         self.answer.for_node(self.address.id(), &Parcel::Receipt(receipt));
         self.consume(1);
     }
 
-    /// The pause before the next attempt. Flink's patience with a request is finite, so that of all its
-    /// messages together is too.
+    /// The pause before the next attempt. Flink's request has a timeout, so the pauses for all its messages
+    /// together are limited to `PAUSES_MAX`.
     pub(super) fn pause(&mut self, retry: &RetryPolicy) -> Next {
         let wanted =
             Duration::from(Backoff::configured(retry.backoff_first, retry.backoff_max).nth(self.failures));

@@ -36,7 +36,7 @@ pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> Next 
     batch.finish()
 }
 
-/// Flink fails its job at a message for a function without an endpoint, so each target is checked.
+/// Flink's job fails if it gets a message for a function without an endpoint, so each target is checked.
 fn pass_one_on(
     batch: &mut Batch<'_>,
     functions: &dyn Functions,

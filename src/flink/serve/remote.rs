@@ -57,10 +57,12 @@ pub(super) struct Remote {
     is_split: bool,
     /// Whether a call has broken or timed out, so that a program gets the next one without other suspects.
     is_suspect: bool,
-    /// Until when an endpoint that a broken call may have ended is awaited.
+    /// After a broken call, which may have crashed the endpoint: until when to wait for the endpoint to
+    /// restart.
     restart_until: Option<Instant>,
     others_fail: bool,
-    /// Whether the function's patience is spent. It holds for all messages: Flink takes no partial reply.
+    /// Whether failing messages now become dead letters although the function may be at fault. This applies
+    /// to all messages of the request, because Flink accepts no partial reply.
     gives_up: bool,
 }
 
@@ -94,8 +96,8 @@ impl Remotes {
         &mut self.0[position]
     }
 
-    /// The function to probe. An SDK refuses all requests for a name that it lacks, so one that has never
-    /// answered says nothing about its endpoint.
+    /// The function to probe. An SDK refuses all requests for a function that it does not know, so a function
+    /// that has never answered says nothing about its endpoint.
     fn witness(&self, failed: &TypeName, endpoint: EndpointIndex) -> TypeName {
         let sound = self.0.iter().filter(|known| known.endpoint == endpoint && known.has_answered);
         let witness = sound.max_by_key(|known| known.function_type == *failed);
@@ -104,7 +106,7 @@ impl Remotes {
 }
 
 impl Function {
-    /// Has the function declare its states again, since it may be a new version.
+    /// Makes the function declare its states again, since it may be a new version.
     fn outdate(&mut self) {
         self.specs.outdate();
         self.is_declared = false;
@@ -163,7 +165,7 @@ impl Remote {
         self.state.finish(batch)
     }
 
-    /// M5: takes only what the function declares.
+    /// M5: imports only what the function declares.
     fn import(&mut self, specs: &Specs, states: &States) -> Result<(), &'static str> {
         for entry in &states.entries {
             let spec = specs.current().find(|spec| spec.name == entry.name && entry.subkey.is_empty());
@@ -251,8 +253,9 @@ impl Remote {
                     Err(why) => (count, why),
                 }
             }
-            // Fewer messages may be quick enough, and a program reveals a hang only to a suspect. That times
-            // out only if the program may have hung before the call.
+            // Retry with one message, as a suspect. A smaller batch may finish in time, and only a suspect's
+            // call reveals that a program hangs. A suspect's call times out only if the program may have hung
+            // before that call.
             (CallInFlight::Messages(count @ 1.., _), Err(Failure { kind: CallFailure::TimedOut, .. }))
                 if count > 1 || self.config.is_program() =>
             {
@@ -274,8 +277,8 @@ impl Remote {
             (CallInFlight::Probe(count, why) | CallInFlight::Pause(count, why), result) => {
                 let fault = Caller::Serve.fault(self.cause(), &result);
                 return match (fault, result) {
-                    // After a 503 the attempts begin anew, so a message that ends its program would block
-                    // forever.
+                    // Wait for the endpoint instead of answering 503. After a 503 the count of attempts
+                    // restarts, so a message that crashes its program would block forever.
                     (Fault::Endpoint, _) if may_wait => {
                         self.asked = CallInFlight::Pause(count, why);
                         Some(Next::Wait(RESTART_POLL))
@@ -312,7 +315,7 @@ impl Remote {
         }
     }
 
-    /// Takes the effects of a reply, and consumes its messages. Returns where a partial reply stops.
+    /// Applies the effects of a reply, and consumes its messages. Returns where a partial reply stops.
     fn apply(
         &mut self,
         now: Instant,
@@ -391,7 +394,8 @@ impl Remote {
         let health = &mut function.health;
         let fails_for_all = blame::fails_for_all(health, self.others_fail, self.began);
         if !self.gives_up && (!works || fails_for_all || health.fails_since().is_some()) {
-            // Bad messages can fill Flink's queues, so that no good one gets through to prove the function.
+            // Bad messages can fill Flink's queues, so that no good one gets through to prove that the
+            // function works.
             let is_spent = works && health.fails_since().is_some_and(|since| now >= since + PATIENCE);
             self.gives_up = is_spent || health.gives_one_up(now);
             if !self.gives_up {

@@ -1,8 +1,8 @@
 //! The state of an address on Flink: one value with all its entries and their expiry times.
 //!
-//! The protocol knows no tables, and Flink fails its job for good if a state's type or expiry changes. So it
-//! learns nothing of what a function declares. An expired entry reads as absent, and leaves with the next
-//! write. A delayed message makes that write for an address that gets no other.
+//! The protocol knows no tables, and Flink fails its job for good if a state's type or expiry changes. So
+//! Flink is never told which states a function declares. An expired entry reads as absent, and the next write
+//! deletes it. A delayed message triggers that write if the address gets no other message.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
@@ -54,7 +54,7 @@ impl State {
         })
     }
 
-    /// Takes the reminder to delete what has expired.
+    /// Handles the reminder to delete what has expired.
     pub(super) fn sweep(&mut self, batch: &mut Batch<'_>) {
         self.sweep_ms = None;
         self.is_changed = true;

@@ -36,7 +36,7 @@ impl Partial {
         Ok(Self { sink, whole: None, received: 0, bytes_max })
     }
 
-    /// Takes the next piece. `is_last`: nothing follows.
+    /// Adds the next piece of the body. `is_last` is true for the final piece.
     pub fn take(&mut self, data: Bytes, is_last: bool) -> Result<(), Failure> {
         let is_whole = is_last && self.received == 0 && matches!(self.sink, Sink::Identity(_));
         self.received += data.len();

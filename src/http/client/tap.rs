@@ -12,9 +12,10 @@ use hyper::{Response, StatusCode};
 use super::HEAD_BYTES_MAX;
 
 pub struct Tap {
-    /// The names of headers as they must leave. The first that fits counts.
+    /// Header names, spelled as they must be sent. The first case-insensitive match is used.
     names: Arc<[String]>,
-    /// What the socket has yet to take of the respelled head; `None` before the first write.
+    /// The part of the respelled request head that is not written to the socket yet; `None` before the first
+    /// write.
     unsent: Option<Vec<u8>>,
     /// The beginning of the answer.
     received: Vec<u8>,
@@ -25,8 +26,8 @@ impl Tap {
         Self { names, unsent: None, received: Vec::new() }
     }
 
-    /// Returns what to write in place of as many of the next `bytes`. At the first call they have the whole
-    /// head.
+    /// Returns the rest of the respelled head, to write in place of the same number of leading `bytes`. At
+    /// the first call, `bytes` must contain the complete request head.
     pub fn respell(&mut self, bytes: &[u8]) -> &[u8] {
         self.unsent.get_or_insert_with(|| {
             let mut head = Vec::new();
@@ -46,7 +47,7 @@ impl Tap {
         }
     }
 
-    /// Bytes that precede the request do not answer it.
+    /// Records the beginning of the response. Ignores bytes that arrive before the request is written.
     pub fn on_read(&mut self, bytes: &[u8]) {
         if self.unsent.is_some() {
             self.received.extend(bytes.iter().take(HEAD_BYTES_MAX - self.received.len()));

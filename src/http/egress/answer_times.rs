@@ -1,8 +1,9 @@
-//! How long the server has lately taken for a question.
+//! Estimates how long the server needs to answer a question, from recent attempts.
 //!
-//! Under overload the oldest question has the least time left. If it left all the same, the server would
-//! carry out every question and answer none in time. So a question is judged by the attempts that have ended
-//! while it waited. One that has not waited always leaves, and so finds out that the server is quick again.
+//! Under overload, the oldest question has the least time left. If the egress sent it anyway, the server
+//! would process every question and answer none in time. So the egress estimates the answer time from the
+//! attempts that ended while the question waited. A question that did not wait is always sent, so the egress
+//! notices when the server is fast again.
 
 use std::collections::VecDeque;
 
@@ -20,12 +21,13 @@ impl AnswerTimes {
         self.0.push_back((now, took));
     }
 
-    /// The answer would have taken longer, by an unknown time. Doubling soon finds a server's new speed.
+    /// Records an attempt that got no answer. The real answer time is unknown, so twice the elapsed time is
+    /// recorded, which lets the estimate catch up quickly with a slower server.
     pub(super) fn on_no_answer(&mut self, now: Instant, took: Duration) {
         self.on_answer(now, took * 2);
     }
 
-    /// The time that a question needs if it has waited since then. Zero if no attempt has ended meanwhile.
+    /// The expected answer time, from the attempts that ended after `since`. Zero if there are none.
     pub(super) fn needed(&self, since: Instant) -> Duration {
         let mut times: Vec<_> =
             self.0.iter().filter(|(ended, _)| *ended > since).map(|(_, took)| *took).collect();
@@ -36,7 +38,9 @@ impl AnswerTimes {
     }
 }
 
-/// Chosen: enough attempts to tell an exception, and few enough to follow a change.
+/// The number of attempts that are remembered. Chosen: enough to recognise an outlier, and few enough to
+/// follow a change in the server's speed.
 const ATTEMPTS_MAX: usize = 16;
-/// Under overload every question leaves with just the time that it needs. So that has a margin of a tenth.
+/// Adds a margin of a tenth to the estimate, because under overload every question is sent with only the
+/// estimated time left.
 const MARGIN_DIVISOR: u32 = 10;

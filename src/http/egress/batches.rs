@@ -12,7 +12,7 @@ pub(super) struct Batches {
 impl Batches {
     pub(super) const NEW: Self = Self { points_max: POINTS_MAX, sent: 0 };
 
-    /// Returns the body of the next request, which has the first of these points.
+    /// Returns the body of the next request, which contains as many of the leading `points` as fit.
     pub(super) fn form(&mut self, points: &mut dyn Iterator<Item = &NumberedRecord>) -> Vec<u8> {
         self.sent = 0;
         let mut body = Vec::new();
@@ -26,7 +26,7 @@ impl Batches {
         body
     }
 
-    /// Judges an outcome of the last request that points to no bad point.
+    /// Handles the outcome of the last request, if the outcome does not suggest a bad point.
     pub(super) fn judge(&mut self, outcome: Outcome) -> Disposition {
         let Outcome::Failed(failure) = outcome else {
             self.points_max = (2 * self.points_max).min(POINTS_MAX);
@@ -53,5 +53,6 @@ impl Batches {
 
 /// The most points in a request. InfluxDB's documentation recommends 5,000.
 const POINTS_MAX: usize = 5_000;
-/// The largest body, in bytes, unless it has one point. Chosen: half of what nginx takes by default.
+/// The largest body, in bytes, unless it contains a single point. Chosen: half of what nginx accepts by
+/// default.
 const BYTES_MAX: usize = 512 * 1024;

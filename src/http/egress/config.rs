@@ -76,7 +76,7 @@ pub enum BodyFormat {
 }
 
 impl BodyFormat {
-    /// Each format with its name in `module.yaml`. The name is also what a stored record has.
+    /// Each format with its name in `module.yaml`. Stored records use the same names.
     pub const ALL: [(&str, Self); 6] = [
         ("raw", Self::Single(Format::Raw)),
         ("text", Self::Single(Format::Text)),

@@ -46,14 +46,15 @@ pub(super) struct Egress {
     tally: Tally,
     /// The number of records that have left the outbox undelivered since the start.
     undelivered: u64,
-    /// Whether the last value has found no room and no record has finished since, so that all senders wait.
+    /// Whether the outbox had no room for the last value and no record has finished since. All senders then
+    /// wait.
     is_full: bool,
     lanes: Lanes,
     batches: Batches,
     search: Search,
     expiry: Expiry,
     questions: Questions,
-    /// Set while the functions take no answers. The egress then neither starts nor ends a request.
+    /// Set while the functions cannot accept answers. The egress then neither starts nor finishes a request.
     is_paused: bool,
     /// The [salt](Stamp::salt) of new results.
     salt: u64,
@@ -66,7 +67,8 @@ pub(super) struct Egress {
     stranded: Option<ConnectorProblem>,
 }
 
-/// A stopping node starts no request whose answer it is unlikely to see, since it would repeat that one.
+/// The time limits of a shutdown. The node starts no request whose response would probably come too late,
+/// because it would have to repeat that request after the restart.
 #[derive(Clone, Copy)]
 struct Stop {
     last_start: Instant,
@@ -207,7 +209,8 @@ impl Egress {
         }
     }
 
-    /// Ends records that no answer of the server has finished. `what` says what has happened to one.
+    /// Deletes records that the server has neither accepted nor refused, and makes dead letters of the
+    /// results among them. `what` returns the reason for each record.
     fn give_up(
         &mut self,
         removed: Vec<RemovedRecords>,
@@ -221,7 +224,8 @@ impl Egress {
                 self.delete(std::slice::from_ref(&record), End::GivenUp(&text));
                 self.dead_letter(vec![record], kind, &text, worker);
             }
-            // The sender's next result may fail too, so it gets no more memory for these.
+            // The sender's next result may fail too, so removing these records must not raise its memory
+            // allowance.
             self.tally.on_failure(&sender);
         }
     }
@@ -236,7 +240,8 @@ impl Egress {
             if !self.expiry.sweep(self.now, record.age()) {
                 return false;
             }
-            // An asker waits for no request but its own, which the shell ends at the timeout.
+            // Results do not expire while their sender has a request in flight. A question is spared only
+            // while its own request is in flight, which the shell aborts at the timeout.
             let is_spared =
                 in_flight.get(sender).is_some_and(|first| first == number || !record.is_question());
             if is_spared {
@@ -267,7 +272,8 @@ impl Egress {
         }
     }
 
-    /// Fails a question without a request. One that has had attempts names their failure, as at its timeout.
+    /// Fails a question without sending it. If earlier attempts failed, the answer reports the last failure,
+    /// as it would at the question's timeout.
     fn skip(&mut self, turn: Turn, worker: &mut dyn WorkerApi) {
         let skipped = self.lanes.skip(turn);
         if skipped.failure.is_some() {
@@ -310,7 +316,8 @@ impl Egress {
         self.now < self.expiry.held_until()
     }
 
-    /// The end of a wait that is no stall. A question may take all its time, unless results wait too.
+    /// The time until which waiting does not count as a stall. If only questions wait, this includes the
+    /// timeouts of the questions in flight.
     fn waits_until(&self) -> Instant {
         let until = self.lanes.next_start().max(self.expiry.held_until());
         if self.questions.count() < self.tally.count() {
@@ -320,7 +327,8 @@ impl Egress {
         in_flight.filter_map(|record| self.question_ends(record)).fold(until, Ord::max)
     }
 
-    /// The failure that has lasted longest, of those that need the operator and of the others.
+    /// Returns up to two problems: the longest-lasting failure that needs the operator, and the
+    /// longest-lasting one that does not.
     fn problems(&self) -> impl Iterator<Item = ConnectorProblem> {
         let kinds = [(AlarmKind::HttpHeld, true), (AlarmKind::HttpFailing, false)];
         kinds.into_iter().filter_map(|(kind, needs_operator)| {

@@ -9,12 +9,12 @@
 use fogfun_core::value::percent::percent_encode;
 use serde_json::{Map, Value};
 
-/// The value is no JSON object.
+/// The value is not a JSON object.
 #[derive(Debug, thiserror::Error)]
 #[error("`format: form` needs a dictionary as the value")]
 pub(super) struct NoObject;
 
-/// No value is an empty form.
+/// Encodes a JSON object as a form. Empty input gives an empty form.
 pub(super) fn encode(json: &[u8]) -> Result<Vec<u8>, NoObject> {
     if json.is_empty() {
         return Ok(Vec::new());

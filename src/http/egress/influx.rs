@@ -4,8 +4,8 @@
 //! {"measurement": "climate", "tags": {"room": "a b"}, "fields": {"mean": 20.5}, "time": 1767225600}
 //! climate,room=a\ b mean=20.5 1767225600000000000
 //! ```
-//! The servers differ in their corners, so a point is refused if one of them would misread it or drop it
-//! silently. Every number is a float, because JSON does not tell 21 from 21.0, and a field has one type.
+//! Servers differ in edge cases, so a point is refused if any server would misread it or drop it silently.
+//! Every number is a float, because JSON does not tell 21 from 21.0, and a field has one type.
 //!
 //! A point is refused in these cases:
 //! - It has an unknown key, or a list or an object as a tag or a field.
@@ -127,7 +127,8 @@ fn push_key(key: &str, line: &mut String) -> Result<(), String> {
     Ok(())
 }
 
-/// The servers agree on a backslash only if an ordinary character follows it.
+/// Appends an escaped name. Servers interpret a backslash alike only if an ordinary character follows it, so
+/// other backslashes are refused.
 fn push_name(what: &str, name: &str, escaped: &[char], line: &mut String) -> Result<(), String> {
     let is_ambiguous = |behind: &str| behind.is_empty() || behind.starts_with(ESCAPED);
     let fault = if name.is_empty() {
@@ -157,7 +158,8 @@ fn nanoseconds(time: &Value) -> Result<i64, String> {
     let nanoseconds = match time {
         Value::String(text) => match TimeText::parse(text) {
             Some(TimeText::Exact { unix_ns }) => Some(unix_ns),
-            // The points of an hour that repeats would overwrite each other.
+            // A local time is refused: points in the hour that repeats after summer time would overwrite each
+            // other.
             Some(TimeText::Local(_)) | None => None,
         },
         _ => time.as_f64().map(seconds_to_ns),
@@ -181,7 +183,7 @@ fn excerpt_in_backticks(text: &str) -> String {
     format!("`{}`", text[..text.floor_char_boundary(QUOTED_BYTES_MAX)].escape_debug())
 }
 
-/// What a backslash precedes in keys and in the values of tags.
+/// The characters that are escaped with a backslash in keys and tag values.
 const ESCAPED: [char; 3] = [' ', ',', '='];
 const NO_POINT: &str = "`format: influx` needs a JSON object with `measurement` and `fields`, and optionally \
                         `tags` and `time`";

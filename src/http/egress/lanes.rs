@@ -1,4 +1,4 @@
-//! The committed records of each sender in order, and which sender has the next request.
+//! Queues each sender's committed records in a *lane*, and decides which lane sends the next request.
 //!
 //! ```text
 //!              ┌───────────────── progress, or no connection ─────────────────┐
@@ -7,17 +7,18 @@
 //!                   └────────── its wait is over ────── resting ◀─ failure ──┘
 //! ```
 //! Invariants:
-//! - A lane has at least one record. It is in exactly one of the three places, or is parked.
+//! - A lane has at least one record. It is either ready, in flight, resting or parked.
 //! - Points that overwrite each other are in one lane, and keep their order there.
 //!
-//! Lanes that repeat a failed request wait in a line of their own. The two lines take turns, and repeats
-//! leave one connection free. So the wait of a sound sender does not grow with the number of stuck ones.
+//! Lanes that retry a failed request wait in a separate queue. The two queues take turns, and retries leave
+//! one connection free. So the wait of a healthy sender does not grow with the number of stuck senders.
 //!
-//! A 403 or 404 may concern the whole egress or one id. It is blamed on the id only if the server takes a
+//! A 403 or 404 may concern the whole egress or one id. It is blamed on the id only if the server accepts a
 //! request of another sender in the meantime, and afterwards refuses this sender again.
 //!
 //! Some servers answer 400 to a wrong token. That would turn a whole backlog into dead letters, of which the
-//! node keeps only so many. So after a long run of refusals the records are held, until the server takes one.
+//! node keeps only so many. So after many refusals in a row the egress holds the records, until the server
+//! accepts one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -33,27 +34,28 @@ use super::record::{Record, Sender};
 #[derive(Debug)]
 pub(super) struct Lanes {
     lanes: BTreeMap<Sender, Lane>,
-    /// The ready lanes without a `streak`, and those with one.
+    /// The ready lanes whose last request did not fail. `ready_again` has the lanes that wait to retry.
     ready: VecDeque<Sender>,
     ready_again: VecDeque<Sender>,
     /// Whether the last request that has started was a repeat.
     was_repeat: bool,
     resting: BTreeSet<(Instant, Sender)>,
-    /// The lanes that have had their turn, and wait for the clock.
+    /// The lanes whose turn has come, but which must wait for a trusted clock.
     parked: Vec<Turn>,
     in_flight: BTreeMap<u64, Attempt>,
     places: Places,
-    /// The requests whose records were removed in flight, until the shell is told.
+    /// The requests in flight whose records were removed. They are listed until the shell is told to abort
+    /// them.
     abandoned: Vec<u64>,
     pace: Pace,
-    /// The number of requests that have started, and of those that the server has taken.
+    /// The number of requests that have started, and the number that the server has accepted.
     started: u64,
     taken: u64,
-    /// The number of records that the server has refused since it last took one.
+    /// The number of records that the server has refused since it last accepted one.
     refused: usize,
     /// The number of lanes that have a `streak`.
     failing: usize,
-    /// Why the last attempt found no server.
+    /// Why the last attempt could not connect to the server.
     unreachable: Option<String>,
     /// The number of suspects for each [row](Record::row).
     suspected: BTreeMap<u64, u64>,
@@ -67,7 +69,8 @@ struct Lane {
     records: VecDeque<NumberedRecord>,
     streak: Option<Box<FailureStreak>>,
     has_succeeded: bool,
-    /// Set by a 403 or 404: the egress's settings are right if the server takes more requests than this.
+    /// Set at a 403 or 404. Once the server's count of accepted requests exceeds this number, the egress's
+    /// settings are known to be right, so the failure concerns only this sender.
     missing_at: Option<u64>,
 }
 
@@ -88,7 +91,7 @@ impl Lane {
 pub(super) struct RemovedRecords {
     pub(super) sender: Sender,
     pub(super) records: Vec<NumberedRecord>,
-    /// What has last kept them from leaving.
+    /// The last failure that prevented their delivery.
     pub(super) failure: Option<String>,
 }
 
@@ -106,7 +109,7 @@ pub(super) struct FailureStreak {
     has_hurried: bool,
 }
 
-/// A lane that has left its line. Its holder must start, skip or park it.
+/// A lane that was removed from its ready queue to send next. The caller must start, skip or park it.
 #[derive(Debug)]
 pub(super) struct Turn {
     pub(super) sender: Sender,
@@ -120,12 +123,12 @@ struct Attempt {
     is_repeat: bool,
     /// Set if the record is a question.
     deadline: Option<Deadline>,
-    /// The pause and the number of taken requests when it started.
+    /// The egress's pause and the number of accepted requests when this attempt started.
     pause: Duration,
     taken: u64,
 }
 
-/// The time that a question has.
+/// The time limit of a question.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     /// The end of its timeout.
@@ -146,17 +149,17 @@ impl Deadline {
 /// What becomes of the first records of a lane when its request has ended.
 #[derive(Debug, PartialEq)]
 pub(super) enum Disposition {
-    /// The server has taken this many.
+    /// The server accepted this many records.
     Taken(usize),
     /// This many become dead letters.
     Dead(usize, Failure),
-    /// The lane goes on at once, with another request.
+    /// The lane sends another request immediately.
     Again,
     /// The lane tries again later.
     Wait(Failure),
     /// The lane tries again later, and the first point moves to its end.
     Defer(Failure),
-    /// This many points become suspects, and the lane goes on at once.
+    /// This many points become suspects, and the lane continues immediately.
     Suspect(usize),
 }
 
@@ -168,7 +171,7 @@ impl Disposition {
     }
 }
 
-/// What the lanes cannot know of a single record.
+/// Facts about the whole egress that are needed to judge the failure of a single record.
 pub(super) struct Circumstances {
     /// Whether other senders have other URLs or headers.
     pub(super) varies_by_record: bool,
@@ -240,7 +243,7 @@ impl Lanes {
         self.started
     }
 
-    /// Removes the first record of a lane without a request.
+    /// Removes the first record of a lane without sending it.
     pub(super) fn skip(&mut self, Turn { sender, .. }: Turn) -> RemovedRecords {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("a turn has a lane") };
         let failure = self.unreachable.as_ref().or(lane.last_failure()).cloned();
@@ -283,7 +286,7 @@ impl Lanes {
         self.places.free_at(repeats.map(|attempt| attempt.began), 1)
     }
 
-    /// Returns a lane to the line in which it has had its turn.
+    /// Puts a lane back at the end of the ready queue that it came from.
     fn requeue(&mut self, sender: Sender, is_repeat: bool) {
         let line = if is_repeat { &mut self.ready_again } else { &mut self.ready };
         line.push_back(sender);
@@ -380,8 +383,8 @@ impl Lanes {
         }
     }
 
-    /// Removes the `chosen` records. A lane begins anew and its request is abandoned, unless it is a caller's
-    /// and keeps its first record.
+    /// Removes the `chosen` records. A lane that loses records is reset, and its request in flight is
+    /// abandoned. The exception is a caller's lane that keeps its first record.
     pub(super) fn remove(
         &mut self,
         now: Instant,
@@ -408,14 +411,15 @@ impl Lanes {
         for removed in all.iter().filter(|removed| restarted.contains(&removed.sender)) {
             self.go_on(removed.sender.clone(), &removed.records);
         }
-        // No further attempt would end that alarm.
+        // Without records there is no further attempt that could clear the "unreachable" alarm.
         if self.lanes.is_empty() {
             self.unreachable = None;
         }
         all
     }
 
-    /// Continues a lane that has lost these records, and is in none of the three places.
+    /// Makes a lane ready again after the `removed` records have left it, or deletes the lane if it is empty.
+    /// The lane must not be ready, in flight or resting.
     fn go_on(&mut self, sender: Sender, removed: &[NumberedRecord]) {
         let Some(lane) = self.lanes.get_mut(&sender) else { unreachable!("the sender has a lane") };
         self.failing -= usize::from(lane.streak.take().is_some());
@@ -441,8 +445,8 @@ impl Lanes {
         self.unreachable = None;
         let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
         if failure.cause.may_be_of_url() {
-            // A sender that has had success suggests a change at the server, which the requests that are
-            // still in flight may have preceded.
+            // If this sender succeeded before, the server has probably changed. Requests that are still in
+            // flight may predate that change, so their success proves nothing.
             let after_change = self.taken + self.in_flight.len() as u64;
             lane.missing_at.get_or_insert(if lane.has_succeeded { after_change } else { attempt.taken });
         }
@@ -473,7 +477,8 @@ impl Lanes {
         self.resting.insert((now + rest, attempt.sender));
     }
 
-    /// Whether records wait for more than the server's answers: for a repeat, a search or the pace.
+    /// Whether records are delayed by a retry, a search for bad points or the pace, and not only by the
+    /// server's response time.
     pub(super) fn is_held_up(&self) -> bool {
         let is_slowed = self.pace.is_slowed() && !self.lanes.is_empty();
         self.unreachable.is_some() || self.failing > 0 || self.has_suspects() || is_slowed
@@ -520,7 +525,8 @@ impl Lanes {
 
 /// The wait of a sender after its failures.
 const REST: Backoff = Backoff::millis(250, 30_000);
-/// How often a 409 is taken for an earlier attempt that still runs. That is about a minute.
+/// How many times a 409 is retried, on the assumption that an earlier attempt is still running. The retries
+/// last about a minute.
 const CONFLICTS_MAX: u32 = 8;
 /// The single records that a server may refuse in a row before the egress holds the rest. Chosen: half of
 /// the dead letters that a node keeps of one group.

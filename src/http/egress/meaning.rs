@@ -5,16 +5,18 @@ use std::ops::RangeInclusive;
 use hyper::StatusCode;
 use serde_json::Value;
 
-/// The default says nothing, and leaves every answer to the table in `outcome`.
+/// How the module classifies the server's responses. By default it sets no rules, and `outcome` classifies
+/// every response.
 #[derive(Clone, Debug, Default)]
 pub struct Meaning {
-    /// If set, no other answer is a delivery.
+    /// If set, only these statuses count as a successful delivery.
     pub delivered: Option<Statuses>,
-    /// What the JSON body of a delivery must also have.
+    /// A field that the response's JSON body must also contain to count as a delivery.
     pub field: Option<Field>,
     /// The statuses that make a dead letter, unless the answer is a delivery.
     pub refused: Statuses,
-    /// Whether each record fills a login header itself. No operator can then correct a login that is refused.
+    /// Whether each record supplies its own credentials in a header. If the server refuses them, the operator
+    /// cannot correct them in the module.
     pub has_own_login: bool,
 }
 
@@ -30,7 +32,7 @@ pub struct Field {
 }
 
 impl Meaning {
-    /// Whether one of the keys has this status. Such a redirect is not followed.
+    /// Whether `delivered` or `refused` lists this status. A redirect with a listed status is not followed.
     pub fn names(&self, status: StatusCode) -> bool {
         self.refused.contains(status) || self.delivered.as_ref().is_some_and(|it| it.contains(status))
     }

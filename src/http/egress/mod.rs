@@ -1,4 +1,4 @@
-//! The HTTP egress: each result becomes a request, which is repeated until the server takes or refuses it.
+//! The HTTP egress: each result becomes a request, which is retried until the server accepts or refuses it.
 //!
 //! ```text
 //! value ─▶ record in the ledger ─ commit ─▶ lane of its sender ─ Request ─▶ shell ─▶ server
@@ -21,8 +21,8 @@
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
 //! - The key and the body of a request depend only on the stored record.
-//! - A record is deleted only when the server has taken it, in the frame that stores its dead letter or its
-//!   answer, or by `messages drop`.
+//! - A record is deleted only when the server has accepted it, in the frame that stores its dead letter or
+//!   its answer, or by `messages drop`.
 //! - The connector never sees a secret from a file, and the texts that it gets from the shell are masked.
 //!
 //! docs/internals/protocols/http-egress.md has the crash schedules.
@@ -118,7 +118,7 @@ impl ConnectorConfig for EgressConfig {
         self.places.connections_max()
     }
 
-    /// Has only the shapes of the path and the headers, because their texts may contain secrets.
+    /// Describes only the shapes of the path and the headers, because their texts may contain secrets.
     fn describe(&self) -> Vec<(&'static str, serde_json::Value)> {
         let headers: Vec<_> =
             self.headers.iter().map(|(name, value)| json!([name.as_str(), value.shape()])).collect();
@@ -138,7 +138,7 @@ impl ConnectorConfig for EgressConfig {
         StandIn::Same
     }
 
-    /// Reads no secret file, which a machine that only runs tests does not have.
+    /// Does not read secret files, because a machine that only runs tests does not have them.
     fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
         let request = match Record::new(self.format, value.envelope, value.message_id, |_| Some(0)) {
             Ok(record) => record.request(0),

@@ -15,14 +15,14 @@ use super::mask::Mask;
 use super::meaning::Meaning;
 use super::reply::{Reply, decompressed};
 
-/// The parcel with the end of an attempt.
+/// The parcel in which the shell reports the outcome of an attempt.
 #[derive(Debug, Clone)]
 pub struct Answered {
     pub number: u64,
     pub outcome: Outcome,
-    /// Only an attempt at a question has this, if the server has answered.
+    /// The server's response. Set only if the record is a question and the server responded.
     pub reply: Option<Reply>,
-    /// The path from which a redirect has told a question to get its answer.
+    /// The path to which the server redirected a question to fetch its answer.
     pub see_other: Option<Secret>,
 }
 
@@ -50,7 +50,8 @@ pub struct Failure {
 pub enum Cause {
     /// There was no connection, so the server has not seen the request.
     Unreachable,
-    /// The request timed out, its connection broke, or the answer was not HTTP. The server may have taken it.
+    /// The request timed out, its connection broke, or the answer was not HTTP. The server may have processed
+    /// it.
     Unanswered,
     /// 429 or 503: the server asks for fewer requests.
     Busy,
@@ -69,15 +70,17 @@ pub enum Cause {
     /// A 4xx without another cause, such as 402 or 412. It may concern the settings or only this record.
     /// Also a 304 to a question.
     Declined,
-    /// 409. A server that honours the key answers so while it still works on an earlier attempt.
+    /// 409: a server that honours the `Idempotency-Key` sends this while it still processes an earlier
+    /// attempt.
     Conflict,
-    /// 400, 413, 414, 415, 422 or 431: the server will never take this record. Also a 302 that leads to no
-    /// login, because the server may have carried out the request, and would do so at each repeat. Also 401
-    /// and 403 if the record has brought its own secret.
+    /// 400, 413, 414, 415, 422 or 431: the server will never accept this record. Also a 302 that does not
+    /// lead to a login page, because the server may have carried out the request, and would do so at each
+    /// retry. Also 401 and 403 if the record supplied its own credentials.
     Refused,
-    /// The module lists the status under `refused`, so no sign of wrong settings holds the record.
+    /// The module lists the status under `refused`. The record is given up even if the response suggests that
+    /// the egress's settings are wrong.
     Listed,
-    /// No request can carry the record.
+    /// No valid request can be built from the record.
     Unfit,
 }
 
@@ -87,7 +90,7 @@ impl Outcome {
         Self::Failed(Failure { cause, text, status: None, retry_after: None, may_have_effect })
     }
 
-    /// Judges a response, of whose body the beginning is enough. `unix_ms` is the board's time.
+    /// Judges a response. The beginning of its body is enough. `unix_ms` is the board's time.
     pub fn of_response(response: &Response<Bytes>, meaning: &Meaning, mask: &Mask, unix_ms: u64) -> Self {
         let status = response.status();
         let body = decompressed(response).unwrap_or_default();
@@ -121,8 +124,8 @@ impl Outcome {
         })
     }
 
-    /// Judges the last response to a question. A redirect that was not followed ends it, because the server
-    /// may carry out each repeat.
+    /// Judges the last response to a question. A redirect that was not followed fails the question without a
+    /// retry, because the server might carry out the request again at each retry.
     pub fn of_answer(response: &Response<Bytes>, meaning: &Meaning, mask: &Mask, unix_ms: u64) -> Self {
         let Self::Failed(mut failure) = Self::of_response(response, meaning, mask, unix_ms) else {
             return Self::Taken;
@@ -148,13 +151,14 @@ impl Outcome {
 }
 
 impl Failure {
-    /// Whether a bad point may have caused the failure. Other 5xx than 500 are about the server or a gateway.
+    /// Whether a bad point may have caused the failure. A 5xx other than 500 concerns the server or a
+    /// gateway, not a point.
     pub(super) fn may_be_of_point(&self) -> bool {
         self.cause.is_refusal() || self.status == Some(500) && self.retry_after.is_none()
     }
 
-    /// Whether a server that works has declined this one request. A path that it does not know may be a
-    /// mistake, and so may a redirect.
+    /// Whether a working server declined only this request. An unknown path or a redirect does not count,
+    /// because either may be a configuration mistake.
     pub(super) fn is_ordinary_refusal(&self) -> bool {
         match self.cause {
             Cause::Declined | Cause::Conflict | Cause::Listed => true,
@@ -163,13 +167,15 @@ impl Failure {
         }
     }
 
-    /// Whether the server finds fault with the form of the request, so that the next one may fare no better.
+    /// Whether the server rejected the form of the request, so that the next request may fail in the same
+    /// way.
     pub(super) fn is_of_request(&self) -> bool {
         self.cause == Cause::Refused
             || self.cause == Cause::Declined && matches!(self.status, Some(405 | 406 | 411))
     }
 
-    /// Names the key of the module that would settle the answer, as a sentence to append.
+    /// Returns a sentence to append to the error, which suggests the setting in `module.yaml` that handles
+    /// this status.
     pub(super) fn remedy(&self) -> String {
         match self.status {
             Some(429) => ". Set `rate` to the server's limit".to_owned(),
@@ -199,17 +205,18 @@ impl Cause {
         }
     }
 
-    /// Whether the server will never take the request as it is.
+    /// Whether the server will never accept the request as it is.
     pub fn is_refusal(self) -> bool {
         matches!(self, Self::Refused | Self::Listed)
     }
 
-    /// Whether a question ends at once. A result may be held instead, because it has no asker to tell.
+    /// Whether this cause fails a question without a retry. A result may be held instead, because no function
+    /// waits to hear of its failure.
     pub(super) fn ends_question(self) -> bool {
         matches!(self, Self::Refused | Self::Listed | Self::Missing | Self::Declined | Self::Unfit)
     }
 
-    /// Whether a result's failure is taken for one of the egress's settings, and so of every sender.
+    /// Whether this cause is blamed on the egress's settings, and so affects the results of every sender.
     pub(super) fn is_of_settings(self) -> bool {
         matches!(self, Self::Denied | Self::Unauthorized | Self::Declined)
     }
@@ -225,7 +232,7 @@ impl Cause {
     }
 }
 
-/// Tells the status, and the target of a redirect or else the beginning of the body.
+/// Describes the status, followed by the target of a redirect or else by the beginning of the body.
 fn describe_response(response: &Response<Bytes>, body: &[u8], mask: &Mask) -> String {
     let status = response.status();
     let detail = match header(response.headers(), &LOCATION) {
@@ -242,7 +249,8 @@ fn describe_response(response: &Response<Bytes>, body: &[u8], mask: &Mask) -> St
     }
 }
 
-/// Whether the target of a redirect has a word for a login, or a parameter with a place to return to.
+/// Whether the target of a redirect looks like a login page: it contains a word such as `login`, or a
+/// parameter with a URL to return to.
 pub(super) fn is_login(location: &str) -> bool {
     let location = location.to_ascii_lowercase().replace("%2f", "/").replace("%3a", ":");
     let query = location.split_once('?').map_or("", |(_, query)| query);

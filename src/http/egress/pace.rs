@@ -5,11 +5,12 @@
 //! finishes its records. The pause grows long only for failures that concern every sender: one sender whose
 //! record keeps failing delays the others by a second at most.
 //!
-//! A busy server that names no pause takes a request now and then. There a success only shortens the pause,
-//! which so settles near the server's limit.
+//! A busy server that sends no `Retry-After` still accepts a request now and then. In that case a success
+//! only shortens the pause, so the pause settles near the server's rate limit.
 //!
-//! An egress that is asked pauses only briefly, unless the server names a pause. Otherwise questions would
-//! time out unsent after the server has recovered, or behind those of senders that fail.
+//! An egress that accepts questions pauses only briefly, unless the server sends `Retry-After`. Otherwise
+//! questions would time out unsent after the server has recovered, or behind the questions of failing
+//! senders.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::backoff::Backoff;
@@ -24,7 +25,7 @@ pub(super) struct Pace {
     paused_until: Instant,
     /// The end of the server's `Retry-After`, which no success shortens.
     asked_until: Instant,
-    /// The answer that has asked for that pause, in words.
+    /// A description of the response that contained the `Retry-After`.
     asked_by: String,
     /// Until this time a success does not end the pause.
     busy_until: Instant,
@@ -47,7 +48,7 @@ impl Pace {
         }
     }
 
-    /// Whether requests wait although the server takes them.
+    /// Whether requests wait although the server accepts them.
     pub(super) fn is_slowed(&self) -> bool {
         self.pause.max(self.spacing) > Duration::MIN
     }
@@ -96,7 +97,8 @@ impl Pace {
     }
 }
 
-/// An attempt that finds no server costs little, so the egress notices its return soon.
+/// The backoff after a failed connection. Such attempts are cheap, so the pause stays short and the egress
+/// soon notices that the server is back.
 const UNREACHABLE: Backoff = Backoff::millis(250, 10_000);
 const OF_SERVER: Backoff = Backoff::millis(250, 30_000);
 const OF_SENDER: Backoff = Backoff::millis(10, 1_000);

@@ -1,7 +1,8 @@
-//! Limits the requests that an egress has in flight, each on a connection of its own.
+//! Limits the requests that an egress has in flight, each on a separate connection.
 //!
-//! A server may swallow a request, and a question waits for its answer as long as its timeout allows. So by
-//! default an old request gives up its place. It stays open, because its answer may only be slow.
+//! A server may never respond to a request, and a question waits for its answer until its timeout. So by
+//! default an old request no longer counts towards the limit. It stays open, because its answer may only be
+//! slow.
 
 use embassy_time::{Duration, Instant};
 
@@ -28,8 +29,9 @@ impl Places {
         }
     }
 
-    /// When a further request may start beside those that `began` at these times, in ascending order. It must
-    /// leave `spared` places free, unless there is no other. Returns `None` if a request must end first.
+    /// When another request may start. `began` has the start times of the requests in flight, in ascending
+    /// order. The new request must leave `spared` places free, but at least one place is always usable.
+    /// Returns `None` if a request must end first.
     pub(super) fn free_at(
         self,
         began: impl DoubleEndedIterator<Item = Instant> + Clone,
@@ -46,7 +48,8 @@ impl Places {
 /// The default of `requestsMax`. Chosen: browsers open six connections, so small servers cope with about that
 /// many.
 pub const REQUESTS_MAX: usize = 8;
-/// The requests in flight including old ones. Chosen: it lasts through four minutes in which all are lost.
+/// The limit on requests in flight, including old ones. Chosen: if no request gets a response, it is reached
+/// after four minutes.
 const CONNECTIONS_MAX: usize = 64;
-/// The age at which a request gives up its place. Chosen: the default `timeout` of a result.
+/// The age at which a request stops counting towards the limit. Chosen: the default `timeout` of a result.
 const COUNTED_FOR: Duration = Duration::from_secs(30);

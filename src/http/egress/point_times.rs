@@ -1,4 +1,4 @@
-//! The times of points that have none of their own.
+//! Assigns timestamps to points that have no time.
 //!
 //! A server keeps one point for each series and time, and VictoriaMetrics keeps only milliseconds. So each
 //! point gets the clock's millisecond, or the one after the last point of its series if that is later.
@@ -83,7 +83,8 @@ impl PointTimes {
         )
     }
 
-    /// Ends the working epoch. Returns what writes the stored value, if the epoch has given a point its time.
+    /// Ends the working epoch. If the epoch assigned a time to a point, returns a closure that writes the
+    /// value to store.
     pub(super) fn cut(&mut self) -> Option<impl FnOnce(&mut Vec<u8>)> {
         if !std::mem::take(&mut self.is_changed) {
             return None;

@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - Each question gets one answer, in the epoch that deletes its record.
-//! - A question in flight is not answered for its timeout. The shell ends its request at that time, and
-//!   reports that, so nothing leaves after the failure.
+//! - The connector does not time out a question whose request is in flight. The shell ends its request at
+//!   that time, and reports that, so nothing leaves after the failure.
 //! - An answer says `rejected` only if no attempt can have been carried out.
 
 use std::collections::BTreeMap;
@@ -30,9 +30,10 @@ pub(super) struct Questions {
     /// The answers for the next flush, each with its asker.
     answers: Vec<(Address, RawAnswer, QuestionEnd)>,
     last_answer: Option<Instant>,
-    /// Until when a timeout is put down to too many requests at once.
+    /// Until this time, a timeout is blamed on too many concurrent requests.
     crowded_until: Instant,
-    /// The asker of the last question that has timed out. One id alone may ask a target that is dead.
+    /// The asker of the last question that has timed out. Timeouts of a single id do not prove an overload,
+    /// because only that id's target may be down.
     last_crowded: Option<Address>,
 }
 
@@ -55,9 +56,9 @@ struct Progress {
 pub(super) enum End<'a> {
     Taken(Option<&'a Reply>),
     Refused(&'a Failure, Option<&'a Reply>),
-    /// No answer of the server has finished the record. The text says what has.
+    /// The egress gave up the record before the server accepted or refused it. The text says why.
     GivenUp(&'a str),
-    /// The question has waited for its turn so long that it does not leave.
+    /// The question waited so long for its turn that it is not sent.
     TooLate,
 }
 
@@ -80,7 +81,7 @@ impl Questions {
         if !record.is_question() {
             return;
         }
-        // The backlog of a restored snapshot may have left since.
+        // After a restore, a record from the snapshot's backlog may already have been sent.
         let is_older = record.sent.is_some_and(|sent| sent.runtime_ms < self.start.as_millis());
         let is_in_doubt = number < self.recovered || is_older;
         let progress = Progress {
@@ -94,7 +95,8 @@ impl Questions {
         self.open.insert(number, progress);
     }
 
-    /// Whether a question that has had no effect should fail, instead of leaving too late for its answer.
+    /// Whether a question should fail unsent, because its answer would arrive after `deadline`. False if an
+    /// earlier attempt may have had an effect.
     pub(super) fn is_too_late(&self, now: Instant, number: u64, deadline: Instant) -> bool {
         let Some(progress) = self.open.get(&number) else { return false };
         !progress.is_in_doubt && now + self.times.needed(progress.queued) > deadline
@@ -104,7 +106,8 @@ impl Questions {
         self.times.needed(Instant::MIN)
     }
 
-    /// Notes the start of a request. Returns the path that it must get, if the server has named one.
+    /// Notes the start of a request. Returns the path to fetch the answer from, if the server redirected an
+    /// earlier attempt.
     pub(super) fn on_start(&mut self, now: Instant, number: u64) -> Option<Secret> {
         let progress = self.open.get_mut(&number)?;
         progress.attempt = Some(now);
@@ -125,7 +128,7 @@ impl Questions {
         };
         progress.is_in_doubt |= failure.may_have_effect;
         progress.last_status = failure.status.or(progress.last_status);
-        // A failure that is repeated says little about the time of an answer.
+        // A failure that will be retried says little about how long an answer takes.
         if failure.cause.ends_question() {
             self.times.on_answer(now, took);
         } else if failure.cause == Cause::Unanswered {
@@ -200,5 +203,6 @@ impl Questions {
 }
 
 const TOO_LATE: &str = "it has waited so long for its turn that the answer would come too late";
-/// Chosen: longer than the pause between the rounds of a usual poll.
+/// How long after an overload further timeouts are blamed on it. Chosen: longer than a typical polling
+/// interval.
 const CROWDED_FOR: Duration = Duration::from_secs(60);

@@ -48,7 +48,7 @@ pub(super) struct Record {
     pub(super) left_out: u16,
 }
 
-/// The records that keep their order.
+/// Identifies a group of records that are delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Sender {
     /// The points of `format: influx`, which share their requests.
@@ -181,7 +181,8 @@ impl Record {
         encode(&stored, out);
     }
 
-    /// A FogFun without questions or parameters leaves their version unread, instead of sending their JSON.
+    /// The version of the stored format. Questions and records with parameters have higher versions, so that
+    /// an older FogFun leaves them unread instead of sending their raw JSON.
     fn version(&self) -> u8 {
         if self.has_parameters || self.value.typename == REQUEST_TYPENAME {
             PARAMETERS_VERSION
@@ -228,14 +229,16 @@ impl Record {
         }
     }
 
-    /// The message id and a hash of sender and body, which tells records apart whose ids have no salt.
+    /// The `Idempotency-Key`: the message id, and a hash of sender and body. The hash distinguishes records
+    /// whose ids have no salt.
     fn key(&self) -> String {
         let caller = self.caller.iter().flat_map(|caller| [caller.function_type().as_str(), caller.id()]);
         let hash = caller.fold(xxh3_64(&self.body), |hash, text| xxh3_64_with_seed(text.as_bytes(), hash));
         format!("{}-{:08x}", self.message_id.as_str(), hash >> 32)
     }
 
-    /// The dead letter. A point keeps its time, so that `dlq retry` overwrites what a server has of it.
+    /// The dead letter. A point keeps its time, so that `dlq retry` overwrites any copy that the server
+    /// already stored.
     pub(super) fn into_letter(self) -> Envelope {
         let mut headers = None;
         if let Some(time_ms) = self.time_ms {

@@ -57,7 +57,7 @@ impl Reply {
             return body.clone();
         }
         let text = match self.charset {
-            // Many servers name Latin-1 by default, and send UTF-8.
+            // Many servers declare Latin-1 by default, but send UTF-8.
             Some(charset) if !charset.is_ascii_compatible() || str::from_utf8(body).is_err() => {
                 charset.decode(body).0.into_owned().into()
             }
@@ -88,7 +88,7 @@ fn charset(response: &Response<Bytes>) -> Option<&'static Encoding> {
     let mut parameters = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
     let (_, label) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset"))?;
     let charset = Encoding::for_label_no_replacement(label.trim().trim_matches('"').as_bytes())?;
-    // A server that names UTF-8 and sends other bytes is read as one that names no charset.
+    // If a server declares UTF-8 but sends invalid UTF-8, the body is read as if it declared no charset.
     (charset != encoding_rs::UTF_8).then_some(charset)
 }
 

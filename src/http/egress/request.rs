@@ -36,14 +36,15 @@ pub struct Request {
     pub key: Option<String>,
     pub format: BodyFormat,
     pub body: Bytes,
-    /// Only a question has this. Its asker waits for the whole body of the answer, and gives up at this time.
+    /// Set only for a question: the time at which its asker stops waiting for the complete body of the
+    /// answer.
     pub question_ends: Option<Instant>,
     pub parameters: Vec<Parameter>,
-    /// The path from which the server has told an earlier attempt to get the answer.
+    /// The path to which the server redirected an earlier attempt to fetch the answer.
     pub see_other: Option<Secret>,
 }
 
-/// The parcel that ends the attempt with this number, because its record is gone.
+/// The parcel that aborts the attempt with this number, because its record is gone.
 #[derive(Debug)]
 pub struct Abandon(pub u64);
 
@@ -54,7 +55,7 @@ pub struct Filled {
     headers: HeaderMap,
     body: Option<Bytes>,
     is_question: bool,
-    /// The last path from which the server has told the question to get its answer.
+    /// The last path to which the server redirected the question to fetch its answer.
     pub see_other: Option<Secret>,
 }
 
@@ -77,7 +78,7 @@ impl Request {
         self.question_ends.is_some()
     }
 
-    /// The secrets that the record has brought, and the values that it puts where a URL has its secrets.
+    /// The record's secrets, and the values that it fills into URL parameters whose names suggest a secret.
     pub fn secrets(&self, config: &EgressConfig) -> impl Iterator<Item = &Secret> {
         let is_secret = |it: &&Parameter| it.is_secret || config.url.path().takes_secret(&it.name);
         self.parameters.iter().filter(is_secret).filter_map(|it| it.text.as_ref())
@@ -136,7 +137,7 @@ impl Filled {
         Ok(request)
     }
 
-    /// Turns to the target of a redirect. Returns `false` if the response is the last one.
+    /// Changes this request to follow a redirect. Returns `false` if the response is final.
     pub fn follow(&mut self, response: &Response<Bytes>, config: &EgressConfig) -> bool {
         let status = response.status();
         if !status.is_redirection() || config.meaning.names(status) {
@@ -182,7 +183,7 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub const OWN_HEADERS: [&str; 5] =
     ["Host", "User-Agent", "Content-Type", "Content-Length", "Idempotency-Key"];
 
-/// Why no request can carry a record.
+/// Why no valid request can be built from a record.
 #[derive(Debug, thiserror::Error)]
 pub enum UnfitRecord {
     #[error(transparent)]

@@ -1,18 +1,21 @@
-//! The search for bad points. It has a lane of its own, so that newer points go on meanwhile.
+//! Finds the bad points of a refused batch, in a separate lane so that newer points are not held up.
 //!
-//! Servers refuse a whole request for one bad point, and do not say which it is in a form that they share. So
+//! Servers refuse a whole request because of one bad point, and have no common format to say which one. So
 //! the points of such a batch become *suspects*, and each further refusal halves their batch. Good points may
-//! arrive twice meanwhile, and overwrite themselves.
+//! be sent twice during the search, which is harmless because they overwrite themselves.
 //!
 //! Some servers also answer 400 to a wrong path or a missing parameter, which would make a dead letter of
-//! every point. So an empty batch follows a point that is refused alone. If it gets the same answer, the
-//! settings are at fault, and the point waits. Otherwise the point becomes a dead letter.
+//! every point. So when a single point is refused, the egress sends an empty batch as a test. If the test
+//! gets the same answer, the settings are at fault, and the point waits. Otherwise the point becomes a dead
+//! letter.
 //!
-//! A server may also take an empty batch and refuse every point. So after a long run of dead letters, the
-//! test is a copy of the newest point instead, and the refused point waits until the server takes that copy.
+//! A server may also accept an empty batch and refuse every point. So after many dead letters in a row, the
+//! test is a copy of the newest point instead, and the refused point waits until the server accepts that
+//! copy.
 //!
-//! A 500 may concern the point or the server. A point that gets it alone moves behind the other suspects, and
-//! travels alone from then on. It becomes a dead letter if it keeps failing although the server takes others.
+//! A 500 may concern the point or the server. If a request with a single point gets a 500, that point moves
+//! behind the other suspects, and is sent alone from then on. It becomes a dead letter if it keeps failing
+//! while the server accepts other points.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,20 +27,21 @@ pub(super) struct Search {
     batches: Batches,
     /// The number of the first point in the last batch.
     first: u64,
-    /// The refusal of that point alone, which the next request puts to the test.
+    /// Set if the server refused a batch with only the point `first`. The next request tests whether the
+    /// point or the egress's settings caused the refusal.
     refusal: Option<Failure>,
-    /// The number of points that the server has refused since it last took one.
+    /// The number of points that the server has refused since it last accepted one.
     refused: usize,
-    /// The number of batches that the server has taken, from either lane.
+    /// The number of batches that the server has accepted, from either lane.
     taken: u64,
-    /// The points that have got a 500 alone, by their numbers.
+    /// The points that got a 500 when they were sent alone, by their numbers.
     strikes: BTreeMap<u64, Strikes>,
 }
 
 #[derive(Default)]
 struct Strikes {
     count: u32,
-    /// The value of [`Search::taken`] at the last one.
+    /// The value of [`Search::taken`] at the point's last 500.
     taken: u64,
 }
 
@@ -51,7 +55,7 @@ impl Search {
         strikes: BTreeMap::new(),
     };
 
-    /// The first suspects are a batch of this many points.
+    /// Starts a search after a batch of this many points failed.
     pub(super) fn begin(&mut self, points: usize) {
         self.batches.halve(points);
     }
@@ -101,7 +105,8 @@ impl Search {
         self.refused = 0;
     }
 
-    /// A point has left in any way, so a test would blame the next one.
+    /// Forgets a point that was delivered or given up. Cancels its pending test, which would otherwise blame
+    /// the next point.
     pub(super) fn forget(&mut self, number: u64) {
         self.strikes.remove(&number);
         if number == self.first {
@@ -151,7 +156,7 @@ fn judge_empty(refusal: Failure, outcome: Outcome) -> Disposition {
         Outcome::Failed(failure) if is_alike(&failure.text, &refusal.text) => {
             Disposition::Wait(Failure { cause: Cause::Denied, status: None, ..failure })
         }
-        // Some servers refuse an empty batch as such, in other words.
+        // Some servers refuse every empty batch, but with a different error text.
         Outcome::Failed(_) | Outcome::Taken => Disposition::Dead(1, refusal),
     }
 }
@@ -162,5 +167,6 @@ fn is_alike(one: &str, other: &str) -> bool {
     one.bytes().filter(is_kept).eq(other.bytes().filter(is_kept))
 }
 
-/// How often a point must get a 500 alone. Chosen: more than a server's bad moments explain.
+/// How many times a point that is sent alone must get a 500 before it can become a dead letter. Chosen: more
+/// than a brief server fault explains.
 const STRIKES_MAX: u32 = 5;

@@ -1,4 +1,4 @@
-//! What the egress notes of a result when its function sends it.
+//! The metadata that the egress attaches to a result when a function sends it.
 //!
 //! The stamp travels in the headers of the value, so a wait in the backlog or a restart does not change it.
 //! Earlier versions ignore these headers, and their results have none.
@@ -14,7 +14,7 @@ use super::expiry::SentAt;
 
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
-    /// A random number of the node's start. A data directory that is put back from an image issues its
+    /// A random number chosen at the node's start. A data directory that is restored from an image issues its
     /// message ids again, but with another salt.
     pub(super) salt: Option<u64>,
     pub(super) sent: Option<SentAt>,

@@ -158,7 +158,8 @@ impl Template {
         self.0.iter().filter_map(|part| if let Part::Named(name) = part { Some(name.as_str()) } else { None })
     }
 
-    /// Whether a named placeholder stands for a secret, by its name or by that of its parameter in a query.
+    /// Whether a named placeholder is treated as a secret, because its name or the name of its query
+    /// parameter suggests one.
     pub(super) fn takes_secret(&self, placeholder: &str) -> bool {
         let fills_secret = |parts: &[Part]| match parts {
             [Part::Text(before), Part::Named(name)] if name == placeholder => {
@@ -279,7 +280,7 @@ fn without_left_out(path: String) -> String {
 }
 
 /// Servers resolve `.` and `..` even if they are percent-encoded, so such an id would name another resource.
-/// nginx decodes slashes before that, and servers on Windows take a backslash for one.
+/// nginx decodes slashes before that, and servers on Windows treat a backslash as a slash.
 fn check_segments(path: &str) -> Result<(), DotSegment> {
     let path = path.split('?').next().unwrap_or_default().replace("%2F", "/").replace("%5C", "/");
     if path.split('/').any(|segment| segment == "." || segment == "..") {
@@ -294,10 +295,10 @@ const LEFT_OUT: char = '\0';
 const UNKNOWN_PLACEHOLDER: &str = "unknown placeholder: the valid ones are `{caller.id}`, `{caller.type}`, \
     `{caller.namespace}`, `{value}`, `{idempotencyKey}`, `{file:PATH}`, and names of your own, such as \
     `{page}`";
-/// The longest path and query, in bytes. RFC 9110 asks servers to take 8,000.
+/// The longest path and query, in bytes. RFC 9110 asks servers to accept 8,000.
 const PATH_BYTES_MAX: usize = 8_000;
 
-/// Why a text is no template.
+/// Why a text is not a valid template.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateError {
     #[error("`{{file:…}}` cannot supply the host: keep only the path in the file, or use `${{VARIABLE}}`")]
@@ -335,7 +336,7 @@ pub enum FillError {
     DotSegment(#[from] DotSegment),
 }
 
-/// A path would name another resource.
+/// A path contains a `.` or `..` segment, so it would refer to a different resource.
 #[derive(Debug, thiserror::Error)]
 #[error("`.` and `..` cannot be a segment of a URL's path")]
 pub struct DotSegment;

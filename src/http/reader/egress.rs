@@ -124,7 +124,8 @@ fn header_name(entry: &Entry, earlier: &[(HeaderName, Template)], report: &mut R
     report.reject(entry.key_place, format!("`{}` {fault}", entry.key), None)
 }
 
-/// Whether each record fills this header with a login, as the name of the header or of its placeholder says.
+/// Whether each record fills this header with credentials, judging by the name of the header or of its
+/// placeholder.
 fn is_own_login(header: &HeaderName, value: &Template) -> bool {
     let names_login = |name: &str| {
         let name = name.to_ascii_lowercase();

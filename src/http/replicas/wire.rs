@@ -26,7 +26,7 @@ use crate::FullBody;
 use crate::server::answer;
 use crate::server::request::Refusal;
 
-/// Builds the request for a call, or without one a probe. `url` is the one that the user has named.
+/// Builds the request for a call, or a probe if there is no call. `url` is the URL that the user configured.
 pub fn request(
     credentials: &Credentials,
     url: &Url,
@@ -60,7 +60,8 @@ pub enum ReplicaRequest {
 /// Reads the head of a request. Only a node with the replica's own credentials gets through.
 pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Result<ReplicaRequest, Refusal> {
     let headers = request.headers();
-    // A page can send the header `fogfun-version` after DNS rebinding, but not without one of these.
+    // Refuses browsers. After DNS rebinding a web page could send `fogfun-version`, but its browser would
+    // also send one of these headers.
     if headers.contains_key("origin") || headers.contains_key("sec-fetch-site") {
         return Err(Refusal::new(StatusCode::FORBIDDEN, NOT_A_NODE));
     }

@@ -1,4 +1,4 @@
-//! Inflates the records of a batch, up to a bound. A few kilobytes may stand for gigabytes.
+//! Inflates the records of a batch, up to a bound. A few kilobytes may expand to gigabytes.
 
 use std::io::Read;
 
@@ -59,7 +59,8 @@ fn snappy(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// Reads an LZ4 frame of independent blocks. The batch's checksum stands in for those of the frame.
+/// Reads an LZ4 frame of independent blocks. Skips the frame's checksums, because the batch's checksum
+/// already protects the data.
 fn lz4(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
     let Some([flags, sizes, rest @ ..]) = input.strip_prefix(b"\x04\x22\x4d\x18") else {
         return Err(Malformed);

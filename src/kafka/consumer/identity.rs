@@ -1,13 +1,13 @@
 //! Notices that a topic was created again, at a broker that gives topics no id.
 //!
 //! The last record that was read is the *witness*. After a start and after an error it is fetched again
-//! before reading goes on. Another record in its place proves that this is another topic, or one that has
+//! before reading goes on. A different record at its offset proves that the topic was created again or has
 //! lost records. A witness that is gone proves nothing, because retention and compaction remove records.
 
 use crate::batch::Fetched;
 use crate::values::Witness;
 
-/// What tells a partition from a later one of the same name.
+/// Distinguishes a partition from the same partition of a later topic with the same name.
 #[derive(Default)]
 pub(super) struct Identity {
     witness: Option<Witness>,
@@ -33,12 +33,13 @@ impl Identity {
         if self.is_checked { None } else { self.witness.map(|witness| witness.offset) }
     }
 
-    /// Asks for another check.
+    /// Makes the consumer check the witness again before it reads on.
     pub(super) fn doubt(&mut self) {
         self.is_checked = false;
     }
 
-    /// Takes what was fetched at the witness's offset. Returns that offset if it has another record.
+    /// Compares the record fetched at the witness's offset with the witness. Returns that offset if the
+    /// records differ.
     pub(super) fn check(&mut self, mut fetched: Fetched, bytes_max: usize) -> Option<i64> {
         self.is_checked = true;
         let witness = self.witness?;

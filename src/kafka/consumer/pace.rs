@@ -1,7 +1,8 @@
 //! Leaves a backlog in Kafka while the functions are busy with what the worker already has.
 //!
 //! Otherwise the ingress fills the worker's memory, and the worker copies the rest of the topic to storage.
-//! That is needed only if functions are stuck: then the records for the others must get past theirs.
+//! Copying is needed only if a function is stuck, so that the records for other functions can overtake its
+//! records.
 //!
 //! Topics take [turns](Turns), so that a slow function's backlog in one topic does not hold up the others.
 
@@ -43,7 +44,8 @@ impl Pace {
 
 /// Shares the ingress's time between its topics, which are known by their positions in the module.
 ///
-/// A topic whose records have held the ingress back lets the others go first for as long again.
+/// If a topic's records held the ingress back for some time, the other topics have priority for the same
+/// length of time.
 pub(super) struct Turns {
     /// The topic with the earliest time has the next turn.
     due: Vec<Instant>,
@@ -68,11 +70,13 @@ impl Turns {
     }
 }
 
-/// Small messages then take 4.5 MiB, and as much again in the store. Fewer make smaller remote calls.
+/// The number of waiting messages at which the ingress is held back. This many small messages use 4.5 MiB,
+/// and as much again in the store. A lower limit would make the batches of remote calls smaller.
 const WAITING_MAX: u64 = 8_000;
-/// The further messages that may wait after a first hold in vain (chosen).
+/// The further messages that may wait after the first hold that times out (chosen).
 const EXTRA_STEP: u64 = 1_000;
-/// What a hold that ends in time takes back of them: about a tenth of a slice of small records (chosen).
+/// How much `extra` shrinks after a hold that ends before its timeout: about a tenth of a slice of small
+/// records (chosen).
 const EXTRA_DECAY: u64 = 8;
 /// Functions that need longer for one slice count as stuck (chosen).
 const HOLD_MAX: Duration = Duration::from_secs(1);

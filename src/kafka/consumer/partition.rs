@@ -20,7 +20,7 @@ pub(super) struct Partition {
     pub(super) missed: Option<i64>,
     /// Whether it has lost records that were read, until the operator accepts that.
     pub(super) has_shrunk: bool,
-    /// It has a witness only if the topic has no id.
+    /// Detects a topic that was created again. Holds a witness only if the topic has no id.
     pub(super) identity: Identity,
     /// The offset at which an open transaction holds up reading, and since when.
     pub(super) held_up: Option<(i64, Instant)>,
@@ -31,7 +31,7 @@ pub(super) struct Partition {
     pub(super) is_busy: bool,
     /// Whether it was part of an answer that was too large. It is then fetched without others.
     pub(super) is_suspect: bool,
-    /// It has a batch that cannot be read, and rests until this time.
+    /// Set if the partition has an unreadable batch. It is not fetched again before this time.
     pub(super) stopped_until: Option<Instant>,
     /// The end, with open transactions, as the broker has last reported it.
     pub(super) end: Option<i64>,
@@ -46,7 +46,7 @@ pub(super) struct Partition {
 pub(super) enum Seek {
     Group,
     Time(i64),
-    /// The partition's end, which replaces `next` only if it is before it.
+    /// The partition's end offset, which replaces `next` only if the end is lower.
     Back,
 }
 

@@ -32,7 +32,8 @@ pub(super) fn accept(topic: &Topic, origin: Origin, record: &Record, worker: &mu
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let metadata_bytes = length(&record.key) + record.headers.len();
     let bytes = length(&record.value) + metadata_bytes;
-    // A value that some board allows stays whole in its dead letter, to be retried under a higher limit.
+    // A value within the highest configurable limit is kept intact in its dead letter, so that it can be
+    // retried under a higher limit.
     let refusal = if let Err(size) = SizeLimits::HIGHEST.check_value(length(&record.value)) {
         Some(format!("the record was not kept: its value has {size}"))
     } else if metadata_bytes > METADATA_BYTES_MAX || record.headers().nth(HEADERS_MAX).is_some() {

@@ -41,7 +41,8 @@ impl Consumer {
     }
 
     /// Gives each idle leader one request: for offsets if any are missing, else for records. A fetch waits
-    /// until the leader's last answer is used up. If the ingress is held, it goes on with the other topics.
+    /// until the leader's last answer is used up. While the ingress is held back, it still fetches the topics
+    /// that have no answer waiting.
     pub(super) fn ask_leaders(&mut self) {
         let mut led = BTreeMap::<i32, Vec<(&TopicPartition, &mut Partition)>>::new();
         for (of, partition) in &mut self.partitions {
@@ -51,7 +52,8 @@ impl Consumer {
         }
         let is_read_committed = self.config.is_read_committed;
         let measures = self.intake == Intake::Closed && self.measure_at.is_none();
-        // The leaders share a quarter of the bound. Only a single batch makes an answer larger.
+        // All leaders together are asked for at most a quarter of `answer_bytes_max`. Only a single oversized
+        // batch can make a response larger.
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(FETCH_BYTES_MAX)
             / self.brokers.channels.range(0..).count().max(1);
         let has_room = self.queue.iter().map(|it| it.1.memory_bytes()).sum::<usize>()
@@ -117,13 +119,14 @@ pub(super) fn keep_idle_topics(partitions: &mut Vec<(&TopicPartition, &mut Parti
     !partitions.is_empty()
 }
 
-/// The bytes to ask all leaders for at a time. More would be fetched in vain whenever the intake closes.
+/// The bytes to ask all leaders for at a time. More would be wasted, because fetched records are discarded
+/// whenever the intake closes.
 const FETCH_BYTES_MAX: usize = 1024 * 1024;
 /// How long a leader holds a fetch back while it has no records. Other requests wait as long for its channel.
 const FETCH_WAIT_MS: i32 = 500;
 /// A fetch for only some topics must free the channel before the functions have emptied their mailboxes.
 const PARTIAL_FETCH_WAIT_MS: i32 = 100;
-/// How often the group's offsets, and the lag behind a closed intake, are brought up to date.
+/// How often the group's offsets are updated, and how often the lag is measured while the intake is closed.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// How often the group gets offsets that have not changed (chosen).
 const REPEAT_EVERY: Duration = Duration::from_secs(30);

@@ -1,5 +1,4 @@
-//! The two ways in which a consumer leaves records unread because the operator says so: it passes a batch
-//! that it cannot read, or it moves to the ends of its partitions while its intake is closed.
+//! Skips records at the operator's request: an unreadable batch, or all records while the intake is closed.
 
 use embassy_time::Duration;
 use fogfun_core::admin::AlarmKind;
@@ -12,8 +11,9 @@ use crate::batch::BatchError;
 use crate::wire::TopicPartition;
 
 impl Consumer {
-    /// Stops the partition, unless the module names an offset behind the batch. `batch_end` is known if the
-    /// batch's head has arrived. A mistyped offset then costs no further record.
+    /// Stops reading the partition, unless `skipTo` gives an offset after the unreadable batch. `batch_end`
+    /// is known if the batch's header has arrived. Reading then continues at `batch_end` at the latest, so a
+    /// mistyped `skipTo` skips no further records.
     pub(super) fn on_unreadable_batch(
         &mut self,
         of: &TopicPartition,
@@ -54,7 +54,7 @@ impl Consumer {
         self.brokers.report(self.now, of, AlarmKind::KafkaBatch, text);
     }
 
-    /// Has the ends measured again, so that a skip passes all records that exist now.
+    /// Forgets the end offsets so that they are queried again. A skip then covers all records that exist now.
     pub(crate) fn forget_ends(&mut self) {
         self.partitions.values_mut().for_each(|partition| partition.end = None);
         self.measure_at = None;

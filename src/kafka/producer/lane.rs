@@ -7,7 +7,7 @@
 //! ```
 //! - E1, E7: a batch leaves only after its frame is committed, so a start or the next leader knows it.
 //! - E3: a batch is repeated only shortly after a read from its *floor*, an earlier end of the partition, has
-//!   not found it. The broker may have forgotten the producer, and would take the batch again.
+//!   not found it. The broker may have forgotten the producer, and would accept the batch twice.
 //! - E4: a repeat has the same records and stamp, so the broker drops it if the first attempt arrives late.
 //!
 //! If the broker has forgotten the producer, it drops nothing. So the lane looks at what was written between
@@ -42,10 +42,10 @@ pub(super) struct Lane {
     floor: Option<(i64, Instant)>,
     /// Replaces the egress's bound on the size of a batch, after the broker has refused one.
     bytes_max: Option<usize>,
-    /// What must be read before anything else is sent.
+    /// The offsets that must be checked for a duplicate before anything else is sent.
     between: Option<OffsetGap>,
     doubt: Option<Doubt>,
-    /// Since when a quota refuses each attempt to read back.
+    /// Since when the broker has refused every read back because of a quota.
     refused_since: Option<Instant>,
 }
 
@@ -68,9 +68,10 @@ struct Batch {
     attempts: u32,
     /// Where the last complete read back has ended.
     read_to: Option<i64>,
-    /// Whether a read back has passed offsets that compaction has removed, and that the batch would fit into.
+    /// Whether a read back found a gap in the offsets that is large enough for the batch. Compaction may then
+    /// have removed the batch.
     may_be_compacted: bool,
-    /// Whether a doubt about the batch was reported.
+    /// Whether a possible duplicate of the batch was already reported.
     is_doubted: bool,
     /// How often the broker has called the batch corrupt.
     corrupt_answers: u8,
@@ -82,7 +83,7 @@ enum Step {
         epoch: Epoch,
         until: Instant,
     },
-    /// The partition did not have the batch a moment ago.
+    /// The batch was recently known not to be in the partition, so it may be sent.
     Ready {
         until: Instant,
     },
@@ -259,8 +260,9 @@ impl Lane {
         Vec::new()
     }
 
-    /// A quota for fetching may never admit the batch, and must not stop the egress. `free_at` is when the
-    /// broker takes the next request.
+    /// Handles a read back that the broker refused because of a quota. The quota may never allow the read, so
+    /// after `STARVED_TIME` the lane gives up reading instead of blocking the egress. `free_at` is when the
+    /// broker accepts the next request.
     pub(super) fn on_read_refused(&mut self, now: Instant, free_at: Instant) {
         if now >= *self.refused_since.get_or_insert(now) + STARVED_TIME {
             self.give_up_reading(free_at);
@@ -282,7 +284,7 @@ impl Lane {
         }
     }
 
-    /// Returns a doubt once for each batch.
+    /// Returns the number of results that may be in the partition twice, at most once for each batch.
     pub(super) fn take_doubt(&mut self) -> Option<Doubt> {
         self.doubt.take()
     }
@@ -302,7 +304,8 @@ impl Lane {
         records
     }
 
-    /// The broker has answered the last attempt with an error. After most errors it may still have written.
+    /// The broker has answered the last attempt with an error. After most errors, the broker may have written
+    /// the batch anyway.
     pub(super) fn refuse(&mut self, error: i16) {
         let Some(batch) = &mut self.batch else { return };
         if NOT_WRITTEN.contains(&error) {
@@ -313,7 +316,7 @@ impl Lane {
         }
     }
 
-    /// Whether this error means that the broker will never take the batch as it is.
+    /// Whether this error means that the broker will never accept the batch as it is.
     pub(super) fn is_unfit(&self, error: i16) -> bool {
         let Some(batch) = &self.batch else { return false };
         match error {
@@ -324,7 +327,8 @@ impl Lane {
         }
     }
 
-    /// Returns the records of a batch that the broker will never take to the queue.
+    /// Discards the batch, which the broker will never accept, and puts its records back at the front of the
+    /// queue.
     pub(super) fn dissolve(&mut self) {
         let records = self.batch.take().into_iter().flat_map(|batch| batch.records);
         records.rev().for_each(|record| self.queue.push_front(record));
@@ -351,10 +355,12 @@ const NOT_WRITTEN: [i16; 5] = [
     code::TOPIC_FORBIDDEN,
     code::INVALID_TIMESTAMP,
 ];
-/// The repeats after which a missing key, and not damage, is why a batch is called corrupt (chosen).
+/// After this many "corrupt" errors, the lane assumes that a record without a key is the cause, and not
+/// damage in transit (chosen).
 const CORRUPT_REPEATS_MAX: u8 = 3;
-/// How long knowledge of a partition's end holds. An older floor would make a read back longer. A broker
-/// keeps a producer for a day, or, if its batches have no time, until a check that runs every ten minutes.
+/// How long a partition's known end offset may be used. An older floor would make a read back longer. A
+/// broker keeps a producer for a day, or, if its batches have no time, until a check that runs every ten
+/// minutes.
 const FRESH: Duration = Duration::from_secs(10);
 /// The bytes after the floor in which a batch is looked for (chosen: others rarely write more in `FRESH`).
 const READ_BACK_BYTES_MAX: usize = 16 * 1024 * 1024;

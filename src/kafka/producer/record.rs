@@ -24,7 +24,7 @@ pub(super) struct Record {
     message_id: MessageId,
 }
 
-/// Returns a function's value as the record that Flink's egress takes, or why there is none.
+/// Returns a function's value as the record that Flink's egress expects, or why there is none.
 pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValue, RecordError> {
     let (topic, record) =
         Record::of(config, 0, &Outgoing { envelope, message_id: MessageId::NONE, has_room: true })?;
@@ -115,7 +115,8 @@ impl Record {
         Envelope { caller: None, value: argument, headers: Some(Arc::new(headers)) }
     }
 
-    /// The partition that Java's producer chooses for the key. Records without one change partitions in runs.
+    /// The partition that Java's producer chooses for the key. Records without a key go to one partition for
+    /// `RUN_RECORDS` records, and then to another.
     pub(super) fn partition(&self, count: usize) -> Option<i32> {
         match &self.key {
             Some(key) => partition_of(key, count)?.try_into().ok(),
@@ -127,7 +128,7 @@ impl Record {
         self.key.is_some()
     }
 
-    /// At least the bytes that it takes in a batch.
+    /// An upper bound of the record's size in a batch.
     pub(super) fn wire_bytes(&self) -> usize {
         self.payloads().map(|payload| payload.len()).sum::<usize>() + 80
     }
@@ -164,7 +165,7 @@ const MESSAGE_ID_HEADER: &str = "fogfun-message-id";
 /// Consecutive records without a key that go to one partition, so that they can share a batch.
 const RUN_RECORDS: u64 = 64;
 
-/// Why a function's value makes no record.
+/// Why a function's value cannot be converted to a Kafka record.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     #[error("not a KafkaProducerRecord: {0}")]

@@ -33,7 +33,8 @@ pub(super) fn json_of(query: &str, body: &[u8]) -> Result<String, Refusal> {
     Ok(Value::Object(object).to_string())
 }
 
-/// Returns the name and value of each field of these query strings or forms, which may have `count_max`.
+/// Returns the name and value of each field of these query strings or forms, which may have at most
+/// `count_max` fields in total.
 pub(super) fn decoded_fields(texts: &[&str], count_max: usize) -> Result<Vec<(String, String)>, Refusal> {
     let bad = |text: String| Refusal::new(StatusCode::BAD_REQUEST, text);
     let mut fields = Vec::new();

@@ -1,7 +1,7 @@
 //! Separates the path of a request from its fields.
 //!
 //! Some weather stations append their fields to the configured path as it is, so the `?` is missing unless
-//! the user has typed it. Taken for the id, such fields would make a new id of each reading.
+//! the user has typed it. If those fields were read as part of the id, each reading would create a new id.
 
 use hyper::{StatusCode, Uri};
 
