@@ -85,9 +85,9 @@ pub(super) struct New {
     subcommand,
     name = "dev",
     example = "{command_name}",
-    note = "Type `TOPIC PAYLOAD` to publish a record. If no broker runs at a local address\n\
-            of the module, the command starts a temporary one. At any other broker it asks\n\
-            whether you want --dry-run or --live. Without a terminal it is live."
+    note = "Type `TOPIC PAYLOAD` to publish a record. If the module names a local broker that\n\
+            is not running, the command starts a temporary one. For any other broker it asks\n\
+            you to choose --dry-run or --live. Without a terminal it runs as with --live."
 )]
 pub(super) struct Dev {
     /// the module file (default: the one built into this program, else module.yaml or app.py)
@@ -99,13 +99,13 @@ pub(super) struct Dev {
     /// serve the live page on PORT, ADDRESS or ADDRESS:PORT, or `off` (default: 127.0.0.1:8094)
     #[argh(option, default = "String::from(\"8094\")")]
     pub(super) page: String,
-    /// a board profile: server for larger values, or a TOML file (default: auto)
+    /// a board profile: `server` to allow larger values, or a TOML file (default: auto)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
-    /// listen to the real broker, but only print the results; uses temporary data instead of --data
+    /// subscribe at the real broker, but only print the results; uses temporary data instead of --data
     #[argh(switch)]
     pub(super) dry_run: bool,
-    /// publish typed records and results at the real broker, without asking
+    /// publish results and the records that you type to the real broker, without asking
     #[argh(switch)]
     pub(super) live: bool,
 }
@@ -124,7 +124,8 @@ pub(super) struct Run {
     /// the data directory (default: data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
-    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which spares an SD card)
+    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which limits SD card
+    /// wear)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
     /// the number of worker threads (default: from the board profile)
@@ -143,18 +144,18 @@ pub(super) struct Run {
     #[argh(option)]
     pub(super) metrics: Option<String>,
     /// serve the live page on PORT, ADDRESS or ADDRESS:PORT, or `off` (default: 127.0.0.1:8094, or the next
-    /// free port, which the log names)
+    /// free port, which the log shows)
     #[argh(option, default = "String::from(\"8094\")")]
     pub(super) page: String,
     /// write periodic snapshots to a directory or to s3://BUCKET/PREFIX
     #[argh(option)]
     pub(super) snapshots: Option<String>,
-    /// the interval between snapshots; skipped if nothing changed (default: the variable
+    /// the interval between snapshots; a snapshot is skipped if nothing changed (default: the variable
     /// FOGFUN_SNAPSHOTS_EVERY, or 1h)
     #[argh(option, default = "snapshot_interval()")]
     pub(super) every: String,
-    /// the number of snapshots to keep; older ones of this node in that place are deleted, including those
-    /// of `snapshot create` (default: 24)
+    /// the number of snapshots to keep; this node's older snapshots at --snapshots are deleted, including
+    /// those of `snapshot create` (default: 24)
     #[argh(option, default = "24")]
     pub(super) keep: usize,
     /// the host names or addresses of the cluster's boards, comma-separated; may include this board
@@ -194,7 +195,7 @@ pub(super) struct Replica {
     /// PORT (localhost only) or ADDRESS:PORT (default: 8000)
     #[argh(option, default = "String::from(\"8000\")")]
     pub(super) listen: String,
-    /// the file with the secret that a node must send; required beyond localhost
+    /// the file with the secret that a node must send; required unless --listen is on localhost
     #[argh(option)]
     pub(super) secret: Option<PathBuf>,
 }
@@ -227,8 +228,8 @@ fn span(text: &str) -> Result<std::ops::Range<u64>, String> {
     name = "check",
     example = "{command_name} module.yaml --board rpi4",
     note = "It also checks the certificates, and prints the same warnings as `run`, on stderr.\n\
-            With --start it fails if a program ends, lacks a function or the new name of a\n\
-            rename, or does not answer within 60 s."
+            With --start it fails if a program exits, does not answer within 60 s, or does not\n\
+            serve a function or the new name of a rename."
 )]
 pub(super) struct Check {
     /// only print the module, with Kafka and Kinesis translated to MQTT
@@ -243,16 +244,18 @@ pub(super) struct Check {
     /// only print the module's endpoints, egresses, topics and schedules, as JSON
     #[argh(switch)]
     pub(super) describe: bool,
-    /// as --describe, with each schedule's first 5,000 ticks in a span of Unix milliseconds: AFTER..UNTIL
+    /// like --describe, and list each schedule's first 5,000 ticks between two times in Unix milliseconds:
+    /// AFTER..UNTIL
     #[argh(option, from_str_fn(span))]
     pub(super) ticks: Option<std::ops::Range<u64>>,
     /// the module file (default: the one built into this program, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
-    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which spares an SD card)
+    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which limits SD card
+    /// wear)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
-    /// warn of what app.py changes for the data in this directory (default: data)
+    /// warn if changes in app.py affect the stored data in this directory (default: data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -264,7 +267,7 @@ pub(super) struct Demo {
     /// kill nothing, publish 800 events a second for a minute, and say whether this board keeps up
     #[argh(switch)]
     pub(super) benchmark: bool,
-    /// how long to publish events (default: 20; in a terminal the live page then stays until Ctrl-C)
+    /// how long to publish events (default: 20; in a terminal the live page then keeps running until Ctrl-C)
     #[argh(option)]
     pub(super) seconds: Option<u64>,
     /// the number of simulated fridges, each with 20 events a second (default: 8)
@@ -305,7 +308,8 @@ pub(super) enum ClusterCommand {
     Remove(ClusterRemove),
 }
 
-/// Show the active board and the standbys. Exits with 1 if none is active, 4 if one is missing or unfit.
+/// Show the active board and the standbys. Exits with 1 if none is active, 4 if a board is missing or has a
+/// problem.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "status", example = "{command_name} --data /var/lib/fogfun")]
 pub(super) struct ClusterStatus {
@@ -323,11 +327,11 @@ pub(super) struct ClusterAdd {
     pub(super) data: PathBuf,
 }
 
-/// Remove two boards from the cluster permanently, or a lost one whose successor is waiting.
+/// Remove two boards from the cluster permanently, or a lost board whose replacement is waiting.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "remove", example = "{command_name} attic cellar --data /var/lib/fogfun")]
 pub(super) struct ClusterRemove {
-    /// the boards, as `cluster status` names them
+    /// the boards, as `cluster status` lists them
     #[argh(positional)]
     pub(super) names: Vec<String>,
     /// proceed even if the remaining boards cannot tolerate a failure
@@ -384,7 +388,8 @@ pub(super) enum SnapshotCommand {
 #[argh(subcommand, name = "create", example = "{command_name} /mnt/backup --data /var/lib/fogfun")]
 pub(super) struct SnapshotCreate {
     /// an existing directory, s3://BUCKET/PREFIX, or - for standard output (default: the current directory);
-    /// if the node writes its own snapshots there, `run --keep` deletes this one in its turn
+    /// if the node writes its own snapshots there, `run --keep` deletes this one too once it is among the
+    /// oldest
     #[argh(positional, default = "String::from(\".\")")]
     pub(super) place: String,
     /// the data directory (default: data, else the service's)
@@ -411,7 +416,7 @@ pub(super) struct SnapshotInspect {
     pub(super) file: String,
 }
 
-/// Create a data directory from a snapshot. The original node must not run any more.
+/// Create a data directory from a snapshot. The original node must no longer be running.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "restore", example = "{command_name} FILE --data /var/lib/fogfun")]
 pub(super) struct SnapshotRestore {
@@ -436,12 +441,12 @@ pub(super) struct Status {
     /// print the full status as JSON
     #[argh(switch)]
     pub(super) json: bool,
-    /// for health checks: exit with 0 if active and not stalled, or a standby; a changed program must have
-    /// served once
+    /// for health checks: exit with 0 if this board is a standby, or is active and not stalled; a changed
+    /// program must have started successfully once
     #[argh(switch)]
     pub(super) healthy: bool,
-    /// exit with 0 if this board runs alone, or is a member that has caught up and reaches the active one;
-    /// else print why not, and exit with 1
+    /// exit with 0 if this board runs alone, or is an up-to-date cluster member that can reach the active
+    /// board; else print why not, and exit with 1
     #[argh(switch)]
     pub(super) ready: bool,
     /// exit with 0 if this board is the active one, else 1
@@ -512,14 +517,15 @@ pub(super) struct Doctor {
     /// or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
-    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which spares an SD card)
+    /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which limits SD card
+    /// wear)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
     /// print JSON
     #[argh(switch)]
     pub(super) json: bool,
-    /// accept that storage lost data, rebuild a damaged base, and list what is lost; ends the status
-    /// `degraded`
+    /// accept that storage lost data, rebuild a damaged database (the base), and list what is lost; clears
+    /// the status `degraded`
     #[argh(switch)]
     pub(super) accept: bool,
     /// the data directory (default: data, else the service's)
@@ -546,7 +552,7 @@ pub(super) struct Passwd {
     /// the listener's `usersFile` (default: the users of the live page)
     #[argh(option)]
     pub(super) file: Option<PathBuf>,
-    /// make a password and show it once; it is quick to check
+    /// generate a random password and show it once; logins with it take little CPU time
     #[argh(switch)]
     pub(super) random: bool,
     /// the data directory (default: data, else the service's)
@@ -561,7 +567,7 @@ pub(super) struct Install {
     /// the application's folder (default: only create the service, for /etc/fogfun/module.yaml)
     #[argh(positional)]
     pub(super) folder: Option<PathBuf>,
-    /// a file of lines NAME=value that only this version gets (default: those of the installed version)
+    /// a file of NAME=value lines with the variables for this version (default: keep the installed version's)
     #[argh(option, arg_name = "file")]
     pub(super) variables: Option<PathBuf>,
     /// let functions use GPIO, I2C, SPI and serial ports
@@ -570,7 +576,7 @@ pub(super) struct Install {
     /// only print the steps
     #[argh(switch)]
     pub(super) dry_run: bool,
-    /// install the files under this directory instead of /, and leave users and systemd alone
+    /// install the files under this directory instead of /, and do not change users or systemd
     #[argh(option)]
     pub(super) root: Option<PathBuf>,
 }
@@ -621,7 +627,7 @@ pub(super) struct Sim {
     /// kinds of faults to disable, comma-separated
     #[argh(option)]
     pub(super) without: Option<String>,
-    /// plant a known mistake to check that it is detected; an unknown name lists all
+    /// inject a known bug to check that it is detected; an unknown name lists all of them
     #[argh(option)]
     pub(super) plant: Option<String>,
     /// print only the result, as JSON

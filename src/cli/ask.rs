@@ -54,8 +54,8 @@ pub(super) fn running(data: &Path, question: &AdminRequest) -> Result<Option<Str
         let is_late = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
         match (is_late && *question != AdminRequest::Status).then(|| commit_failure(data)).flatten() {
             Some(why) => format!(
-                "commits fail ({why}); the command takes effect if the node can write again before it stops: \
-                 see `fogfun status`"
+                "writes to storage fail ({why}); the command takes effect if the node can write again before \
+                 it stops: see `fogfun status`"
             )
             .into(),
             None => format!("{}: {}", admin::socket_path(data).display(), describe(&error)).into(),
@@ -133,12 +133,12 @@ pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> R
 /// Explains a node's error. A node from before the journal takes its requests for invalid ones.
 fn refusal(question: &AdminRequest, text: String) -> Failure {
     if question.is_of_journal() && text.starts_with("invalid request") {
-        return "the running node is of an earlier version, which has no journal: update and restart it"
+        return "the running node is an older version, which has no journal: update and restart it"
             .to_owned()
             .into();
     }
     if text.starts_with("invalid request: unknown variant") {
-        return "the running node is of an earlier version, which cannot do this: update and restart it"
+        return "the running node is an older version without this command: update and restart it"
             .to_owned()
             .into();
     }

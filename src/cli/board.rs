@@ -32,7 +32,7 @@ fn judge(name: &str, hardware: &Hardware) -> CheckResult {
         AUTO_BOARD => CheckResult::ok("board", describe_auto(hardware)),
         "generic" if hardware.epoch_pause_ms() > 0 => CheckResult::warn(
             "board",
-            format!("generic: it is meant for an SSD and would wear a card, but {place}"),
+            format!("generic: this profile is meant for an SSD and would wear out an SD card, but {place}"),
             format!("use `--board auto`{}", platform().unless_contained(FOR_SERVICE)),
         ),
         _ => CheckResult::ok("board", format!("{name}: {place}")),

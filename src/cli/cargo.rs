@@ -63,8 +63,8 @@ pub(super) fn pass_on(command: &Command, words: &[&str]) -> Result<(), String> {
         let error = cargo.exec();
         if has_code(&directory.join("src"), &[FUNCTION_ATTRIBUTE]) {
             return Err(format!(
-                "this project has objects in Rust, and cargo does not start: {error}. Add cargo to the PATH, or \
-                 run the project's own binary"
+                "this project has objects in Rust, and cargo cannot be started: {error}. Add cargo to the \
+                 PATH, or run the project's own binary"
             ));
         }
     }

@@ -44,17 +44,21 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
                     confirm(&recover_warning(&boards, &node.cluster.unwrap_or_default().links))?;
                 }
                 let seconds = LifeWatch::TIME.as_secs();
-                print(&format!("Watching for {seconds} s whether another board is alive. Ctrl-C cancels."));
+                print(&format!(
+                    "Checking for {seconds} s whether another board is still running. Ctrl-C cancels."
+                ));
             }
             let lost = ask::count(&arguments.data, &AdminRequest::Recover)?;
             let status = with_data("fogfun cluster status", &arguments.data);
             print(&format!(
-                "This board continues from its own copy, without the other {lost}. Their last commits may be missing, and messages \
-                 may count or be sent twice.\nNow start other boards with empty data directories: they get a copy. `{status}` shows their progress."
+                "This board continues from its own copy, without the other {lost}. Their last commits may be \
+                 missing, and messages may count or be sent twice.\n\
+                 Now start other boards with empty data directories: they will receive a copy. `{status}` \
+                 shows their progress."
             ));
         }
         ClusterCommand::Add(arguments) => {
-            return ask::done(&arguments.data, &AdminRequest::AddBoards, "boards that join");
+            return ask::done(&arguments.data, &AdminRequest::AddBoards, "boards joining");
         }
         ClusterCommand::Remove(arguments) if arguments.names.is_empty() => {
             return Err(Failure::usage("name the two boards to remove"));
@@ -67,10 +71,10 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
             let question = AdminRequest::RemoveBoards { names: arguments.names.clone() };
             if let [lost] = &arguments.names[..] {
                 ask::count(&arguments.data, &question)?;
-                print(&format!("The waiting board takes the place of {lost}, once it has a copy."));
+                print(&format!("The waiting board will replace {lost} once it has a copy of the data."));
                 return Ok(Exit::Done);
             }
-            return ask::done(&arguments.data, &question, "boards that leave");
+            return ask::done(&arguments.data, &question, "boards leaving");
         }
     }
     Ok(Exit::Done)
@@ -89,7 +93,9 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
         [copy.name.clone(), describe(copy, version)].into_iter().chain(copy.computes.clone())
     };
     let mut rows: Vec<Vec<_>> = copies.iter().map(|copy| row(copy).collect()).collect();
-    rows.extend(cluster.joining.iter().map(|name| vec![name.clone(), "joining, receives a copy".to_owned()]));
+    rows.extend(
+        cluster.joining.iter().map(|name| vec![name.clone(), "joining, receiving a copy".to_owned()]),
+    );
     let judgement = judge(&status, wall_ms());
     let lines = status::answer(&judgement, data, usize::MAX, size().0, Colour::choose());
     put(&format!("{}\n", lines.join("\n")));
@@ -125,7 +131,7 @@ fn print_backups(reports: &[BackupStatus]) {
     print(&format!("\nBackup: {}", newest.as_deref().unwrap_or("none yet")));
     for report in reports {
         if let Some(why) = &report.failure {
-            print(&format!("  {} cannot store one: {why}", report.board));
+            print(&format!("  {} cannot store snapshots: {why}", report.board));
         }
     }
 }
@@ -141,12 +147,13 @@ fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
     let away = away.join(", ");
     let starts = recently_lost(boards).map(|board| {
         let away = duration(board.away_ms.unwrap_or(0));
-        format!("{} may only be starting: it has been unreachable for {away}.\n", board.name)
+        format!("{} may still be starting: it has been unreachable for {away}.\n", board.name)
     });
     format!(
-        "{}Are these boards without power, or broken for good: {away}?\nIf so, this board continues alone, and they are removed from the cluster. But if only the network \
-         is down, they are still active, and whatever this board does alone will be discarded, even records that its listener has \
-         acknowledged.",
+        "{}Are these boards without power, or permanently broken: {away}?\n\
+         If so, this board continues alone, and they are removed from the cluster. But if only the network \
+         is down, they are still active, and whatever this board does alone will be discarded, even records \
+         that its listener has acknowledged.",
         starts.unwrap_or_default()
     )
 }
@@ -187,7 +194,8 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
     let here = left.iter().filter(|copy| copy.away_ms.is_none()).count();
     match here.checked_sub(left.len() / 2 + 1) {
         None => Some(format!(
-            "only {here} of the remaining {} boards are reachable, which is no majority. Remove the unreachable boards instead",
+            "only {here} of the remaining {} boards are reachable, which is not a majority. Remove the \
+             unreachable boards instead",
             left.len()
         )),
         Some(0) if !is_meant => {
@@ -212,8 +220,8 @@ fn describe(copy: &BoardCopy, version: Option<&str>) -> String {
         _ if copy.keeps_no_copy => "standby, cannot write".to_owned(),
         _ if copy.cannot_serve => "standby, cannot serve".to_owned(),
         _ if copy.flaw.is_some() => copy.flaw.unwrap_or_default().to_owned(),
-        // Scripts wait for the words "has everything".
-        (None, 0) => "standby, has everything".to_owned(),
+        // Scripts wait for the words "standby, up to date".
+        (None, 0) => "standby, up to date".to_owned(),
         (None, lacks) => format!("standby, {} behind", count(lacks, "epoch")),
     };
     match &copy.version {
@@ -269,10 +277,10 @@ mod tests {
         let recover_warning = recover_warning(&boards, &LinksStatus::default());
         assert!(
             recover_warning
-                .starts_with("cellar may only be starting: it has been unreachable for 20 seconds"),
+                .starts_with("cellar may still be starting: it has been unreachable for 20 seconds"),
             "{recover_warning}"
         );
-        assert!(recover_warning.contains("broken for good: attic, cellar?"), "{recover_warning}");
+        assert!(recover_warning.contains("permanently broken: attic, cellar?"), "{recover_warning}");
     }
 
     #[test]
@@ -287,7 +295,7 @@ mod tests {
                 "unreachable for 1 minute",
                 "unreachable from here for 1 minute, but reached by attic",
                 "active, has version 2",
-                "standby, has everything"
+                "standby, up to date"
             ]
         );
     }

@@ -16,7 +16,7 @@ use crate::loading::review::{keep_declarations, kept_declarations};
 /// `migration` has left nothing under its name in `data`.
 pub(super) fn follow(data: &Path, migration: &Migration) {
     if let Err(error) = rewrite(data, migration) {
-        print_error(&format!("warning: `check` may still warn of the former name: {error}"));
+        print_error(&format!("warning: `check` may still warn about the old name: {error}"));
     }
 }
 

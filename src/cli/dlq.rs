@@ -88,7 +88,7 @@ fn retry_letters(retry: DlqRetry) -> Result<Exit, Failure> {
 
 fn drop_letters(drop: DlqDrop) -> Result<Exit, Failure> {
     let letters = filter(drop.key, drop.function_type, drop.id, drop.reason);
-    match count(&drop.data, &letters, drop.yes, "drop them for good")? {
+    match count(&drop.data, &letters, drop.yes, "drop them permanently")? {
         Some(_) => ask::done(&drop.data, &AdminRequest::DeadLetterDrop { letters }, "dropped"),
         None => Ok(Exit::Done),
     }
@@ -138,7 +138,7 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
-    print("A question is not listed there: its sender gets the failure as its answer.");
+    print("If it was a question, it is not listed: its sender gets the failure as the answer.");
     Ok(Exit::Done)
 }
 
@@ -159,8 +159,8 @@ fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Resu
     }
     let count = ask::count(data, &AdminRequest::DeadLetterCount { letters: letters.clone() })?;
     if count == 0 {
-        let text = "not found: no dead letter matches; `fogfun dlq list` shows the type and id of each. \
-                    A record that an ingress has refused has the type fogfun/session";
+        let text = "not found: no dead letter matches; `fogfun dlq list` shows the type and id of each. A \
+                    record that an ingress refused has the type fogfun/session";
         return Err(Failure(Exit::NotFound, text.to_owned()));
     }
     let is_named = letters.key.is_some();

@@ -42,7 +42,8 @@ pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
 
 pub(super) fn nothing_recorded(span: &str) -> Failure {
     let text = format!(
-        "this board's journal has no call to replay {span}; in a cluster each board has its own, and on a nearly full disk the node deletes it"
+        "this board's journal has no call to replay {span}; in a cluster each board has its own journal, and \
+         the node deletes the journal when the disk is nearly full"
     );
     Failure(Exit::NotFound, text)
 }

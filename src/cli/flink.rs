@@ -51,7 +51,7 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
     let flink = gateway(&status)?;
     if flink.has_restarted || flink.is_outdated {
         if !*yes && flink.is_outdated {
-            let what = "This node's data has gone back in time";
+            let what = "This node's data was rolled back to an earlier state";
             return Err(format!("{what}. With `--yes` the node delivers results that may repeat.").into());
         } else if !*yes {
             let (what, advice) = flink.restart_words();
@@ -64,7 +64,8 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
         }
     } else if flink.is_here() {
         print(
-            "From step 2 on, no messages come in. Until step 3 is done, you can cancel with `fogfun flink move --cancel`.",
+            "From step 2 on, the node accepts no messages. Until step 3 is done, you can cancel with `fogfun \
+             flink move --cancel`.",
         );
         give(data, if *yes { order::MOVE_ANYWAY } else { order::MOVE })?;
     }
@@ -109,7 +110,9 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
                 heard_at = Instant::now();
             }
             Err(Failure(exit, text)) if heard_at.elapsed() > Duration::from_secs(60) => {
-                return Err(Failure(exit, format!("{text}. The move goes on wherever the node runs next")));
+                return Err(Failure(exit, format!(
+                    "{text}. The move continues as soon as a board is active again"
+                )));
             }
             Err(_) => {}
         }
@@ -135,7 +138,7 @@ fn cancel(data: &Path) -> Result<Exit, Failure> {
 
 fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
     if *cancel || *yes {
-        return Err(Failure::usage("--discard goes with neither --yes nor --cancel"));
+        return Err(Failure::usage("--discard cannot be combined with --yes or --cancel"));
     }
     let status = active(data)?;
     let flink = gateway(&status)?;
@@ -143,8 +146,8 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
         return Err(Failure(Exit::NotFound, "no results of a restarted job are held back".to_owned()));
     }
     if !flink.has_moved() || flink.is_outdated {
-        let text = "The move has not ended, or this node's data has gone back in time, so the held records \
-                    include some that the node needs. Go on with `fogfun flink move --yes`.";
+        let text = "The move is not finished, or this node's data was rolled back, so the node needs some of \
+                    the held records. Continue with `fogfun flink move --yes`.";
         return Err(text.to_owned().into());
     }
     give(data, order::DISCARD)?;
@@ -160,9 +163,10 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
     // A discard that a crash undid would hold the next job's results back again.
     give(data, order::COMMIT)?;
     print(
-        "The held results are discarded. Now start the job from its last checkpoint before the wrong start, as \
-         with `start.sh --from CHECKPOINT`. `start.sh --from` alone lists the checkpoints. Start it that way even \
-         if the job has returned to that checkpoint already: its results since then were discarded too.",
+        "The held results are discarded. Now start the job from its last checkpoint before the faulty \
+         restart, for example with `start.sh --from CHECKPOINT`. `start.sh --from` alone lists the \
+         checkpoints. Start it that way even if the job has returned to that checkpoint already: its results \
+         since then were discarded too.",
     );
     Ok(Exit::Done)
 }

@@ -85,7 +85,7 @@ fn overview(name: &str) -> String {
         lines.push(format!("\nWork on FogFun:\n{}", line_of("sim")));
     }
     lines.push(format!("\nTo begin: {name} new --app home && cd home && {name} dev"));
-    lines.push(format!("To ask the node of another board, add --on: {name} status --on pi@attic"));
+    lines.push(format!("To query the node on another board, add --on: {name} status --on pi@attic"));
     lines.push(format!("`{name} COMMAND --help` lists the options of a command, with an example."));
     lines.join("\n")
 }
@@ -103,7 +103,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Build an application", &["new", "dev", "check", "demo"]),
     ("Run it", &["run", "replica", "deploy", "install", "uninstall"]),
     ("See what it does", &["status", "sites", "logs", "why", "replay", "top", "timers", "doctor"]),
-    ("Look after its data", &["state", "dlq", "messages", "snapshot"]),
+    ("Manage its data", &["state", "dlq", "messages", "snapshot"]),
     ("Add users and boards", &["passwd", "cluster"]),
     ("Move to Flink", &["flink", "serve"]),
 ];

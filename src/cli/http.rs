@@ -23,11 +23,11 @@ pub(super) fn standby_rows(relay: &HttpRelayStatus) -> Vec<(&'static str, String
     let HttpRelayStatus { connections_open: open, connections_max: bound, .. } = relay;
     let passed = count(relay.passed, "connection");
     let mut rows =
-        vec![("HTTP", format!("{passed} passed on to the active board; {open} of {bound} are open"))];
+        vec![("HTTP", format!("{passed} forwarded to the active board; {open} of {bound} are open"))];
     rows.extend(relay.closed.iter().map(|text| ("", printable(text, &[]).to_string())));
     if relay.not_passed > 0 {
         let age = duration(relay.last_refusal_age_ms);
-        rows.push(("", format!("{} not passed on, the last {age} ago:", grouped(relay.not_passed))));
+        rows.push(("", format!("{} not forwarded, the last {age} ago:", grouped(relay.not_passed))));
         rows.push(("", printable(&relay.last_refusal, &[]).to_string()));
     }
     rows

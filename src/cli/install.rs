@@ -62,17 +62,19 @@ const IN_SERVICE: &str = "
 The application is installed, and starts with the board. After a change, run this command again.
     sudo fogfun status            says whether all is well
     sudo journalctl -fu fogfun    shows the log
-    /etc/default/fogfun           has the board, the options, and variables such as BROKER";
+    /etc/default/fogfun           sets the board profile, the options, and variables such as BROKER";
 const NOT_OF_PACKAGE: &str = "
 warning: the Debian package is installed, but the service gets a copy of this FogFun, which apt does not upgrade.
-To change to the package's: sudo /usr/bin/fogfun install FOLDER";
+To use the package's FogFun instead: sudo /usr/bin/fogfun install FOLDER";
 
 pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, Failure> {
     let root = Root::of(arguments.root.as_deref(), arguments.dry_run)?;
     let folder = arguments.folder.as_deref();
     let variables = arguments.variables.as_deref();
     if variables.is_some() && folder.is_none() {
-        return Err(Failure::usage("--variables belong to a version: name the application's folder too"));
+        return Err(Failure::usage(
+            "--variables applies to one version of an application: name the application's folder too",
+        ));
     }
     folder.map(|folder| root.require_application(folder, built_in)).transpose()?;
     // The service must be able to read what pip and npm write.
@@ -134,7 +136,7 @@ fn report(data: &Path) -> Result<Exit, Failure> {
     }
     if advises && status.node.is_surveying_states {
         print(
-            "\nThe node is still looking for stored states that no function uses: `status` will name them.",
+            "\nThe node is still looking for stored states that no function uses: `status` will list them.",
         );
     }
     let is_stalled = without_expected(judgement, &status).is_stalled();
@@ -218,7 +220,7 @@ impl Root {
         if self.is_system && !self.is_dry && !Path::new("/run/systemd/system").exists() {
             let remedy =
                 "build the folder's Dockerfile, or let your service manager start `fogfun run` there";
-            return Err(format!("systemd does not run on this machine: {remedy}"));
+            return Err(format!("systemd is not running on this machine: {remedy}"));
         }
         Ok(())
     }
@@ -276,7 +278,7 @@ impl Root {
             if groups.lines().any(|line| line.split(':').next() == Some(group)) {
                 self.run(&format!("usermod --append --groups {group} {USER}"))?;
             } else {
-                print(&format!("skip       group {group}: this machine has none"));
+                print(&format!("skip       group {group}: this machine has no such group"));
             }
         }
         self.step("write", HARDWARE_PATH, |path| write(path, HARDWARE))?;

@@ -39,7 +39,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
         rows.push(("", format!("{results} kept for {clients} that may return within a minute")));
     }
     if listener.discarded > 0 {
-        let why = "expired, too large for a client, unsent when it left, or a bridge's state";
+        let why = "expired, too large for a client, unsent at its disconnect, or a bridge's state";
         rows.push(("", format!("{} discarded: {why}", grouped(listener.discarded))));
     }
     if listener.forbidden > 0 {
@@ -106,7 +106,7 @@ pub(super) fn standby_row(status: &Status) -> Option<(&'static str, String)> {
     let cluster = status.node.cluster.as_ref()?;
     let passed = count(cluster.passed?, "client");
     let failed = count(cluster.not_passed?, "connection");
-    Some(("Passes on", format!("{passed} to the active board; {failed} could not be passed")))
+    Some(("Forwards", format!("{passed} to the active board; {failed} could not be forwarded")))
 }
 
 /// The checks of `doctor` on a running node.
@@ -117,7 +117,9 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
         let records = count(listener.unrouted, "record");
         let topic = &listener.unrouted_topic;
         let advice = match &listener.nearest_topic {
-            Some(nearest) => format!("if that is a mistake: the nearest topic of an ingress is `{nearest}`"),
+            Some(nearest) => format!(
+                "if that is a mistake: the most similar topic of an ingress is `{nearest}`"
+            ),
             None => "no ingress has `address: listener`".to_owned(),
         };
         report.push(CheckResult::warn(
@@ -131,7 +133,7 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
     for function in status.functions().filter(|function| !function.in_helpers) {
         if let Some(cost_us) = function.cost_us.filter(|cost_us| *cost_us > SLOW_US) {
             let text = format!(
-                "{} takes {} ms per invocation, and clients wait meanwhile",
+                "{} takes {} ms per invocation, and MQTT clients wait during that time",
                 function.function_type,
                 cost_us / 1000
             );
@@ -148,7 +150,7 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
 /// This event comes from the ingresses, so it is not among the listener's troubles.
 fn letters_dropped(status: &Status) -> Option<String> {
     let kind = AlarmKind::ClientLettersDropped.as_str();
-    let why = "a client has sent too many invalid records to keep them";
+    let why = "a client sent too many invalid records to keep them all as dead letters";
     Some(format!("{} × {kind}: {why}", grouped(*status.node.events.get(kind)?)))
 }
 

@@ -73,7 +73,10 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
     if file.has_wiring()
         && let Err(error) = wiring::keep(&data, &file.whole_wiring(&review.wiring))
     {
-        log::warn!("cannot keep the wiring for a start at which the application fails: {error}");
+        log::warn!(
+            "cannot store the application's wiring (its ingresses and egresses), which the node needs if the \
+             application fails at a later start: {error}"
+        );
     }
     // `dev` does this itself, also when it only reloads the code. A locked directory runs other code.
     if !is_under_dev() && !admin::is_locked(&data) {
@@ -271,7 +274,7 @@ fn print_contents(application: &Application) {
     print(&format!("Functions: {}", list(functions)));
     for session in application.sessions().filter(|session| !session.client_id.contains(IDENTITY)) {
         if let Some(broker) = session.broker_name() {
-            let whose = if session.shared.is_some() { "the one session" } else { session.name.as_str() };
+            let whose = if session.shared.is_some() { "the shared session" } else { session.name.as_str() };
             print(&format!("At the broker `{broker}`, {whose} has the client id {}", session.client_id));
         }
     }

@@ -87,7 +87,7 @@ fn drop_client_queue(arguments: MessagesDrop) -> Result<Exit, Failure> {
 }
 
 fn print_waiting(what: &str, waiting: u64) {
-    print(&format!("waiting {what}: {waiting}; --yes to drop them for good"));
+    print(&format!("waiting {what}: {waiting}; --yes to drop them permanently"));
 }
 
 /// The sessions of such a site remain, even without records, and `status` reports its attempts to log in.

@@ -65,7 +65,7 @@ pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure
     let to = if migration.name.is_some() { "NEW_NAME" } else { "NEW_TYPE" };
     let command = |action| with_data(&Migration { action, ..migration.clone() }.command(), &data);
     print(&format!("found: the states of {}", count(ids, "id")));
-    print(&format!("to delete them for good: {}", command(Action::Delete)));
+    print(&format!("to delete them permanently: {}", command(Action::Delete)));
     print(&format!("to rename them: {}", command(Action::Rename { to: to.to_owned(), replace: false })));
     Ok(Exit::Done)
 }
@@ -111,7 +111,7 @@ fn report_no_states(migration: &Migration, status: &MigrationStatus) -> Result<E
     if !status.has_freed_name {
         return Err(not_found(migration));
     }
-    print("freed: the former name, which has no states");
+    print("freed: the old name had no states, and can be used again");
     Ok(Exit::Done)
 }
 
@@ -120,7 +120,7 @@ fn not_found(Migration { function_type, name, .. }: &Migration) -> Failure {
         Some(name) => format!("no id of {function_type} has a state `{name}`"),
         None => format!("no id of {function_type} has a state"),
     };
-    Failure(Exit::NotFound, format!("{text}; `fogfun state list` shows what there is"))
+    Failure(Exit::NotFound, format!("{text}; `fogfun state list` shows the stored states"))
 }
 
 /// Returns the outcome of a migration that was not refused.
@@ -141,7 +141,9 @@ fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
         Ok(Some(line)) => Ok(line),
         Ok(None) => Err(format!("the node has stopped. {GOES_ON}").into()),
         Err(Failure(exit, text)) => {
-            Err(Failure(exit, format!("{text}. A change that has begun goes on by itself")))
+            Err(Failure(exit, format!(
+                "{text}. If the change has started, the node continues it without this command"
+            )))
         }
     })
 }
@@ -158,8 +160,8 @@ fn require_new_boards(status: &Status, migration: &Migration) -> Result<(), Stri
         return Ok(());
     }
     Err(format!(
-        "every board must be able to finish this command, and these have an older FogFun or have not been \
-         seen since this one started: {}. Upgrade or start them first",
+        "every board must be able to finish this command, but these boards run an older FogFun or have not \
+         been seen since this board started: {}. Upgrade or start them first",
         names.join(", ")
     ))
 }

@@ -35,7 +35,8 @@ impl ModuleFile {
             Ok(kept) if !matches!(error, WiringError::UnderSudo) => {
                 print_error(&why);
                 log::warn!(
-                    "the node keeps its last wiring, and stores the records; restart it after the repair"
+                    "the node uses the ingresses and egresses of its last start, and stores incoming \
+                     records; fix the application and restart the node"
                 );
                 Ok(Review { wiring: kept, ..Review::default() })
             }

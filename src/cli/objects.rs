@@ -110,14 +110,14 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
         if yes && !preview.topics.is_empty() {
             let answer = ask_object(data, address, ObjectRequest::Remove {})?;
             if answer.error.or(answer.unanswered).is_none() {
-                text += "; if it had topics left, they are cleared";
+                text += "; any retained topics that it had left were cleared";
             }
         }
         return Err(Failure(Exit::NotFound, text));
     }
     preview.print(address);
     if !yes {
-        print("--yes to remove it for good");
+        print("--yes to remove it permanently");
         return Ok(Exit::Done);
     }
     if let Some(class) = &class {
@@ -168,7 +168,10 @@ impl Preview {
         let mut staying: Vec<_> =
             other_topics.iter().map(|topic| format!("the retained topic {topic}")).collect();
         staying.extend(
-            of_others.iter().map(|timer| format!("a timer of {}, which calls it again", timer.caller)),
+            of_others.iter().map(|timer| format!(
+                "a timer of {}, which will call this object again",
+                timer.caller
+            )),
         );
         if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
             staying.push("the requests of its open questions, which may still be sent".to_owned());

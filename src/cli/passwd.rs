@@ -25,7 +25,8 @@ pub(super) fn passwd(arguments: &Passwd) -> Result<Exit, Failure> {
     let whose = match arguments.file {
         Some(_) => "",
         None => {
-            ", which has the users of the live page. For the listener, name its `usersFile` with `--file`"
+            ", which contains the users of the live page. For the listener, name its `usersFile` with \
+             `--file`"
         }
     };
     print_error(&format!("Wrote {}{whose}.", file.display()));

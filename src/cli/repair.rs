@@ -139,8 +139,8 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
 pub(crate) fn advice_for_member(data: &Path) -> String {
     let data = data.display();
     format!(
-        "this board belongs to a cluster: start it on {data} while the other boards run, and it gets a copy \
-         from them by itself. If it does not, start it with an empty data directory"
+        "this board belongs to a cluster: start it on {data} while the other boards run, and it copies the \
+         data from them automatically. If it does not, start it with an empty data directory"
     )
 }
 

@@ -106,7 +106,7 @@ impl Replica {
             self.has_other_code.set(fingerprint::of_code(&self.module) != self.credentials.version);
         }
         if self.has_other_code.get() {
-            let why = "its code has changed since it started: restart the replica";
+            let why = "the replica's code has changed since it started: restart the replica";
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why));
         }
         Ok(())

@@ -55,8 +55,8 @@ fn read_secret(path: &Path) -> Result<Secret, Failure> {
     let unfit = || {
         let (least, most) = SECRET_LENGTHS.into_inner();
         format!(
-            "{shown}: expected a secret of {least} to {most} ASCII characters, without blanks. \
-             `fogfun cluster key FILE` creates one"
+            "{shown}: expected a secret of {least} to {most} ASCII characters, without spaces. `fogfun \
+             cluster key FILE` creates one"
         )
     };
     Ok(Secret::of_file(bytes).filter(is_fit).ok_or_else(unfit)?)

@@ -21,14 +21,14 @@ pub(super) fn sites(arguments: &arguments::Sites) -> Result<Exit, Failure> {
 
 fn why_none(status: &Status) -> Failure {
     if status.is_standby() {
-        return "this board is a standby: ask the active one, which `fogfun status` names".into();
+        return "this board is a standby: run this on the active board, which `fogfun status` shows".into();
     }
     if status.listener().is_some_and(|it| !it.is_serving)
         || status.workers.iter().any(|it| it.stopped.is_some())
     {
         return "the listener has not read its sessions: `fogfun status` says why".into();
     }
-    Failure(Exit::NotFound, "this node is no hub: its listener has no `sites`".to_owned())
+    Failure(Exit::NotFound, "this node is not a hub: its listener has no `sites`".to_owned())
 }
 
 fn row(site: &Site<'_>) -> Vec<String> {

@@ -28,7 +28,7 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
                 place => create_in(&Destination::parse(place)?, &arguments.data)?,
             };
             if let Some(lacks) = lacks {
-                let text = format!("the snapshot is not whole, so keep your older ones: {lacks}");
+                let text = format!("the snapshot is incomplete, so keep your older ones: {lacks}");
                 return Err(Failure(Exit::Degraded, text));
             }
         }
@@ -46,14 +46,15 @@ pub(super) fn snapshot(command: &SnapshotCommand) -> Result<Exit, Failure> {
             if has_moved {
                 let go_on = with_data("fogfun flink move --yes", &arguments.data);
                 print(&format!(
-                    "the application runs on Flink, whose state is not restored: results since the snapshot will \
-                     repeat, and records may count twice\nthe node passes no messages until you run `{go_on}`"
+                    "the application runs on Flink, whose state is not restored: results since the snapshot \
+                     will repeat, and records may count twice\n\
+                     the node forwards no messages until you run `{go_on}`"
                 ));
             }
             if let Some(lacks) = lacks {
                 let accept = with_data("fogfun doctor --accept", &arguments.data);
                 print(&format!(
-                    "the snapshot is not whole: {lacks}\nthe node is degraded until you run `{accept}`"
+                    "the snapshot is incomplete: {lacks}\nthe node is degraded until you run `{accept}`"
                 ));
             }
         }
@@ -69,7 +70,7 @@ fn print_setback(setback: &Setback, data: &Path) {
     }
     if setback.repeated > 0 {
         let results = count(setback.repeated, "result");
-        print(&format!("the node sends {results} of the snapshot, which may have been delivered since"));
+        print(&format!("the node sends {results} from the snapshot, which may have been delivered already"));
     }
     if setback.needs_acceptance() {
         let accept = with_data("fogfun doctor --accept", data);
@@ -133,7 +134,7 @@ fn list(place: &Destination) -> Result<(), Failure> {
         let mut input = place.open(&name)?;
         let mut row = match Incoming::open(&mut *input) {
             Ok(Incoming { head, mark, .. }) => {
-                let note = head.lacks.map(|_| "not whole".to_owned());
+                let note = head.lacks.map(|_| "incomplete".to_owned());
                 [made(head.made_ms), grouped(mark.entry), bytes(size)].into_iter().chain(note).collect()
             }
             Err(error) => vec![error.to_string()],
@@ -191,9 +192,9 @@ pub(super) fn describe(
         .map_err(|error| format!("{file}: {error}"))?;
     match phase {
         Phase::Here => {}
-        Phase::Resting => print("flink  a move was under way; a restore ends it"),
+        Phase::Resting => print("flink  a move was under way; a restore cancels it"),
         Phase::Leaving | Phase::Away => {
-            print("flink  moved: Flink has state and timers, and this state is outdated")
+            print("flink  moved: Flink has the states and timers, so those in this snapshot are outdated")
         }
     }
     for (function, ids) in functions {
@@ -203,7 +204,7 @@ pub(super) fn describe(
         print(&format!("mqtt   {session}"));
     }
     let whole = lacks.as_ref().map_or_else(|| "yes".to_owned(), |lacks| format!("no: {lacks}"));
-    print(&format!("size   {}\nwhole  {whole}", bytes(size)));
+    print(&format!("size   {}\nintact {whole}", bytes(size)));
     Ok(if lacks.is_some() { Exit::Degraded } else { Exit::Done })
 }
 

@@ -126,8 +126,8 @@ pub(crate) enum ProgramsError {
     #[error("{}; use the same new name in both", .0.mismatch())]
     NameMismatch(Rename),
     #[error(
-        "{name} does not serve after {PATIENCE:?}; look for code that waits before the server starts, such as \
-         a loop or a call to the network before `fogfun.serve`"
+        "{name} does not accept calls after {PATIENCE:?}; look for code that waits before the server starts, \
+         such as a loop or a call to the network before `fogfun.serve`"
     )]
     Hangs { name: String },
     #[error("`{program}` does not serve the target `{target}`; does it bind that name? {why}")]

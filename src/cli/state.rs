@@ -82,7 +82,7 @@ fn list(list: StateList) -> Result<Exit, Failure> {
     let exit = show(AdminReply::State { entries: found, next: after }, json, false)?;
     if has_more {
         print_error(
-            "The list ends at --max. Raise that, or get all objects of a type with `fogfun state export`.",
+            "The list ends at --max. Raise --max, or get all objects of a type with `fogfun state export`.",
         );
     }
     ask::whole(&lacks, exit)
@@ -119,7 +119,7 @@ fn set(mut set: StateSet) -> Result<Exit, Failure> {
     let warning = field.unchecked(&set.id, &why);
     let value_type = Some(field.typename.clone());
     let exit = set_directly(StateSet { name: field.state.clone(), value_type, ..set }, &class)?;
-    print_error(&format!("warning: {warning}. Repeat this command later for that"));
+    print_error(&format!("warning: {warning}. Repeat this command later to complete it"));
     Ok(exit)
 }
 
@@ -136,7 +136,7 @@ fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
                 let fields = table::names_of(class);
                 return Err(Failure(
                     Exit::NotFound,
-                    format!("{function_type} has no field `{name}`, but {fields}"),
+                    format!("{function_type} has no field `{name}`; its fields are {fields}"),
                 ));
             }
             if held.is_none() {

@@ -25,7 +25,7 @@ use super::{Exit, Failure, arguments, ask, print};
 
 pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
     if arguments.ready && (arguments.healthy || arguments.serves) {
-        return Err(Failure::usage("--ready is a check of its own: leave out --healthy and --serves"));
+        return Err(Failure::usage("--ready is a separate check: leave out --healthy and --serves"));
     }
     if arguments.ready {
         let observation = Observation::Answered(Box::new(of_running(&arguments.data)?));

@@ -40,7 +40,9 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
     let schedules: Vec<_> = status.schedules().filter(is_wanted).collect();
     if !json && status.flink().is_some_and(FlinkStatus::has_left) {
         print_schedules(&schedules);
-        print("the application has moved to Flink, which has its delayed messages and cannot list them");
+        print(
+            "the application has moved to Flink, which now holds the delayed messages and cannot list them",
+        );
         return Ok(Exit::Done);
     }
     let mut lacks = ask::Lacks::default();
@@ -95,13 +97,13 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
         };
         print(&ask::table(&["TIMER", "DUE", "MESSAGE"], &timers.iter().map(row).collect::<Vec<_>>()));
         let exit = if named.is_empty() { Exit::NotFound } else { Exit::Usage };
-        return Err(Failure(exit, "name one of these timers behind the id".to_owned()));
+        return Err(Failure(exit, "add one of these timers after the id".to_owned()));
     };
     let request = AdminRequest::timer_cancellation(&timer.caller, &timer.key).ok_or_else(ask::unexpected)?;
     if ask::count(data, &request)? == 0 {
         return Err(Failure(
             Exit::NotFound,
-            "not found: the timer has fired or was replaced meanwhile".to_owned(),
+            "not found: the timer has just fired or been replaced".to_owned(),
         ));
     }
     print(&format!(

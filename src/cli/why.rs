@@ -22,7 +22,8 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     let asks_for_expiries = query.text.as_ref().is_some_and(|text| text.to_lowercase().contains("expire"));
     if is_search && let Some(word) = function_type.as_ref().filter(|word| !word.contains('/')) {
         return Err(Failure::usage(format!(
-            "`{word}` is no function type such as home/door; put a time or a text with a space in quotes"
+            "`{word}` is not a function type such as home/door; if a time or a text contains a space, put it \
+             in quotes"
         )));
     }
     if erase && (is_search || function_type.is_some()) {

@@ -124,10 +124,11 @@ pub(crate) enum WiringError {
     #[error("cannot be started: {0}")]
     Io(#[from] io::Error),
     #[error(
-        "is not imported after {PATIENCE:?}: look for a loop or a call to the network outside its methods"
+        "did not finish importing within {PATIENCE:?}: look for a loop or a call to the network outside its \
+         methods"
     )]
     Hangs,
-    #[error("has printed a review that is too long or damaged: {0}")]
+    #[error("printed a description of itself that is too long or corrupt: {0}")]
     Review(serde_json::Error),
     #[error("does not start:\n{cause}{advice}")]
     Failed { cause: String, advice: &'static str },

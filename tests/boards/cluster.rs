@@ -231,7 +231,7 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
     boards[left].stop();
     boards[left].start();
     let early = boards[left].command(&["cluster", "recover"]);
-    assert!(String::from_utf8_lossy(&early.stderr).contains("may only be starting"), "{early:?}");
+    assert!(String::from_utf8_lossy(&early.stderr).contains("may still be starting"), "{early:?}");
     wait_until("the board to go on", node::PATIENCE, || recover(&boards[left]));
     // Results in flight may be repeated, but none is missing and each record counted once.
     let first_of_each = || {

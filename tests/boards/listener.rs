@@ -97,7 +97,7 @@ fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users(
         let (leader, follower) = cluster.roles();
         let Ok((client, _)) = cluster.connect(follower) else { return false };
         let address = format!("\"127.0.0.1:{}\"", client.port());
-        let passed = "Passes on  1 client";
+        let passed = "Forwards   1 client";
         cluster.says(leader, &["status", "--json"], &address) && cluster.says(follower, &["status"], passed)
     });
     let differs = || cluster.says(0, &["status", "--all"], "another `usersFile`");
@@ -127,7 +127,7 @@ fn a_spare_passes_its_clients_on() {
     wait_until("the session is served through it", PATIENCE, || {
         cluster.connect(spare).is_ok_and(|(_, is_present)| is_present)
     });
-    wait_until("its status counts them", PATIENCE, || cluster.says(spare, &["status"], "Passes on"));
+    wait_until("its status counts them", PATIENCE, || cluster.says(spare, &["status"], "Forwards"));
 }
 
 #[test]

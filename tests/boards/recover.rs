@@ -33,7 +33,7 @@ fn boards_that_served_all_the_while_go_on_and_a_recovered_one_joins_them() {
     let cables: Vec<_> = others.flat_map(|other| [(alone + 1, other), (other, alone + 1)]).collect();
     cables.iter().for_each(|(from, to)| rack.network.cut(*from, *to));
     wait_until("it to miss the others", node::PATIENCE, || cluster(&rack.boards[alone])["waits"].is_string());
-    assert!(says(&recover(&rack.boards[alone], &[]), "without power, or broken for good"));
+    assert!(says(&recover(&rack.boards[alone], &[]), "without power, or permanently broken"));
     wait_until("the broker to tell of the others", node::PATIENCE, || {
         says(&recover(&rack.boards[alone], &["--yes"]), "it uses the client id")
     });

@@ -166,7 +166,7 @@ fn back_leads_past_a_version_that_has_failed_only_after_its_watch() {
         until "$FOGFUN" dlq list --on attic | grep lenn; do sleep 1; done
         echo '# A fix that misses.' >>app.py
         deploy 4
-        said 'The running version has not worked' && said 'its calls fail' || exit 1
+        said 'The running version did not work' && said 'its calls fail' || exit 1
         deploy 0 --back
         grep -F 'len("noted")' /opt/fogfun/[0-9]*/app/app.py"#,
     );
@@ -477,7 +477,7 @@ fn a_program_in_rust_is_built_unless_the_user_has_a_current_one() {
 
         program rustc <<<'echo /run'
         deploy 1 attic
-        said '`cargo build` has failed' && said 'Nothing was changed' || exit 1
+        said '`cargo build` failed' && said 'Nothing was changed' || exit 1
 
         program cargo <<<'echo "$*" >>/run/builds; install -D "$FOGFUN" "$8/$6/release/$4"'
         deploy 0 attic

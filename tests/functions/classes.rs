@@ -44,7 +44,7 @@ fn each_method_counts_once_through_a_kill_and_a_start_with_broken_code() {
     node.write_file("app.py", "import nothing_like_this");
     node.start();
     wait_received(&node, 2 * ROUND);
-    assert!(node.log().contains("keeps its last wiring"), "{}", node.log_tail());
+    assert!(node.log().contains("egresses of its last start"), "{}", node.log_tail());
     node.kill();
 
     node.write_file("app.py", COUNTER);

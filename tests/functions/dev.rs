@@ -400,7 +400,7 @@ fn a_module_moves_from_the_temporary_broker_to_the_listener_and_dev_logs_in() {
 
 #[test]
 fn dev_without_a_login_or_with_a_wrong_one_says_what_helps() {
-    const HINT: &str = "the listener wants a login; give an ingress `user` and `passwordFile`";
+    const HINT: &str = "the listener requires a login; give an ingress `user` and `passwordFile`";
     let Some(mut user) = User::with_python() else { return };
     user.create("");
     user.run("echo secret >right && echo other >wrong && fogfun passwd --file users ada <right").unwrap();
@@ -484,7 +484,7 @@ fn a_project_with_objects_does_not_run_without_cargo() {
     let user = User::new();
     user.run("fogfun new --rust --app app").unwrap();
     let error = user.run("cd app; PATH=../bin fogfun run").unwrap_err();
-    assert!(error.contains("cargo does not start"), "{error}");
+    assert!(error.contains("cargo cannot be started"), "{error}");
 }
 
 #[test]

@@ -169,7 +169,7 @@ fn the_files_are_written_and_the_users_changes_are_kept() {
     let (code, text) = says(&node, &files);
     assert!(code == 0 && text.contains("flink-conf.yaml, which differs"), "{text}");
     assert!(text.contains("compose.yaml\n") && text.contains("to reach 127.0.0.1"), "{text}");
-    assert!(says(&node, &["flink", "files", files[3]]).1.contains("name a directory"));
+    assert!(says(&node, &["flink", "files", files[3]]).1.contains("must be a directory"));
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
     assert!(read("flink-conf.yaml") == "mine" && read("flink-module.yaml").contains("http://f:1/"));
     std::fs::write(directory.join("flink-module.yaml"), "id: \"fogfun/other.out\"").unwrap();

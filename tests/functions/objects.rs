@@ -86,10 +86,10 @@ fn a_correction_is_checked_published_and_shown() {
     wait_topic(&home.out, "out/007/litres", "70");
     expect(&node, "why city/meter/007", 0, "set litres to 70");
     expect(&node, "state set city/meter/007 mean -5", 0, "set to -5");
-    expect(&node, "state set city/meter/007 litre 5", 3, "has no field `litre`, but `litres`");
+    expect(&node, "state set city/meter/007 litre 5", 3, "has no field `litre`; its fields are `litres`");
     expect(&node, "timers city/metre", 0, "no function type `city/metre`; it has city/meter");
     expect(&node, "timers cancel city/meter/007 reading", 0, "cancelled: reading(0)");
-    expect(&node, "timers cancel city/meter/007 reading", 3, "name one of these timers");
+    expect(&node, "timers cancel city/meter/007 reading", 3, "add one of these timers");
 
     node.stop();
     expect(&node, "state set city/meter 007 litres 80", 0, "neither checked nor published to out/007/litres");

@@ -25,13 +25,13 @@ fn inspect(file: &Path) -> (Option<i32>, String) {
 fn a_snapshot_says_what_it_lacks_and_a_restore_withholds_it() {
     let snapshots = scratch("snapshots");
     let (worn, whole) = damaged(snapshots.path());
-    assert!(matches!(inspect(&whole), (Some(0), said) if said.contains("whole  yes")));
+    assert!(matches!(inspect(&whole), (Some(0), said) if said.contains("intact yes")));
     let group = format!("key group {}: ", key(7)[1]);
     let (code, said) = worn.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
     assert!(code == Some(4) && said.contains(&group), "{said}");
     let file = said.lines().next().unwrap();
     let (code, said) = inspect(Path::new(file));
-    assert!(code == Some(4) && said.contains("whole  no") && said.contains(&group), "{said}");
+    assert!(code == Some(4) && said.contains("intact no") && said.contains(&group), "{said}");
 
     let mut restored = Worn::new();
     let (code, said) = restored.command(&["snapshot", "restore", file]);

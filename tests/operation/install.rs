@@ -46,7 +46,7 @@ fn an_update_replaces_the_version_only_once_it_is_prepared() {
     let versions = "grep -o '[0-9]*/app' root/etc/systemd/system/*.d/installed.conf && ls root/opt/fogfun";
     run(INSTALL).unwrap();
     run("truncate -s 300M 'mein Büro/film'").unwrap();
-    assert!(run(INSTALL).unwrap_err().contains("film: the folder has more than 256 MiB"));
+    assert!(run(INSTALL).unwrap_err().contains("film: the folder is larger than 256 MiB"));
     assert_eq!(run(versions).unwrap(), "1/app\n1\nlock\n");
 
     // The installed binary is in no virtual environment, and takes the SDK from the previous version.

@@ -79,7 +79,7 @@ pub(crate) struct StateGet {
     pub(crate) json: bool,
 }
 
-/// Set one state. The object of a class checks the value against its field's type, and publishes it.
+/// Set one state. If it is a field of a class, the object checks the value's type and publishes the value.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "set", example = "{command_name} example/fridge kitchen alarms 42")]
 pub(crate) struct StateSet {
@@ -92,7 +92,7 @@ pub(crate) struct StateSet {
     /// name of the state
     #[argh(positional)]
     pub(crate) name: String,
-    /// the value as text; for a custom type, the text is stored unchanged
+    /// the new value as text; for a custom type, the text is stored unchanged
     #[argh(positional)]
     pub(crate) value: String,
     /// bool, int, long, float, double, string, or namespace/name (default: the type of the current value)
@@ -121,8 +121,8 @@ pub(crate) struct StateDelete {
     /// for all ids of the function type
     #[argh(switch)]
     pub(crate) all_ids: bool,
-    /// remove the object, or delete for all ids; without this switch the command only shows what that would
-    /// do
+    /// remove the object, or delete for all ids; without this switch the command only shows what it would
+    /// delete
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory (default: data)
@@ -174,7 +174,7 @@ pub(crate) struct StateExport {
     subcommand,
     name = "import",
     example = "{command_name} home/meter tariffs.csv",
-    note = "The node must run."
+    note = "The node must be running."
 )]
 pub(crate) struct StateImport {
     /// function type, namespace/name
@@ -268,7 +268,7 @@ pub(crate) struct DlqRetry {
     /// only this kind of reason, or reasons that contain this text
     #[argh(option)]
     pub(crate) reason: Option<String>,
-    /// apply the filters; without this switch the command only counts the matches
+    /// act on all dead letters that match the filters; without this switch the command only counts them
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory (default: data, else the service's)
@@ -296,7 +296,7 @@ pub(crate) struct DlqDrop {
     /// only this kind of reason, or reasons that contain this text
     #[argh(option)]
     pub(crate) reason: Option<String>,
-    /// apply the filters; without this switch the command only counts the matches
+    /// act on all dead letters that match the filters; without this switch the command only counts them
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory (default: data)
@@ -304,10 +304,16 @@ pub(crate) struct DlqDrop {
     pub(crate) data: PathBuf,
 }
 
-/// Set aside what keeps failing, so that later messages can pass: the messages that a remote or Python
-/// function answers with an error, or the result that has been failing longest at an HTTP egress.
+/// Turn messages that keep failing into dead letters, so that later ones can pass. This applies to the
+/// messages that a remote or Python function answers with an error, or to the result that has been failing
+/// longest at an HTTP egress.
 #[derive(FromArgs)]
-#[argh(subcommand, name = "add", example = "{command_name} example/notify", note = "The node must run.")]
+#[argh(
+    subcommand,
+    name = "add",
+    example = "{command_name} example/notify",
+    note = "The node must be running."
+)]
 pub(crate) struct DlqAdd {
     /// the function type, or the id of the egress
     #[argh(positional)]
@@ -337,11 +343,11 @@ pub(crate) enum MessagesCommand {
     subcommand,
     name = "drop",
     example = "{command_name} example/renamed --yes",
-    note = "That includes the messages of a call that is under way. States and timers stay.\n\
-            The function or egress may have been removed. For an egress the node must run,\n\
-            and if messages wait for a function of the same name, it takes those instead.\n\
-            A name without a slash is a removed site, or the id of an absent client of the\n\
-            listener. Its session ends with its queue, and the node must run."
+    note = "This includes the messages of a running call. States and timers are kept.\n\
+            The function or egress may have been removed. For an egress the node must be\n\
+            running. If messages wait for a function of the same name, they are deleted instead.\n\
+            A name without a slash means a removed site, or a disconnected client of the\n\
+            listener. Its session and queue are deleted, and the node must be running."
 )]
 pub(crate) struct MessagesDrop {
     /// function type or egress, namespace/name; or a site or a client id

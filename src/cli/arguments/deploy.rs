@@ -2,19 +2,19 @@
 
 use argh::FromArgs;
 
-/// Bring this folder's application to boards over SSH, or update it there.
+/// Install this folder's application on boards over SSH, or update it there.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
     name = "deploy",
     example = "{command_name} pi@attic\n{command_name} --swarm pi@attic pi@cellar pi@kitchen\n{command_name}\n{command_name} north south",
-    note = "The file deploy.conf remembers the boards and options, so an update needs none.\n\
+    note = "The file deploy.conf remembers the boards and options, so an update needs no arguments.\n\
             Write variables for the boards, such as BROKER=nas, into deploy.env.\n\
-            A site has these two files and its passwords in a folder of its own, such as sites/north."
+            Each site keeps these two files and its passwords in its own folder, such as sites/north."
 )]
 pub(in crate::cli) struct Deploy {
-    /// the boards, as you name them to ssh: one, or 3, 5 or 7 for a cluster, which grows if you name more
-    /// later; or the names of sites
+    /// the boards, written as for ssh: one, or 3, 5 or 7 for a cluster, which grows if you name more later;
+    /// or the names of sites
     #[argh(positional)]
     pub(in crate::cli) boards: Vec<String>,
     /// deploy to each site that has a folder sites/NAME
@@ -34,22 +34,23 @@ pub(in crate::cli) struct Deploy {
     /// s3://BUCKET/PREFIX
     #[argh(option)]
     pub(in crate::cli) snapshots: Option<String>,
-    /// remove a variable, a secret file, `snapshots` or `replicas` from the boards, which otherwise keep them
+    /// remove a variable, a secret file, `snapshots` or `replicas` from the boards; deleting it from this
+    /// folder is not enough
     #[argh(option, arg_name = "name")]
     pub(in crate::cli) unset: Vec<String>,
-    /// return to the last version that has worked, with its variables
+    /// return to the last working version, with its variables
     #[argh(switch)]
     pub(in crate::cli) back: bool,
     /// count the version as working, even if its calls fail or stop
     #[argh(switch)]
     pub(in crate::cli) accept: bool,
-    /// let the boards become another site, or another user at a broker that has a name
+    /// allow the boards to move to another site, or to log in to a named broker as another user
     #[argh(switch)]
     pub(in crate::cli) new_user: bool,
-    /// leave out this dead board; the service may pause while the others restart
+    /// skip this unreachable board; the service may pause while the others restart
     #[argh(option, arg_name = "board")]
     pub(in crate::cli) without: Vec<String>,
-    /// start boards without state from this snapshot, or from the newest in this directory
+    /// start boards that have no state from this snapshot, or from the newest in this directory
     #[argh(option, arg_name = "file")]
     pub(in crate::cli) restore: Option<String>,
     /// only check, and print the steps
@@ -70,7 +71,7 @@ pub(in crate::cli) struct Logs {
     /// the number of earlier lines (default: 50)
     #[argh(option, short = 'n', default = "50")]
     pub(in crate::cli) lines: u32,
-    /// follow the log also if the output is a pipe or a file
+    /// follow the log even if the output is a pipe or a file
     #[argh(switch, short = 'f')]
     pub(in crate::cli) follow: bool,
 }

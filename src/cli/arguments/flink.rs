@@ -14,7 +14,8 @@ pub(crate) struct Serve {
     /// PORT (localhost only) or ADDRESS:PORT; there is no login (default: 8000)
     #[argh(option, default = "String::from(\"8000\")")]
     pub(crate) listen: String,
-    /// the size of a request in MiB; all together may have four times as much (default: 64)
+    /// the maximum size of a request in MiB; all running requests together may use four times as much
+    /// (default: 64)
     #[argh(option, default = "64")]
     pub(crate) request_mib: usize,
     /// call the module's programs at these URLs of `replica`, comma-separated, instead of starting them
@@ -51,7 +52,7 @@ pub(crate) struct FlinkFiles {
     /// or app.py)
     #[argh(positional)]
     pub(crate) module: Option<PathBuf>,
-    /// prepare another attempt under the next name, and list the steps that remain
+    /// prepare another attempt to move, under a new `name`, and list the remaining steps
     #[argh(switch)]
     pub(crate) again: bool,
     /// the URL at which Flink reaches `serve` (default: from the module, else http://functions:8000)
@@ -62,21 +63,23 @@ pub(crate) struct FlinkFiles {
     pub(crate) data: PathBuf,
 }
 
-/// Send state and timers to Flink, and go on as its gateway. There is no way back.
+/// Send state and timers to Flink, and keep the node running as its gateway. This cannot be undone.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "move", example = "{command_name} --data /var/lib/fogfun")]
 pub(crate) struct FlinkMove {
-    /// end a move on the node, unless all states have arrived
+    /// cancel a move and keep the application on the node; too late once Flink has all states
     #[argh(switch)]
     pub(crate) cancel: bool,
-    /// drop the results that are held back since Flink's job has gone back; stop that job first
+    /// drop the results that the node holds back because Flink's job restarted from an older checkpoint; stop
+    /// that job first
     #[argh(switch)]
     pub(crate) discard: bool,
-    /// leave behind the states that no function takes; or go on after a restore, or deliver the results that
-    /// are held back
+    /// leave behind the states that no function declares; or continue after a restore, or deliver the results
+    /// that are held back
     #[argh(switch)]
     pub(crate) yes: bool,
-    /// the data directory of the running node (default: data; the service's must be named, except to cancel)
+    /// the data directory of the running node (default: data; the service's directory must be given
+    /// explicitly, except with --cancel)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }

@@ -42,7 +42,7 @@ pub(in crate::cli) struct Why {
     pub(in crate::cli) json: bool,
 }
 
-/// Run this folder's code over recorded records, and show which results differ.
+/// Run this folder's code on records from the journal, and show which results differ.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
@@ -52,7 +52,7 @@ pub(in crate::cli) struct Why {
     note = "It publishes nothing and changes no state. The exit code is 1 if a result or a state differs."
 )]
 pub(in crate::cli) struct Replay {
-    /// a file that --save has written (default: the node's journal)
+    /// a file written by --save (default: the node's journal)
     #[argh(positional)]
     pub(in crate::cli) file: Option<PathBuf>,
     /// the earliest time: 02:00, yesterday, "yesterday 22:00", 3h (ago) or 2026-12-24T18:00
@@ -61,7 +61,7 @@ pub(in crate::cli) struct Replay {
     /// the latest time, in the same forms
     #[argh(option)]
     pub(in crate::cli) until: Option<String>,
-    /// take the journal of this board, over SSH
+    /// read the journal of this board, over SSH
     #[argh(option)]
     pub(in crate::cli) on: Option<String>,
     /// write the calls to this new file, or with - to standard output, instead of running them

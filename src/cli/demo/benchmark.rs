@@ -80,8 +80,8 @@ impl Figures {
             format!("This board keeps up with {rate} events a second.")
         } else {
             format!(
-                "THIS BOARD DOES NOT KEEP UP with {rate} events a second: 99 % of the results must come within \
-                 {DELAY_MAX:?}. `fogfun doctor` checks its disk and its power."
+                "THIS BOARD DOES NOT KEEP UP with {rate} events a second: 99 % of the results must arrive \
+                 within {DELAY_MAX:?}. `fogfun doctor` checks its disk and its power."
             )
         };
         words + &verdict

@@ -51,7 +51,7 @@ const FRIDGES_MAX: usize = 200;
 /// The maximum kill rate, which leaves the node time to do some work between kills.
 const KILLS_PER_SECOND_MAX: u64 = 2;
 const DEBUG_BUILD: &str = "warning: this is a debug build, which is much slower than an installed FogFun. \
-                           For true figures, run `cargo run --release -- demo --benchmark`.";
+                           For realistic figures, run `cargo run --release -- demo --benchmark`.";
 
 /// Returns [`Exit::Done`] if every event was counted exactly once and in order, and the node stopped cleanly.
 pub(super) fn demo(options: &Demo) -> Result<Exit, Failure> {

@@ -45,7 +45,7 @@ pub(super) enum DemoError {
     Kill(#[source] io::Error),
     #[error("the node exited unexpectedly ({status}); its last output:\n{words}")]
     Ended { status: String, words: String },
-    #[error("the node has not answered after {} s; its last output:\n{words}", PATIENCE.as_secs())]
+    #[error("the node did not answer within {} s; its last output:\n{words}", PATIENCE.as_secs())]
     Silent { words: String },
     #[error("interrupted")]
     Interrupted,
@@ -359,10 +359,10 @@ impl<'a> Stage<'a> {
     fn show(&mut self) {
         let totals = &self.books.totals;
         let process = match (self.plan.boards, self.node.running()) {
-            (1, 1) => "the node runs".to_owned(),
+            (1, 1) => "the node is running".to_owned(),
             (1, _) if self.start_at.is_some() => "the node is DEAD".to_owned(),
             (1, _) => "the node has stopped".to_owned(),
-            (boards, running) => format!("{running} of {boards} boards run"),
+            (boards, running) => format!("{running} of {boards} boards running"),
         };
         let seconds = self.begin.elapsed().min(self.plan.time).as_secs_f64();
         let faults = totals.lost + totals.doubled + totals.out_of_order + totals.wrong;
@@ -440,7 +440,7 @@ impl<'a> Stage<'a> {
             let directory = self.plan.parent_directory();
             let remedy = ", which is in RAM. To measure a disk, set TMPDIR to a directory on it";
             let remark = if ram::holds(&directory) { remedy } else { "" };
-            format!("The node has kept its data in {}{remark}.\n", directory.display())
+            format!("The node stored its data in {}{remark}.\n", directory.display())
         } else if self.plan.boards == 1 {
             format!(
                 "The node was killed {kills}, and recovered within {longest} ms of each restart; {alarms}.\n"

@@ -24,10 +24,12 @@ use super::versions::{Binary, Candidate, Slot};
 use crate::cli::Failure;
 use crate::cli::temporary::TemporaryDirectory;
 
-const NONE: &str = "The boards have no previous version that has worked. They keep only one, and none after --back.\n\
+const NONE: &str = "The boards have no previous version that worked. They keep only one, and none after \
+                    --back.\n\
                     To run an older application, check it out and run `fogfun deploy`.";
-const OTHER_BINARY: &str = "The previous version has another binary, whose FogFun differs or is unknown, and may not read the present data.\n\
-                            Build your old code with the present FogFun, and run `fogfun deploy`.";
+const OTHER_BINARY: &str = "The previous version's binary contains a different or unknown FogFun, which may \
+                            not read the current data.\n\
+                            Build your old code with the current FogFun, and run `fogfun deploy`.";
 
 /// A version that a board has sent.
 pub(crate) struct PackedVersion {
@@ -66,7 +68,7 @@ impl PackedVersion {
         let mut tar = Command::new("tar");
         tar.args(["-xz", "--no-same-owner", "-f"]).arg(&archive).arg("-C").arg(&packed.directory.path);
         if !tar.status().is_ok_and(|status| status.success()) {
-            return Err(format!("tar cannot read the version that {} has sent", board.login).into());
+            return Err(format!("tar cannot read the version that {} sent", board.login).into());
         }
         // The folder's links to virtual environments lead here.
         fs::create_dir_all(packed.path("venv"))?;
@@ -151,7 +153,8 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
         && let Some(board) = boards.iter().find(lacks_program)
     {
         return Err(format!(
-            "{} has not kept the program of the previous version. Check out your old code, and run `fogfun deploy`.",
+            "{} no longer has the binary of the previous version. Check out your old code, and run `fogfun \
+             deploy`.",
             board.login
         ));
     }
@@ -164,8 +167,9 @@ pub(super) fn refusal_of_renames(previous: &str, running: &str) -> Option<String
     let rename = renames_in(running).into_iter().find(|rename| !known.contains(rename))?;
     let former = rename.name.as_ref().unwrap_or(&rename.function_type);
     Some(format!(
-        "The running version has renamed `{former}` to `{}`, so the previous one would not find its states.\n\
-         Check out your old code, give it that rename with the two names swapped, and run `fogfun deploy`.",
+        "The running version renamed `{former}` to `{}`, so the previous one would not find its states.\n\
+         Check out your old code, declare the same rename there with the two names swapped, and run `fogfun \
+         deploy`.",
         rename.to
     ))
 }

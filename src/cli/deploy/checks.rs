@@ -46,7 +46,7 @@ pub(super) fn of_variables(
     for code in ["module.yaml", "app.py"].map(|name| settings.site.path(name)) {
         if settings.site.name.is_some() && code.exists() {
             return Err(format!(
-                "{}: all sites run the same application. Let variables tell them apart.",
+                "{}: all sites run the same application. Use variables for the differences between sites.",
                 code.display()
             ));
         }
@@ -60,7 +60,7 @@ pub(super) fn of_variables(
     for name in &settings.unset {
         if name == DEVICES_PASSWORD {
             return Err(format!(
-                "--unset {name}: the broker needs one. Write a new password into that file."
+                "--unset {name}: the broker needs a password. To change it, write a new one into that file."
             ));
         }
         if own.contains_key(name) {
@@ -89,7 +89,7 @@ pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> 
         None => "the application's own folder".to_owned(),
     };
     Some(format!(
-        "{login} is a board of {}, and would become one of {}.\n\
+        "{login} is a board of {}, and would move to {}.\n\
          Check the boards in {}. If you mean to move the board, or have renamed its site, add --new-user.",
         describe(site),
         describe(&settings.site),
@@ -105,9 +105,10 @@ pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -
     let changed = |(broker, old)| Some((broker, old, new.logins.get(broker).filter(|user| *user != old)?));
     let (broker, old, new): (&String, &String, &String) = running.logins.iter().find_map(changed)?;
     Some(format!(
-        "The boards are the user `{old}` at the broker `{broker}`, and would become `{new}`.\n\
-         If `{new}` is another site, give each site a folder of its own, as docs/guide/fleet.md shows. \
-         If you mean it, add --new-user."
+        "The boards log in as the user `{old}` at the broker `{broker}`, and would log in as `{new}` \
+         instead.\n\
+         If `{new}` is another site, give each site its own folder, as docs/guide/fleet.md shows. If the \
+         change is intended, add --new-user."
     ))
 }
 
@@ -153,9 +154,11 @@ impl<'c> Checks<'c> {
 
     fn machine(&mut self, board: &Facts) {
         if board.is_ancient {
-            let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a time:\n    \
-                        1. Take the steps for your build in docs/reference/upgrade.md, which also says which board goes first.\n    \
-                        2. Stop the service, and copy /var/lib/fogfun as your way back.\n    \
+            let text = "has a FogFun that is too old for deploy. Upgrade it by hand, one board at a \
+                        time:\n    \
+                        1. Follow the steps for your build in docs/reference/upgrade.md, which also says \
+                        which board goes first.\n    \
+                        2. Stop the service, and copy /var/lib/fogfun as a backup.\n    \
                         3. Copy the new package to the board, and run: sudo apt install ./fogfun_*.deb";
             self.add(board, text, "");
         }
@@ -170,7 +173,8 @@ impl<'c> Checks<'c> {
         for port in &board.ports {
             if is_new && self.application.ports.contains(port) || gets_broker && *port == 1883 {
                 let text = format!(
-                    "has a program at port {port}, which the application needs. If that is Mosquitto:"
+                    "has a program listening on port {port}, which the application needs. If that is \
+                     Mosquitto:"
                 );
                 return self.add(board, &text, "sudo systemctl disable --now mosquitto");
             }
@@ -182,7 +186,7 @@ impl<'c> Checks<'c> {
         for board in self.boards {
             if !suits(board) || !ARCHITECTURES.iter().any(|known| board.has_architecture(known.debian)) {
                 let text = "needs Raspberry Pi OS, Debian or Ubuntu with systemd, for arm64, armhf or amd64";
-                self.add(board, &format!("{text}. docs/reference/install.md has other ways."), "");
+                self.add(board, &format!("{text}. For other systems, see docs/reference/install.md."), "");
             }
         }
     }
@@ -206,8 +210,9 @@ impl<'c> Checks<'c> {
                 && !board.names.contains(name)
             {
                 let text = format!(
-                    "has the application `{other}`, and this is `{name}`. If they are the same, write name={other} into \
-                     deploy.conf.\nTo remove the other one, and keep its state:"
+                    "has the application `{other}`, and this is `{name}`. If they are the same, write \
+                     name={other} into deploy.conf.\n\
+                     To remove `{other}` and keep its state:"
                 );
                 self.add(board, &text, &removal(other));
             }
@@ -233,7 +238,7 @@ impl<'c> Checks<'c> {
                 lacks.push("mosquitto");
             }
             if !lacks.is_empty() {
-                missing.push(format!("{} lacks {}.", board.login, lacks.join(", ")));
+                missing.push(format!("{} is missing {}.", board.login, lacks.join(", ")));
                 commands.push(pasteable(
                     &board.login,
                     &format!("sudo apt update && sudo apt install -y {}", lacks.join(" ")),
@@ -251,8 +256,8 @@ impl<'c> Checks<'c> {
             return;
         }
         for architecture in self.architectures(|board| self.files.program_for(board).is_none()) {
-            let text = "answered too late for the build. Run the command again.";
-            self.problems.push(format!("A board with {architecture} has {text}"));
+            let text = "answered too late, so no binary was built for it. Run the command again.";
+            self.problems.push(format!("A board with {architecture} {text}"));
         }
     }
 
@@ -298,7 +303,10 @@ impl<'c> Checks<'c> {
             {
                 self.add(
                     board,
-                    &format!("and {} belong to different clusters. Name the boards of one.", other.login),
+                    &format!(
+                        "and {} belong to different clusters. Name the boards of only one cluster.",
+                        other.login
+                    ),
                     "",
                 );
             }
@@ -313,7 +321,8 @@ impl<'c> Checks<'c> {
         if let Some(first) = boards.iter().find(is_member).or_else(|| lone.next()) {
             for board in lone {
                 let text = format!(
-                    "and {} both have state, and a cluster continues only one. To set one aside:",
+                    "and {} both have state, but a cluster can start from only one board's state. To move \
+                     one aside:",
                     first.login
                 );
                 self.add(board, &text, SET_ASIDE);
@@ -336,7 +345,8 @@ impl<'c> Checks<'c> {
         let count = self.settings.boards.len();
         if !self.settings.absent.is_empty() && self.boards.iter().all(|board| board.boards != Some(count)) {
             self.problems.push(format!(
-                "These boards are no cluster of {count} yet, and all of them must answer to form one. Leave out --without."
+                "These boards are not a cluster of {count} yet, and all of them must answer to form one. \
+                 Leave out --without."
             ));
         }
     }

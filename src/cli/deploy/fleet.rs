@@ -123,10 +123,14 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
         || !arguments.without.is_empty();
     if is_for_one {
         Some(
-            "--swarm, --replicas, --snapshots, --restore, --without and --print-stack take one site at a time",
+            "--swarm, --replicas, --snapshots, --restore, --without and --print-stack work for only one site \
+             at a time",
         )
     } else if arguments.all && arguments.back {
-        Some("--back takes the names of sites, because the last update may not have reached all of them")
+        Some(
+            "--back needs the names of the sites instead of --all, because the last update may not have \
+             reached all of them",
+        )
     } else {
         None
     }
@@ -140,7 +144,7 @@ fn require_own_boards(site: &Site, boards: &[String], all: &[Site]) -> Result<()
         if let Some(login) = boards.iter().find(|login| theirs.iter().any(|it| host(it) == host(login))) {
             let folder = other.path("");
             return Err(format!(
-                "{login} is a board of {}, so it takes only `{}`",
+                "{login} is a board of {}, so deploy to it with `{}`",
                 folder.display(),
                 other.command()
             ));
@@ -260,9 +264,9 @@ impl State {
         let outcome = match self {
             Self::Ended(outcome) => outcome,
             Self::Spared => {
-                return "left alone, because no call has failed there. To take it back, name it alone";
+                return "left alone, because no call failed there. To roll it back, name only this site";
             }
-            Self::Waiting | Self::Started => return "not started, because another site has failed",
+            Self::Waiting | Self::Started => return "not started, because another site failed",
         };
         match outcome {
             Ok(Outcome::Updated(Exit::Done)) if arguments.back => "went back",

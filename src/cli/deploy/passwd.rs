@@ -59,7 +59,7 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
         Err(format!("no {SETTINGS_FILE} here names {board}"))
     };
     if let Err(why) = kept {
-        print_error(&format!("Only the boards have this change, so a restore would lack it: {why}."));
+        print_error(&format!("Only the boards have this change, so it would be lost in a restore: {why}."));
     }
     if survey.dead.is_empty() {
         return Ok(Exit::Done);
@@ -67,7 +67,7 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     let dead = survey.dead.join(" and ");
     Err(Failure(
         Exit::Degraded,
-        format!("The old list is still on {dead}. Run `{deploy}` when that answers."),
+        format!("The old list is still on {dead}. Run `{deploy}` once all boards are reachable."),
     ))
 }
 
@@ -76,7 +76,7 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
     let path = site.path(name);
     if path != site.find(name) && site.find(name).exists() {
         return Err(format!(
-            "the sites share `{name}`. Copy it to {} to give this one its own",
+            "the sites share `{name}`. Copy it to {} to give this site its own list",
             path.display()
         ));
     }

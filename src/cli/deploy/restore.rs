@@ -82,8 +82,9 @@ pub(super) fn choose<'f>(files: &'f [String], site: &Site) -> Result<Option<&'f 
     }
     let newest: Vec<&str> = newest_of_node.into_values().collect();
     Err(format!(
-        "--restore: this directory has snapshots of several nodes, which may be other sites. Name the file of \
-         this site, whose snapshots stopped when its board failed. The newest of each node are:\n    {}",
+        "--restore: this directory has snapshots of several nodes, which may belong to other sites. Name \
+         this site's file: its snapshots stopped when its board failed. The newest snapshot of each node \
+         is:\n    {}",
         newest.join("\n    ")
     ))
 }
@@ -96,7 +97,7 @@ pub(super) fn require_own(description: &str, application: &Application) -> Resul
         return Ok(());
     }
     Err(format!(
-        "--restore: this is the snapshot of another application. It has {}, and `{}` has none of them.\n\
+        "--restore: this is the snapshot of another application. It contains {}, and `{}` has none of them.\n\
          Name a snapshot of `{1}`. If you have renamed its functions, declare that in module.yaml.",
         names.join(", "),
         application.name
@@ -112,7 +113,7 @@ fn require_no_backup(ssh: &Ssh, application: &Application, boards: &[Facts]) -> 
         if let Some(file) = snapshots_there(ssh, board, std::slice::from_ref(place))?.last() {
             return Err(format!(
                 "No board has state, but {} has the snapshot {file}.\n\
-                 To continue from there, add --restore {place}. To begin empty, move that directory away.",
+                 To restore it, add --restore {place}. To start without state, move that directory away.",
                 board.login
             )
             .into());

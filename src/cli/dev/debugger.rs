@@ -51,7 +51,9 @@ impl Debugger {
         match lines.recv_timeout(TICK) {
             Ok(line) => drop(writeln!(prompt, "{line}")),
             Err(RecvTimeoutError::Timeout) => self.prompt = Some(prompt),
-            Err(RecvTimeoutError::Disconnected) => print("The call goes on, because `dev` has no input."),
+            Err(RecvTimeoutError::Disconnected) => print(
+                "The call continues, because the standard input of `dev` is closed.",
+            ),
         }
         true
     }

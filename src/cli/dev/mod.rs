@@ -108,7 +108,8 @@ impl Runner<'_> {
         }
         if self.has_ended_sessions() {
             print(
-                "The functions keep their state from the last run, but its sessions have ended, so expect a `session-lost` warning.",
+                "The functions keep their state from the last run, but that run's MQTT sessions are gone, so \
+                 expect a `session-lost` warning.",
             );
             if self.mode == Mode::Live {
                 print(RETAINED_AGAIN);
@@ -199,5 +200,6 @@ impl Runner<'_> {
     }
 }
 
-const RETAINED_AGAIN: &str = "The functions get the broker's retained records again. If they count records, give the topic `retained: ignored`.";
+const RETAINED_AGAIN: &str = "The functions receive the broker's retained records again. If they count \
+    records, give the topic `retained: ignored`.";
 const NOT_RELOADED: &str = "Nothing was reloaded. Fix the error and save again.";

@@ -26,15 +26,16 @@ impl Mode {
     pub(super) fn choose(place: &str, keyboard: &mut Keyboard) -> Option<Self> {
         if !keyboard.is_terminal {
             print_error(&format!(
-                "warning: `dev` is live at {place}: typed records and results reach your devices and a running \
-                 service. Give --dry-run to send nothing, or --live if you mean it."
+                "warning: `dev` is live at {place}: results and the records that you type reach your devices \
+                 and a running service. Give --dry-run to send nothing, or --live to confirm."
             ));
             return Some(Self::Live);
         }
         print_error(&format!(
             "Your devices and a running service may use the broker at {place}.\n  \
-             d  --dry-run  listen there, but only print the results\n  \
-             l  --live     also publish there the results and what you type; retained results stay after `dev` ends"
+             d  --dry-run  subscribe there, but only print the results\n  \
+             l  --live     also publish the results and what you type; retained results stay after `dev` \
+             exits"
         ));
         loop {
             print_error("Dry run or live? [D/l]");

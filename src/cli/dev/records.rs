@@ -31,7 +31,7 @@ use crate::cli::{Failure, ask, print, print_error};
 
 /// Typed records that may wait for one broker. Beyond that, standard input is not read.
 const WAITING_MAX: usize = 64;
-const NO_LOGIN: &str = "the listener wants a login; give an ingress `user` and `passwordFile`";
+const NO_LOGIN: &str = "the listener requires a login; give an ingress `user` and `passwordFile`";
 
 #[derive(Default)]
 pub(super) struct Records {
@@ -105,8 +105,9 @@ impl Records {
             let place = taken.place();
             return Err(format!(
                 "`dev` cannot open its listener, because another program listens at {place}. If that is your \
-                 service, give --dry-run, or stop the service while `dev` runs. To be a live client there, write \
-                 `address: mqtt://{place}` and remove the listener. Or give the listener another `port`."
+                 service, give --dry-run, or stop the service while `dev` runs. To connect to it as a \
+                 client, write `address: mqtt://{place}` and remove the listener. Or give the listener \
+                 another `port`."
             ));
         }
         self.listener_port = specification.listener.as_ref().map(|listener| listener.port);
@@ -204,7 +205,7 @@ impl Records {
                 if schedule.id.is_none() {
                     for target in &schedule.targets {
                         if !has_state(target, data)? {
-                            print(&format!("No id of {target} has state, so `ids: all` reaches none."));
+                            print(&format!("No id of {target} has state, so `ids: all` sends no tick."));
                         }
                     }
                 }

@@ -29,23 +29,27 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
     let shown = data.display();
     if lock.is_err() || !dev_mark::is_set(data) {
         return print(&format!(
-            "The sessions at the broker stay, because `run` may use `{shown}` too. {QUEUES}"
+            "The sessions at the broker are kept, because `run` may use `{shown}` too. {QUEUES}"
         ));
     }
     let mut unreachable = Vec::new();
     for session in sessions.iter().filter(|session| session.owner().is_none()) {
         let place = session.broker.place();
         if session.names_client_id() {
-            print(&format!("The session of `{}` stays, because it has a `clientId`. {QUEUES}", session.name));
+            print(&format!(
+                "The session of `{}` is kept, because it has a `clientId`. {QUEUES}",
+                session.name
+            ));
         } else if !unreachable.contains(&place)
             && let Err(error) = end_session(session, identity)
         {
             print_error(&format!(
-                "warning: cannot end the sessions at {place}: {error}. {QUEUES} To avoid that, delete `{shown}`."
+                "warning: cannot delete the sessions at {place}: {error}. {QUEUES} To avoid that, delete \
+                 `{shown}`."
             ));
             unreachable.push(place);
         }
     }
 }
 
-const QUEUES: &str = "The next start gets the records that arrive until then.";
+const QUEUES: &str = "The broker queues records for the next start.";

@@ -86,9 +86,9 @@ fn show(RebuiltBase { kept, list }: &RebuiltBase) -> Result<(), Failure> {
 }
 
 const AT_REST: &str =
-    "nothing was lost in storage. To accept what a restore has lost, run this while the node runs";
-const ON_STANDBY: &str = "this standby's storage has lost nothing. To accept a loss that `fogfun status` shows on \
-                          the active board, run this there";
+    "nothing was lost in storage. To accept the losses of a restore, run this while the node is running";
+const ON_STANDBY: &str = "this standby's storage has lost nothing. To accept a loss that `fogfun status` \
+                          shows on the active board, run this command on that board";
 /// How long the command waits for a node to stop, and then to start.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The most lines of the list of losses that are printed. Each key group's line is among them.

@@ -11,13 +11,16 @@ pub(super) fn compute(status: &Status) -> Option<CheckResult> {
     let costs = || status.functions().filter_map(|function| Some((function.cost_us?, function)));
     let (cost_us, dearest) = costs().max_by_key(|(cost_us, _)| *cost_us)?;
     let takes = |name: &str, cost_us| format!("{name} takes {} µs per invocation", grouped(cost_us));
-    let pays = format!("helpers are worth it from {LINE_US} µs");
+    let pays = format!("helper processes pay off from {LINE_US} µs");
     let text = format!("{}; {pays}", takes(&dearest.function_type, cost_us));
     let wasted = costs().find(|(cost_us, function)| function.in_helpers && *cost_us < LINE_US / 2);
     Some(match wasted {
         Some((cost_us, cheap)) => CheckResult::warn(
             CHECK,
-            format!("{}, which is less than its call costs; {pays}", takes(&cheap.function_type, cost_us)),
+            format!(
+                "{}, which is less than a call to a helper costs; {pays}",
+                takes(&cheap.function_type, cost_us)
+            ),
             "`--compute auto` keeps such functions on the active board",
         ),
         None if status.node.compute.is_none() && cost_us >= LINE_US => {
@@ -48,7 +51,7 @@ mod tests {
     #[test]
     fn the_advice_follows_the_measured_cost() {
         assert_eq!(found(None, false), None);
-        let dear = "a/b takes 1,200 µs per invocation; helpers are worth it from 250 µs".to_owned();
+        let dear = "a/b takes 1,200 µs per invocation; helper processes pay off from 250 µs".to_owned();
         assert_eq!(found(Some(1_200), false), Some((Severity::Ok, dear.clone(), true)));
         assert_eq!(found(Some(1_200), true), Some((Severity::Ok, dear, false)));
         assert!(matches!(found(Some(20), false), Some((Severity::Ok, _, false))));

@@ -56,11 +56,12 @@ pub(super) fn memory_groups(
         Some(false) => {
             let file = command_line_file.unwrap_or("/boot/firmware/cmdline.txt");
             let advice = format!(
-                "append `cgroup_enable=memory cgroup_memory=1` to the one line of {file} and restart the board"
+                "append `cgroup_enable=memory cgroup_memory=1` to the single line in {file} and restart the \
+                 board"
             );
             CheckResult::warn(
                 name,
-                "disabled: memory limits of containers and units have no effect",
+                "disabled: memory limits of containers and systemd units have no effect",
                 platform.on_machine(&advice),
             )
         }
@@ -231,7 +232,7 @@ pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option
     if status.is_standby() {
         return Some(CheckResult::ok(
             &name,
-            format!("{place} was not checked: the active board has its one session"),
+            format!("{place} was not checked: the active board holds the only session at this broker"),
         ));
     }
     let of_node = status.connectors().find(|it| it.name == session.name.as_str() && it.broker == place)?;
@@ -252,9 +253,12 @@ pub(super) fn broker(
         Ok(broker) => broker,
         Err(error) => {
             let advice = if error.is_tls() {
-                "correct the certificate, or the files that module.yaml names. The node waits for it"
+                "correct the certificate, or the files that module.yaml names. The node keeps trying to \
+                 connect"
             } else {
-                "check that the broker is running and listens for other machines (docs/reference/mosquitto.md). The node waits for it. To do without a broker, write `address: listener` in each ingress and egress"
+                "check that the broker is running and listens for other machines \
+                 (docs/reference/mosquitto.md). The node keeps trying to connect. To do without a broker, \
+                 write `address: listener` in each ingress and egress"
             };
             // An address that refuses is named already.
             let error = error.to_string();
@@ -266,7 +270,8 @@ pub(super) fn broker(
     if ack.reason != 0 {
         let text = format!("{place} refuses: {}", describe_connack(session.broker.protocol, ack.reason));
         if may_refuse_client_id(session, ack.reason) {
-            let advice = "this check has a client id of its own, and the broker may admit only the node's: see whether `fogfun status` shows the running node as connected";
+            let advice = "this check uses its own client id, and the broker may accept only the node's id: \
+                see whether `fogfun status` shows the running node as connected";
             return vec![CheckResult::warn(&name, text, advice)];
         }
         return vec![CheckResult::fail(
@@ -278,7 +283,7 @@ pub(super) fn broker(
     let mut found = Vec::new();
     if ack.session_present {
         let text = format!("{place} replaces the client id by the user name; its $SYS was not read");
-        let advice = "this check disconnects a running node for a moment; the session stays";
+        let advice = "this check disconnects a running node for a moment; its session is kept";
         found.push(CheckResult::warn(&name, text, advice));
     }
     if roles.iter().any(|role| qos_wanted(role) > ack.qos_max) {
@@ -289,24 +294,26 @@ pub(super) fn broker(
     let receive_maximum = ack.receive_maximum.unwrap_or(u16::MAX);
     if receive_maximum < RECEIVE_MAXIMUM_MIN {
         let text = format!("{place} allows only {receive_maximum} messages in flight");
-        let advice = "`max_inflight_messages 1000` in mosquitto.conf: this limits the messages per commit";
+        let advice =
+            "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit";
         found.push(CheckResult::warn(&name, text, advice));
     }
     let wanted = session.session_expiry.as_secs();
     let granted = ack.session_expiry_seconds;
     if let Some(granted) = granted.map(u64::from).filter(|granted| *granted < wanted) {
-        let text = format!("{place} forgets the session after {granted} s, not {wanted} s");
+        let text = format!("{place} expires the session after {granted} s, not {wanted} s");
         let advice = "raise `persistent_client_expiration`: records for a node that is off longer are lost";
         found.push(CheckResult::fail(&name, text, advice));
     }
     let retains = roles.iter().any(|role| matches!(role, Role::Egress(egress) if egress.retain));
     if retains && !ack.retain_available {
         let text = format!("{place} keeps no retained records");
-        found.push(CheckResult::warn(&name, text, "`retain_available true` in mosquitto.conf"));
+        found.push(CheckResult::warn(&name, text, "set `retain_available true` in mosquitto.conf"));
     }
     if broker.keeps_qos_0 == Some(false) {
         let text = format!("{place} drops what devices publish with QoS 0 while the node is disconnected");
-        let advice = "`queue_qos0_messages true` in mosquitto.conf: Tasmota has no other QoS (docs/reference/mosquitto.md)";
+        let advice = "set `queue_qos0_messages true` in mosquitto.conf: Tasmota publishes only with QoS 0 \
+            (docs/reference/mosquitto.md)";
         found.push(CheckResult::warn(&name, text, advice));
     }
     if let Some(dropped) = broker.dropped.filter(|dropped| *dropped > 0) {

@@ -103,11 +103,11 @@ fn examine_node(
         .then(|| if running.is_some() { CheckResult::ok("base", NOT_READ) } else { base(&arguments.data) });
     let mut report = match (running, unreachable) {
         (Some(answer), _) => node(answer, "starting or stopping"),
-        (None, Some(error)) => vec![CheckResult::fail("node", "cannot be asked", error)],
+        (None, Some(error)) => vec![CheckResult::fail("node", "cannot be queried", error)],
         _ if !has_data => vec![CheckResult::ok("node", NONE_RUNS)],
         // LMDB may end the process if it reads a damaged page.
         _ if base.as_ref().is_some_and(|base| base.severity == Severity::Fail) => {
-            vec![CheckResult::warn("node", "not running; its state was not examined", "see the next finding")]
+            vec![CheckResult::warn("node", "not running; its state was not examined", "see the next check")]
         }
         // Reports what a start would find.
         _ => match start::ask_at_rest(board.clone(), &arguments.data, AdminRequest::Status) {
@@ -262,7 +262,7 @@ fn base(data: &Path) -> CheckResult {
         Ok(Condition::NeedsCopy) => CheckResult::damage("base", "damaged", repair::advice_for_member(data)),
         Ok(Condition::LogLost) => CheckResult::damage(
             "log",
-            "no segment is left, so all since the last fold is lost",
+            "no log file is left, so all changes since the last compaction are lost",
             with_data_in(&WITHOUT_LOG, data),
         ),
         Err(error) => CheckResult::fail("base", format!("not read: {error}"), RESTORE),
@@ -330,10 +330,16 @@ fn for_flink(specification: &Specification, status: &Status) -> Vec<CheckResult>
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
     let obstacles = specification.gateway.iter().flat_map(|_| specification.incompatibilities_in_documents());
     let line = |text| match has_left {
-        true => CheckResult::fail("flink", text, "the node has moved, and does not start with this module"),
-        false => {
-            CheckResult::warn("flink", text, "a move is refused, and a moved node does not start with this")
-        }
+        true => CheckResult::fail(
+            "flink",
+            text,
+            "the application has moved to Flink, and the node does not start with this module",
+        ),
+        false => CheckResult::warn(
+            "flink",
+            text,
+            "this prevents a move to Flink; after a move, it prevents the node from starting",
+        ),
     };
     obstacles.map(line).collect()
 }
@@ -361,7 +367,7 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<CheckResult> {
     });
     let advice = |_, _: &_| {
         let how = platform().unless_contained(" (see `ss -ltnp`)");
-        format!("stop the program that has the port{how}, or choose another `port`")
+        format!("stop the program that uses the port{how}, or choose another `port`")
     };
     let http =
         specification.http_ports().into_iter().map(|(name, address)| of(name.as_str(), address, advice));

@@ -19,15 +19,16 @@ pub(super) fn check(status: &Status, cores: usize, fitting: usize) -> Option<Che
     }
     let advice = match ids_at(status, busiest) {
         0 => return Some(CheckResult::ok(CHECK, text)),
-        1 => "one id takes its messages in turn, so only a faster function or more ids help",
+        1 => "one id handles one message at a time, so only a faster function or more ids help",
         _ if processes.len() < fitting => {
             "to use all cores, write `App(…, processes=\"cores\")`, or `processes: cores` beside `program` in module.yaml"
         }
         _ if processes.iter().any(is_idle) => {
-            "another process has little to do, because each id stays with its process. More ids spread more evenly"
+            "another process has little to do, because each id always uses the same process. More ids spread \
+             more evenly"
         }
         _ if fitting < cores => {
-            "`processes: cores` starts one process for each 64 MiB of the memory limit: raise it"
+            "`processes: cores` starts one process for each 64 MiB of the memory limit: raise that limit"
         }
         _ => "each core has a process. To use other boards too, run replicas (docs/guide/cores.md)",
     };

@@ -16,7 +16,7 @@ pub(super) fn check(node: &HostStatus) -> Option<CheckResult> {
             let hundredths = a_day.saturating_add(5_000_000) / 10_000_000;
             format!("{}.{:02} GB a day", hundredths / 100, hundredths % 100)
         }
-        None => "the GB a day are known after a minute".to_owned(),
+        None => "the daily rate is shown after one minute".to_owned(),
     };
     let written = bytes(store.bytes_written);
     let syncs = count(store.syncs, "sync");
@@ -41,7 +41,7 @@ mod tests {
             check(&status.node).map(|line| line.text)
         };
         assert!(text(3_600_000).unwrap().starts_with("1.05 GB a day"));
-        assert!(text(59_000).unwrap().contains("after a minute"));
+        assert!(text(59_000).unwrap().contains("after one minute"));
         assert_eq!(text(0), None);
     }
 }

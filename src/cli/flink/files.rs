@@ -29,7 +29,10 @@ use crate::loading::module_file::ModuleFile;
 pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Failure> {
     let FlinkFiles { directory, functions, again, data, .. } = arguments;
     if directory.is_file() {
-        return Err(Failure::usage(format!("{} is a file: name a directory first", directory.display())));
+        return Err(Failure::usage(format!(
+            "{} is a file: the first argument must be a directory",
+            directory.display()
+        )));
     }
     let source = Source::find(&module, arguments);
     let mut deployment = source.read(|| source.deployment(module))?;
@@ -40,7 +43,7 @@ pub(super) fn write(module: Module, arguments: &FlinkFiles) -> Result<Exit, Fail
     if let Edge::Node(config) = &deployment.edge {
         url.clone_from(&config.functions);
         let status = active(data).map_err(|Failure(exit, text)| {
-            Failure(exit, format!("{text}. The files need the node's time: see `--data`"))
+            Failure(exit, format!("{text}. The files need the running node's clock: check `--data`"))
         })?;
         let flink = gateway(&status)?;
         deployment = under_name_of_attempt(deployment, flink, arguments)?;
@@ -143,7 +146,7 @@ fn under_name_of_attempt(
         (true, false) if flink.has_left() => {
             "the application has moved, so it needs no further attempt".to_owned()
         }
-        (true, false) => "a move is under way: end it first with `fogfun flink move --cancel`".to_owned(),
+        (true, false) => "a move is under way: cancel it first with `fogfun flink move --cancel`".to_owned(),
         (false, _) if flink.name == deployment.name => return Ok(deployment),
         (false, _) => {
             format!("the node uses the name `{}`, and this module `{}`", flink.name, deployment.name)
@@ -157,7 +160,9 @@ fn check_directory(directory: &Path, deployment: &Deployment) -> Result<(), Fail
     let own = format!("fogfun/{}\"", deployment.own_topic());
     if read_small_text(&directory.join(MODULE)).is_ok_and(|before| !before.contains(&own)) {
         let directory = directory.display();
-        return Err(format!("{directory} has the files of another `name`: choose a new directory").into());
+        return Err(format!(
+            "{directory} contains the files of another `name`: choose a new directory"
+        ).into());
     }
     Ok(())
 }
@@ -186,7 +191,8 @@ fn stays_as_it_is(directory: &Path, name: &str, text: &str) -> bool {
 fn write_file(directory: &Path, name: &str, text: &str) -> Result<(), Failure> {
     let path = directory.join(name);
     if name != MODULE && path.exists() {
-        let differs = ", which differs from a new one: check its addresses, or remove it and run this again";
+        let differs = ", which differs from what would be written now: check its addresses, or remove it and \
+            run this again";
         let is_same = read_small_text(&path).is_ok_and(|kept| kept == text);
         print(&format!("kept {}{}", path.display(), if is_same { "" } else { differs }));
         return Ok(());
@@ -219,7 +225,7 @@ fn next_steps(flink: &FlinkStatus, name: &str, arguments: &FlinkFiles) -> Vec<St
             order,
         ],
         FlinkStep::Here if flink.has_missed_move => {
-            vec!["This `name` has had its move: see `fogfun status`.".to_owned()]
+            vec!["This `name` was already used for a move: see `fogfun status`.".to_owned()]
         }
         FlinkStep::Here => vec![start, order],
         FlinkStep::Check => vec![format!("{start} Use these files; the move waits for them.")],
@@ -257,7 +263,8 @@ fn clock_offset(status: &Status, data: &Path, directory: &Path) -> Result<i64, F
     let path = directory.join(MODULE);
     let before = read_small_text(&path).ok().and_then(|text| files::offset_in(&text));
     let lost = format!(
-        "{}: not found. After a move the new files take the time from the old one: copy it here from Flink's machine",
+        "{}: not found. After a move, the new files need the clock offset from this file: copy it here from \
+         Flink's machine",
         path.display()
     );
     Ok(before.ok_or(lost)?)

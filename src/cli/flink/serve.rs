@@ -113,7 +113,7 @@ impl Shared {
     /// Flink repeats a request that is too large for ever, so the operator must hear of it.
     fn explain(&self, mut refusal: Refusal) -> Refusal {
         if refusal.status == StatusCode::PAYLOAD_TOO_LARGE {
-            refusal.text += ". Flink's job waits until `serve` has a higher `--request-mib`";
+            refusal.text += ". Flink's job waits until you run `serve` with a higher `--request-mib`";
             self.inbox
                 .push(Event::Alarm { kind: AlarmKind::RequestTooLarge, text: refusal.text.clone().into() });
         }

@@ -15,7 +15,7 @@ use crate::loading::module_file::has_application;
 
 /// Chosen: far more than code needs. It keeps a wrong folder from filling the disk of the running node.
 const BYTES_MAX: u64 = 256 << 20;
-const TOO_LARGE: &str = "the folder has more than 256 MiB: move out what the functions do not need";
+const TOO_LARGE: &str = "the folder is larger than 256 MiB: move out what the functions do not need";
 const LEFT_OUT: [&str; 3] = [".git", "__pycache__", "node_modules"];
 
 /// Copies `from` to `app` in the directory `version`. Virtual environments become links to `venv` there.
@@ -66,7 +66,7 @@ impl Copy {
             Ok(None)
         };
         let found = match fs::metadata(from) {
-            Err(_) if from.is_symlink() => return skip("a link that leads nowhere"),
+            Err(_) if from.is_symlink() => return skip("a broken symbolic link"),
             found => found?,
         };
         if found.is_file() && is_snapshot(from) {
@@ -84,7 +84,7 @@ impl Copy {
             self.directory(real, to)
         } else if from.join("pyvenv.cfg").exists() {
             symlink("../".repeat(self.open.len() - 1) + "venv", to)?;
-            skip("the service gets its own environment, from requirements.txt")
+            skip("a virtual environment; the service builds its own from requirements.txt")
         } else if is_of_node(from) {
             skip("a node's data; the service has its own")
         } else if from.join("CACHEDIR.TAG").exists() {

@@ -78,10 +78,11 @@ fn advice_after_failed_start() -> String {
         ("`sudo journalctl -t fogfun`", "/etc/default/fogfun")
     };
     format!(
-        "The new version does not start, and was removed. The service is as it was before.\n\
+        "The new version did not start, and was removed. The service is as it was before.\n\
          {log} prints the whole log.\n\
-         The service sees a copy of the folder, the packages of requirements.txt or package.json, and the variables of\n\
-         {variables}. It sees nothing in /home, and cannot write beside its code."
+         The service sees a copy of the folder, the packages of requirements.txt or package.json, and the \
+         variables of\n\
+         {variables}. It sees nothing in /home, and cannot write to the folder of its code."
     )
 }
 

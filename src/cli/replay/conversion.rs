@@ -69,7 +69,10 @@ impl<'a> Conversion<'a> {
                     && self.all.iter().all(|it| it.pattern_of(topic).is_none());
                 if is_unheard && self.notes.iter().all(|note| !note.starts_with(UNHEARD)) {
                     note =
-                        Some(format!("{UNHEARD} `{topic}`; only the replay still gives it those records."));
+                        Some(format!(
+                            "{UNHEARD} `{topic}`; the replay still delivers those records, but a running \
+                             node would not."
+                        ));
                 }
                 None
             }

@@ -41,18 +41,23 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
     if let Some(first) = report.busy.first.first() {
         let others = if report.busy.count > 1 { " and other ids" } else { "" };
         let line =
-            format!("Gap: the journal lacks calls of {first}{others}, which were too many or too large.");
+            format!(
+                "Gap: the journal is missing calls of {first}{others}, because they were too many or too \
+                 large."
+            );
         lines.push(fit(&line, usize::MAX));
     }
     if report.gaps.count + report.busy.count > 0 {
-        lines.push("After a gap, the replay goes on from the recorded states.".to_owned());
+        lines.push("After a gap, the replay continues from the recorded states.".to_owned());
     }
     if report.calls_left_out > 0 {
         let calls = count(report.calls_left_out, "call");
-        lines.push(format!("Gap: {calls} left out, whose states are too large or no longer in the journal."));
+        lines.push(format!(
+            "Gap: {calls} left out, because their states are too large or no longer in the journal."
+        ));
     }
     list(&mut lines, &report.unknown, |address| {
-        format!("{address} began without states, because the stretch has no earlier call of it.")
+        format!("{address} began without states, because the replayed period has no earlier call of it.")
     });
     lines
 }
@@ -76,7 +81,7 @@ fn result(different: &DifferentResult, all: &[DifferentResult]) -> String {
     let from = match (message.topic(), &message.caller) {
         (Some(topic), _) => topic.to_owned(),
         (None, Some(caller)) if *is_timer => format!("a timer of {caller}:"),
-        (None, Some(caller)) => format!("a message of {caller}:"),
+        (None, Some(caller)) => format!("a message from {caller}:"),
         (None, None) => match message.schedule() {
             Some(schedule) => format!("a tick of {schedule}:"),
             None => format!("a message to {address}:"),

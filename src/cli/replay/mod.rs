@@ -28,7 +28,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 pub(super) fn replay(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     let Replay { file, since, until, on, save, accept, .. } = arguments;
     if file.is_some() && (since.is_some() || until.is_some() || on.is_some() || save.is_some()) {
-        return Err(Failure::usage("a file is replayed whole: leave out --since, --until, --on and --save"));
+        return Err(Failure::usage(
+            "a file is always replayed completely: leave out --since, --until, --on and --save",
+        ));
     }
     if *accept && file.is_none() {
         return Err(Failure::usage("--accept needs a file: write one with `fogfun replay --save FILE`"));

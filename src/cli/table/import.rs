@@ -24,7 +24,8 @@ pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
     let Some(class) = addresses::class_of(data, function_type) else {
         addresses::warn_of_unknown_type(data, function_type);
         let text = format!(
-            "only a class can check a table, and no class `{function_type}` has run in {} with this version",
+            "an import needs a class to check the rows, and no class `{function_type}` has run in {} with \
+             this version",
             data.display()
         );
         return Err(Failure(Exit::NotFound, text));
@@ -54,12 +55,15 @@ fn read(file: &str) -> io::Result<String> {
     let mut bytes = Vec::new();
     input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("a table has at most {} MiB: split it", FILE_BYTES_MAX >> 20)));
+        return Err(io::Error::other(format!(
+            "a table may be at most {} MiB: split it",
+            FILE_BYTES_MAX >> 20
+        )));
     }
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(io::Error::other("this is a spreadsheet's own format: save it as CSV"));
     }
-    decode(&bytes).ok_or_else(|| io::Error::other("the file is broken UTF-16: save it as UTF-8"))
+    decode(&bytes).ok_or_else(|| io::Error::other("the file is invalid UTF-16: save it as UTF-8"))
 }
 
 struct Import<'a> {

@@ -37,7 +37,10 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
     };
     let separators = [(b',', Decimals::Point), (b';', Decimals::Comma), (b'\t', Decimals::Unknown)];
     let Some(((line, header), records, decimals)) = separators.into_iter().find_map(with_header) else {
-        return Err(format!("no row is a header: one needs a column `{ID}`, and one of {}", names_of(class)));
+        return Err(format!(
+            "found no header row: it needs a column `{ID}`, and at least one of {}",
+            names_of(class)
+        ));
     };
     let columns = columns_of(&header, class).map_err(|error| format!("line {line}: {error}"))?;
     let filled = records.filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
@@ -82,7 +85,7 @@ fn columns_of<'a>(header: &StringRecord, class: &'a Class) -> Result<Vec<Column<
             _ => field_of(name, class).map(|field| (Column::Field(field), Some(&field.state)))?,
         };
         if seen.contains(&state) {
-            return Err(format!("the column `{name}` is there twice"));
+            return Err(format!("the column `{name}` appears twice"));
         }
         seen.push(state);
         columns.push(column);
@@ -108,8 +111,8 @@ fn csv_row(
             Column::Unnamed if cell.trim().is_empty() => {}
             Column::Unnamed => {
                 return Err(format!(
-                    "line {line}: `{cell}` stands in column {}, which has no name. Put a cell that has the \
-                     separator in quotes",
+                    "line {line}: `{cell}` is in column {}, which has no name. If a cell contains the \
+                     separator, put it in quotes",
                     position + 1
                 ));
             }
@@ -145,7 +148,7 @@ fn field_of<'a>(name: &str, class: &'a Class) -> Result<&'a Field, String> {
     let by_name = class.fields.iter().find(|field| field.name == name);
     let alike = || class.fields.iter().find(|field| field.name.to_lowercase() == plain);
     by_name.or_else(alike).or_else(|| class.field(name)).ok_or_else(|| {
-        format!("the column `{name}` is no field: remove it, or name it as one of {}", names_of(class))
+        format!("the column `{name}` is not a field: remove it, or rename it to one of {}", names_of(class))
     })
 }
 
@@ -198,10 +201,10 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_place() {
         for (text, expected) in [
-            ("meter,tariff\n1,2", "no row is a header"),
-            ("id,tarif\n1,2", "line 1: the column `tarif` is no field"),
-            ("id,tariff,Tariff\n1,2,3", "line 1: the column `Tariff` is there twice"),
-            ("id,tariff\n1,0,35", "line 2: `35` stands in column 3"),
+            ("meter,tariff\n1,2", "found no header row"),
+            ("id,tarif\n1,2", "line 1: the column `tarif` is not a field"),
+            ("id,tariff,Tariff\n1,2,3", "line 1: the column `Tariff` appears twice"),
+            ("id,tariff\n1,0,35", "line 2: `35` is in column 3"),
             ("id;tariff\n1;2\n2;1.500", "line 3, column `tariff`: `1.500` is ambiguous"),
         ] {
             let error = read(text).unwrap_err();

@@ -16,7 +16,7 @@ PANICS = 'assert!(celsius < 0.0, "a typing error"); self.count += 1;'
 def objects_as_services(user: User) -> None:
     user.create_in_rust()
     user.expect(f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy {BOARDS}", "with cargo", "Deployed.")
-    assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+    assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
     broken_update(user)
 
 

@@ -81,7 +81,7 @@ def services(site: Site, release: Release) -> None:
     user.follow("install.md", "Keep your application running")
     with user.books("°C", "one board runs the application, and grows to three"):
         user.follow("cluster.md", "Set up the boards")
-        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+        assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
     user.expect("fogfun deploy pi@attic", "Name all of them", code=1)
     user.expect("cd; fogfun new garden; cd garden; fogfun deploy pi@attic", "the application `home`", code=1)
     updates(user)
@@ -108,7 +108,7 @@ def services(site: Site, release: Release) -> None:
         )
         site.insert_new_cards("attic")
         user.type("fogfun deploy")
-        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+        assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
 
     fetch_snapshot_at_rest(user)
     site.insert_new_cards(*NAMES)
@@ -221,13 +221,13 @@ def classes(site: Site, release: Release) -> None:
     with user.books("°C", "after a new card in the first board, the broker has its old address"):
         nodes = user.type("ssh root@cellar docker node ls --format {{.Hostname}},{{.Status}}")
         assert sorted(nodes.split()) == [f"{name},Ready" for name in NAMES], nodes
-        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+        assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
 
     fetch_snapshot_at_rest(user)
     site.insert_new_cards(*NAMES)
     user.follow("backup.md", "Restore")
     with user.books("°C", "a Swarm of three new cards gets the snapshot"):
-        assert user.follow("cluster.md", "Check them").count("standby, has everything") == 2
+        assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
     assert_password_is_nowhere(user)
 
 

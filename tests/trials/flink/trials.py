@@ -481,7 +481,7 @@ def refusals():
     claim("M6: a job that has had a move takes no other")
     blocking = "kind: io.statefun.endpoints.v2/http\nspec: {functions: far/*, program: cat, onFailure: block}"
     found = node.ask("doctor", bed.write("blocking.yaml", f"{blocking}\n---\n{module}"))
-    assert "the node has moved, and does not start" in " ".join(found.split()), found
+    assert "moved to Flink, and the node does not start" in " ".join(found.split()), found
     claim("`doctor` fails a module with which a moved node would not start")
     kill(node.process)
 
@@ -499,7 +499,7 @@ def refusals():
     node = start_node("before", module)
     until("the node warns", lambda: "has moved to Flink" in node.ask("status"))
     files = bed.run(program, "flink", "files", "again", "before.yaml", "--data", "before")
-    assert "has had its move" in files.stdout, files
+    assert "already used for a move" in files.stdout, files
     claim("a node with a snapshot from before the move says so")
 
 

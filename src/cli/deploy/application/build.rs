@@ -93,7 +93,7 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     console.say(&format!("build {name} for {} with {program}", architecture.debian));
     let status = command.stdin(Stdio::null()).status().map_err(|error| format!("{program}: {error}"))?;
     if !status.success() {
-        return Err(format!("`{program} build` has failed for {triple}. Its messages are above."));
+        return Err(format!("`{program} build` failed for {triple}. Its messages are above."));
     }
     Ok(directory.join(triple).join("release").join(name))
 }

@@ -341,8 +341,9 @@ pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> 
     };
     let function = module.target_functions().into_iter().find(|function| !is_served(function))?;
     Some(format!(
-        "warning: no endpoint serves `{function}`, and this folder has no Cargo.toml, so the boards get no code \
-         for it. If it is in Rust, deploy the folder of its Cargo package. `fogfun new --rust` writes one."
+        "warning: no endpoint serves `{function}`, and this folder has no Cargo.toml, so the function's code \
+         would not be deployed. If it is in Rust, deploy the folder of its Cargo package. `fogfun new \
+         --rust` writes one."
     ))
 }
 

@@ -324,7 +324,7 @@ impl Node {
     pub(crate) fn of(status: Status) -> Self {
         let idle = status.node.programs.iter().find(|program| program.state != ProgramState::Serving);
         let mut node = Self {
-            obstacle: idle.map(|program| format!("`{}` does not serve", program.program)),
+            obstacle: idle.map(|program| format!("`{}` is not accepting calls", program.program)),
             has_idle_program: idle.is_some(),
             is_failing: idle.is_some_and(|program| program.starts >= STARTS_MAX),
             is_connected: status.connectors().all(ConnectorStatus::is_connected),

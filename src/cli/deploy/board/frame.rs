@@ -67,7 +67,7 @@ impl<R: Read> Read for Frame<'_, R> {
                 return Ok(count);
             }
             if self.pending.len() > self.mark.len() + END_BYTES_MAX {
-                return Err(io::Error::other("the board's answer has a damaged end"));
+                return Err(io::Error::other("the end of the board's answer is corrupt"));
             }
             let mut more = vec![0; buffer.len().min(READ_BYTES)];
             match self.source.read(&mut more)? {

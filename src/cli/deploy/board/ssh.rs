@@ -101,18 +101,19 @@ pub(crate) enum SshError {
          ssh {login} bash --version"
     )]
     NoShell { login: String, why: String },
-    #[error("{login}: FogFun needs root, and the board has no sudo. Install that, or log in as root.")]
+    #[error("{login}: FogFun needs root, and the board has no sudo. Install sudo, or log in as root.")]
     NoSudo { login: String },
     #[error(
-        "{login}: FogFun needs root, and sudo needs a password ({why}).\nRun this command on a terminal, where it \
-         asks for the password. A script needs a login that is root, or whose sudo asks for none."
+        "{login}: FogFun needs root, and sudo needs a password ({why}).\n\
+         Run this command on a terminal, where it asks for the password. In a script, log in as root or as a \
+         user whose sudo needs no password."
     )]
     NeedsPassword { login: String, why: String },
     #[error("{login}: FogFun needs root, and sudo refuses ({why}). Check this:\n    ssh -t {login} sudo id")]
     Refused { login: String, why: String },
     #[error("No password was given.")]
     Interrupted,
-    #[error("{login}: the step has failed. {why}")]
+    #[error("{login}: the step failed. {why}")]
     Failed { login: String, why: String },
 }
 

@@ -116,7 +116,7 @@ prepare_place() {
     fi
     ! make_writable "$1" "$2" || return 0
     echo "The node's user $(id -u "$1" 2>/dev/null || echo "$1") cannot write snapshots to $2." \
-        'Let that user write there; for FAT or exFAT, mount the disk with the option uid= or umask=000.'
+        'Give that user write access; for FAT or exFAT, mount the disk with the option uid= or umask=000.'
     [ "$3" = known ]
 }
 

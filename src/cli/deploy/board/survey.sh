@@ -37,7 +37,7 @@ listening_ports() {
 # One step runs at a time, also if the command that began it has lost its connection.
 lock() {
     exec 9>/run/fogfun-deploy.lock
-    flock --nonblock 9 || { echo 'Waiting for an earlier step on this board to end.' >&2; flock 9; }
+    flock --nonblock 9 || { echo 'Waiting for an earlier step on this board to finish.' >&2; flock 9; }
 }
 
 probe() {

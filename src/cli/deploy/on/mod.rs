@@ -35,7 +35,7 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
     let target = Target::of(&command)?;
     if !asks_node && !matches!(target, Target::Files | Target::Place) {
         return Err(Failure::usage(
-            "--on is for commands that ask a node, such as status, why, state and dlq",
+            "--on is for commands that query a node, such as status, why, state and dlq",
         ));
     }
     let words = if asks_node { with_data_of_service(words) } else { words.to_vec() };
@@ -48,7 +48,7 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
     match target {
         Target::Named | Target::Files => run(&board),
         Target::Place => {
-            let missing = || format!("{} writes no snapshots by itself: name a directory", board.login);
+            let missing = || format!("{} writes no periodic snapshots: name a directory", board.login);
             let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
             session.run(&board, &with(&words, &[place]), Input::None)
         }
@@ -79,7 +79,7 @@ pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) ->
         session.ssh.call(&board.login, &at(&board, &words)?, Input::None, Errors::Shown, &mut copy)?;
     match exit_of(Some(ended.code)) {
         Exit::Done => Ok(()),
-        exit => Err(Failure(exit, format!("`fogfun {}` has failed on {}", words[0], board.login))),
+        exit => Err(Failure(exit, format!("`fogfun {}` failed on {}", words[0], board.login))),
     }
 }
 
@@ -201,7 +201,7 @@ impl Session {
         if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
             let on = shell_quoted(&board.login);
             print_error(&format!(
-                "The board has an older FogFun. Add --on {on} to the commands that it advises."
+                "The board has an older FogFun. Add --on {on} to the commands that it suggests."
             ));
         }
         Ok(exit)

@@ -31,7 +31,7 @@ const READY_TIME_MAX: Duration = Duration::from_secs(300);
 const MAJORITY_TIME_MAX: Duration = Duration::from_secs(60);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-const AGAIN: &str = "The deployment is not finished. The same command continues it.";
+const AGAIN: &str = "The deployment is not finished. Run the same command again to continue it.";
 
 pub(crate) struct Rollout<'r> {
     pub(crate) ssh: &'r Ssh,
@@ -88,13 +88,14 @@ impl Rollout<'_> {
         let outcome = match steps.iter().try_for_each(|step| self.take(step)) {
             Ok(()) if steps.is_empty() => "The new version was not deployed.",
             Ok(()) if !self.files.programs.is_empty() => {
-                "The new version has failed. If its binary has another FogFun than the old one, a board on which \
-                 it has run keeps it, because the old one may not read its data. The other boards are as before."
+                "The new version failed. If its binary contains a different FogFun than the old one, each \
+                 board that already ran it keeps it, because the old binary may not read the new data. The \
+                 other boards are unchanged."
             }
             Ok(()) if !self.boards.iter().all(Facts::has_application) => {
-                "The new version has failed. The boards that had an older one run that again."
+                "The new version failed. Only the boards that had an older version were rolled back to it."
             }
-            Ok(()) => "The new version has failed, and the boards run the old application.",
+            Ok(()) => "The new version failed, and the boards run the old application.",
             Err(Halt::Failed(why) | Halt::Paused(why)) => {
                 &format!("{why}\nNot all boards have returned to the old application.")
             }
@@ -255,7 +256,7 @@ impl Rollout<'_> {
         }
         if replacement.in_seconds > 0 {
             let time = duration(replacement.in_seconds * 1000);
-            self.ssh.console.say(&format!("    The cluster replaces {} in {time}.", replacement.lost));
+            self.ssh.console.say(&format!("    The cluster will replace {} in {time}.", replacement.lost));
         }
         Ok(Some(Duration::from_secs(replacement.in_seconds)))
     }
@@ -294,7 +295,7 @@ impl Rollout<'_> {
     fn not_ready(&self, board: &Facts) -> Halt {
         let _has_no_log = self.ssh.step(&board.login, &Call::LastWords, Input::None);
         let node = &board.node;
-        let obstacle = node.obstacle.as_deref().unwrap_or("its node does not run");
+        let obstacle = node.obstacle.as_deref().unwrap_or("its node is not running");
         let why = format!("{} is not ready: {obstacle}.", board.login);
         // A board that waits for the cluster or for its copy says nothing about the new version.
         if node.role == Role::Waiting && !node.is_failing { Halt::Paused(why) } else { Halt::Failed(why) }

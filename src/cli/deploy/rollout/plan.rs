@@ -272,10 +272,10 @@ impl Action {
             Self::Stage => "prepare the application",
             Self::Restore => "restore the snapshot",
             Self::Switch => "start the new version",
-            Self::Replace => "take the place of the lost board",
+            Self::Replace => "replace the lost board",
             Self::Await => "wait until it is ready",
             Self::Finish => "clean up",
-            Self::Revert if !files.programs.is_empty() => "return, unless a new binary has run",
+            Self::Revert if !files.programs.is_empty() => "roll back, unless the new binary has already run",
             Self::Revert => "return to the old application",
             Self::Swarm(action) => action.describe(),
         };

@@ -60,7 +60,8 @@ pub(crate) fn announcements(settings: &Settings, before: &Values, after: &Values
         && old != new
     {
         texts.push(format!(
-            "The broker moves from {old} to {new}, because no board has its address. Your devices must follow."
+            "The broker moves from {old} to {new}, because no board has the old address. Point your devices \
+             to the new one."
         ));
     }
     if !settings.absent.is_empty() {
@@ -74,22 +75,22 @@ pub(crate) fn unproven(goal: &plan::Goal, boards: &[Facts]) -> Option<String> {
     let board = newest(boards)?;
     let is_replaced = board.version.as_ref() != Some(&goal.version);
     (is_replaced && board.deployed.unproven.is_some())
-        .then(|| "The running version has not worked, so the boards do not keep it for --back.".to_owned())
+        .then(|| "The running version did not work, so the boards do not keep it for --back.".to_owned())
 }
 
 /// Says so if boards that this folder was deployed to before have no state any more.
 pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[Facts]) -> Option<String> {
     let is_empty = settings.restore.is_none() && !boards.iter().any(|board| board.has_state(&settings.name));
     (is_empty && !written.name.is_empty()).then(|| {
-        "No board has state, so the application begins empty. --restore FILE continues from a snapshot."
+        "No board has state, so the application begins empty. To start from a snapshot, add --restore FILE."
             .to_owned()
     })
 }
 
 pub(crate) fn users_after_restore(list: &str) -> String {
     format!(
-        "warning: a snapshot has no logins, so they come from the file `{list}` of this folder. If you have \
-         changed users from another computer, make those changes again."
+        "warning: a snapshot contains no users, so they come from the file `{list}` in this folder. If you \
+         have changed users from another computer, make those changes again."
     )
 }
 
@@ -101,7 +102,7 @@ fn of_absent_boards(settings: &Settings) -> String {
         false => "the service will pause whenever one of the others restarts",
     };
     format!(
-        "Without {absent}, {effect}. A rename waits for the missing board.\n\
+        "Without {absent}, {effect}. A rename of states waits until the missing board is updated.\n\
          When that board returns with the old version, run `fogfun deploy` again."
     )
 }
@@ -142,8 +143,8 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
     }
     console.say(match verdict {
         Verdict::Works if application.origin == Origin::Previous && !has_restarted => {
-            "\nThe last version that has worked runs already. Another --back goes to the one before it, if the \
-             boards have that."
+            "\nThe last working version runs already. Another --back returns to the version before it, if \
+             the boards still have it."
         }
         Verdict::Works if steps.is_empty() => UP_TO_DATE,
         Verdict::Works if application.origin == Origin::Previous => {
@@ -192,7 +193,9 @@ fn describe(verdict: &Verdict, board: &Facts) -> String {
             "The call of `{address}` has no answer, and that function has completed no call in {} s.",
             SILENCE_TIME_MAX.as_secs()
         ),
-        Verdict::Disconnected => "The node lacks a connection, and had all of them before.".to_owned(),
+        Verdict::Disconnected => {
+            "An ingress or egress is disconnected, although all were connected before the update.".to_owned()
+        }
         Verdict::Silent => format!(
             "The application was busy before, and has had no call for {} s. Check its topics and its broker.",
             SILENCE_TIME_MAX.as_secs()
@@ -207,7 +210,7 @@ fn describe_failures(failures: &[NewFailure], board: &Facts) -> String {
     for NewFailure { function_type, cause } in failures {
         let cause =
             cause.clone().unwrap_or_else(|| format!("see `fogfun why {function_type} --on {}`", board.login));
-        lines.push(format!("Calls of `{function_type}` fail that did not fail before: {cause}"));
+        lines.push(format!("Calls of `{function_type}` fail in a new way: {cause}"));
     }
     lines.join("\n")
 }
@@ -215,13 +218,13 @@ fn describe_failures(failures: &[NewFailure], board: &Facts) -> String {
 fn remedies(rollout: &Rollout<'_>) -> String {
     let deploy = rollout.settings.site.command();
     let mut text =
-        format!("Fix that, and run `{deploy}` again. If the version is not to blame, add --accept.");
+        format!("Fix that, and run `{deploy}` again. If the new version is not the cause, add --accept.");
     let has_working_version = |board: &Facts| {
         let candidates = rollout.versions(board).unwrap_or_default().candidates();
         candidates.iter().any(|candidate| candidate.binary != Binary::Other)
     };
     if rollout.application.origin == Origin::Folder && rollout.boards.iter().any(has_working_version) {
-        text += &format!("\nTo return to the last version that has worked:\n    {deploy} --back");
+        text += &format!("\nTo return to the last working version:\n    {deploy} --back");
     }
     text
 }

@@ -19,7 +19,7 @@ pub(super) fn check(checks: &mut Checks<'_>) {
     }
     options(checks);
     for board in checks.boards_that_prevent_restore() {
-        checks.add(board, "has state, and a restore never replaces that. To set it aside:", SET_ASIDE);
+        checks.add(board, "has state, and a restore never overwrites state. To move it aside:", SET_ASIDE);
     }
 }
 

@@ -104,7 +104,7 @@ impl Settings {
         for name in &arguments.without {
             let login = self.boards.iter().find(|login| is_named(login, name));
             let login =
-                login.ok_or_else(|| format!("--without: {name} is none of {}", self.boards.join(", ")))?;
+                login.ok_or_else(|| format!("--without: {name} is not one of {}", self.boards.join(", ")))?;
             if !self.absent.contains(login) {
                 self.absent.push(login.clone());
             }
@@ -122,17 +122,17 @@ impl Settings {
         if self.boards.is_empty() {
             Some("name the boards as you do for ssh: fogfun deploy pi@attic")
         } else if self.boards.iter().any(|login| login.contains(',')) {
-            Some("separate the boards by blanks, without commas")
+            Some("separate the boards with spaces, not commas")
         } else if let Some(mistake) = self.mode.backend().mistake(self, arguments) {
             Some(mistake)
         } else if self.absent.len() > self.boards.len() / 2 {
             Some("--without: most of the boards must take part, since a cluster needs a majority")
         } else if !self.snapshots.as_ref().is_none_or(is_place) {
             Some(
-                "--snapshots: expected an absolute path on the boards, or s3://BUCKET/PREFIX, without blanks",
+                "--snapshots: expected an absolute path on the boards, or s3://BUCKET/PREFIX, without spaces",
             )
         } else if name_from(&self.name) != self.name {
-            Some("deploy.conf: `name` may have only a to z, digits and `-`")
+            Some("deploy.conf: `name` may contain only a to z, digits and `-`")
         } else {
             None
         }

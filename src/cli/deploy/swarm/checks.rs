@@ -37,12 +37,13 @@ pub(super) fn check(checks: &mut Checks<'_>) {
 fn installation(checks: &mut Checks<'_>, board: &Facts) {
     let name = &checks.application.name;
     if board.swarm.is_by_hand && board.names.contains(name) {
-        let text = "runs a stack that was deployed by hand. Remove it first; its state and its key stay:";
+        let text = "runs a stack that was deployed by hand. Remove it first; its state and its key are kept:";
         checks.add(board, text, &format!("sudo docker stack rm {name}"));
     }
     if board.has_other_mode {
         let text =
-            "has the state of a service, which a Swarm would not use. Leave out --swarm, or set it aside:";
+            "has the state of a service, which a Swarm would not use. Leave out --swarm, or move the state \
+             aside:";
         checks.add(board, text, SET_ASIDE);
     }
 }
@@ -54,7 +55,10 @@ fn machines(checks: &mut Checks<'_>) {
     for board in boards.iter().filter(|board| board.swarm.id.is_some()) {
         if !up().any(|machine| machine.is(board)) {
             let text =
-                format!("is in a Swarm, but not up in one that {} manages. To see its state:", manager.login);
+                format!(
+                    "is in a Swarm, but it is down, or {} does not manage that Swarm. To see its state:",
+                    manager.login
+                );
             checks.add(board, &text, "sudo docker node ls");
         }
     }
@@ -78,7 +82,7 @@ fn restore(checks: &mut Checks<'_>) {
         pasteable(&first.login, &format!("sudo docker stack rm {name}")),
     ];
     commands.extend(with_state.iter().map(|board| pasteable(&board.login, &remove)));
-    let text = "has state, and a restore never replaces that. To save it, and delete it:";
+    let text = "has state, and a restore never overwrites state. To back it up and delete it:";
     checks.add(first, &format!("{text}\n    {}", commands.join("\n    ")), "");
 }
 
@@ -88,7 +92,8 @@ pub(crate) fn warning_of_share(place: &str, board: &Facts) -> Option<String> {
     let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));
     let mount = above.max_by_key(|mount| mount.len()).filter(|mount| *mount != bound)?;
     Some(format!(
-        "warning: {} starts no node while {mount} is not mounted. If that is a share, write --snapshots {mount}.",
+        "warning: {} cannot start its node while {mount} is not mounted. If that is a network share, write \
+         --snapshots {mount}.",
         board.login
     ))
 }

@@ -57,8 +57,8 @@ impl Backend for Swarm {
     fn check_variables(&self, variables: &Variables) -> Result<(), String> {
         match variables.iter().find(|(_, value)| value.contains('\n')) {
             Some((name, _)) => Err(format!(
-                "{VARIABLES_FILE}: Docker takes no value of several lines. Put that of {name} into a file, such as one \
-                 whose name ends in .key."
+                "{VARIABLES_FILE}: Docker does not accept multi-line values. Put the value of {name} into a \
+                 file, such as one whose name ends in .key."
             )),
             None => Ok(()),
         }

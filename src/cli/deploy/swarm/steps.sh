@@ -88,7 +88,7 @@ restart_replica() {
         ! listening_ports "/proc/$process" | grep -x 8000 >/dev/null || return 0
     done
     tail -n 30 <<<"$words"
-    echo 'The replica of this board does not serve.'
+    echo 'The replica on this board does not accept calls.'
     return 1
 }
 

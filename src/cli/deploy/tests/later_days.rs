@@ -51,7 +51,10 @@ fn an_unknown_fact_is_no_obstacle() {
 fn dockers_command_is_named_where_it_is_a_package() {
     let facts = ["lacks-docker-cli yes", "has docker.io;lacks-docker-cli yes", ""];
     let text = problems(Mode::Swarm, &home(), &boards(&facts));
-    assert!(text.contains("a lacks docker.io, docker-cli. b lacks docker-cli. c lacks docker.io."), "{text}");
+    assert!(
+        text.contains("a is missing docker.io, docker-cli. b is missing docker-cli. c is missing docker.io."),
+        "{text}"
+    );
 }
 
 #[test]
@@ -146,14 +149,14 @@ fn peers_stay_if_another_computer_has_other_names_for_the_boards() {
 fn a_new_card_takes_its_place_before_another_board_stops() {
     assert_eq!(
         plan(Mode::Service, &with_new_card("build 1")),
-        "install a, prepare a, start a, take a, install cb, prepare cb, start cb, wait acb, clean acb"
+        "install a, prepare a, start a, replace a, install cb, prepare cb, start cb, wait acb, clean acb"
     );
     let boards = with_new_card("version new;stack new;node 2;machine Down 1 a;machine Ready 2 b");
     let settings = settings(Mode::Swarm, &boards);
     let steps = plan::steps(&settings, &Goal { broker: Some(0), ..goal(Mode::Swarm) }, &files(), &boards);
     assert_eq!(
         outline(&steps, &boards),
-        "remove b, join a, install a, prepare a, start a, start a, take a, wait acb, clean acb"
+        "remove b, join a, install a, prepare a, start a, start a, replace a, wait acb, clean acb"
     );
     assert_eq!(
         (steps[4].action, lost_machines(&settings, &boards)),
@@ -194,7 +197,7 @@ fn without_a_dead_board_the_others_stop_one_by_one() {
     assert!(!plan::may_stop(0, &settings, &boards));
     let none = Values::default();
     let text = report::announcements(&settings, &none, &none).concat();
-    assert!(text.contains("will pause") && text.contains("A rename waits"), "{text}");
+    assert!(text.contains("will pause") && text.contains("A rename of states waits"), "{text}");
 }
 
 #[test]
@@ -232,10 +235,10 @@ fn back_leads_to_the_version_before_the_latest() {
     assert_eq!(goal([kept("new old returning=yes, previous bad serial=3").as_str(); 3]).unwrap(), "old");
     assert!(goal([""; 3]).unwrap_err().contains("no previous version"));
     let other = &format!("{back};{}", kept("back one rust=yes"));
-    assert!(goal([back, other, back]).unwrap_err().contains("another binary"));
+    assert!(goal([back, other, back]).unwrap_err().contains("different or unknown FogFun"));
     let compatible = &format!("{other};{}", kept("back one formats=6, current old formats=6"));
     assert_eq!(goal([compatible.as_str(); 3]).unwrap(), "one");
-    assert!(goal([compatible, "", compatible]).unwrap_err().contains("has not kept the program"));
+    assert!(goal([compatible, "", compatible]).unwrap_err().contains("no longer has the binary"));
 }
 
 #[test]
