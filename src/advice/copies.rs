@@ -59,7 +59,7 @@ pub fn copies(node: &HostStatus) -> Vec<BoardCopy> {
 
 fn flaw(cluster: &ClusterStatus, board: &BoardStatus) -> Option<&'static str> {
     let flaws = [
-        (cluster.refused.contains(&board.name), "has another state"),
+        (cluster.refused.contains(&board.name), "has a different state"),
         (is_damaged(board), "is damaged"),
         (is_stuck(board), "has stopped following"),
         // An active board sends the lost entries at once, while the restriction of the vote may last.
@@ -141,6 +141,6 @@ mod tests {
         let cluster = json!({ "boards": boards, "damaged_logs": ["barn"], "refused": ["cellar"] });
         let status = Status::from(json!({ "node": { "cluster": cluster } }));
         let flaws: Vec<_> = copies(&status.node).into_iter().map(|copy| copy.flaw).collect();
-        assert_eq!(flaws, [Some("is damaged"), Some("has a damaged log"), Some("has another state"), None]);
+        assert_eq!(flaws, [Some("is damaged"), Some("has a damaged log"), Some("has a different state"), None]);
     }
 }

@@ -50,23 +50,24 @@ explain! {
     alarm_kinds: AlarmKind;
 
     "Make room on the disk":
-    "Free some space on the board that `status` names. If its base has reached `base_bytes`, raise that \
-     limit in the board file and restart, or use `fogfun state delete`." {
+    "Free some space on the board that `status` reports. If its database (the base) has reached \
+     `base_bytes`, raise that limit in the board file and restart, or use `fogfun state delete`." {
         Latched =>
-            "A write or a sync has failed, so the node acknowledges nothing until a retry succeeds. If the \
-             disk has room, [check the storage](#check-the-storage).";
-        DiskFull => "A board's disk is full, so it keeps no copy.";
-        BaseFull => "A board's base is full, so it keeps no copy.";
+            "A write or a sync failed, so the node acknowledges nothing until a retry succeeds. If the disk \
+             has room, [check the storage](#check-the-storage).";
+        DiskFull => "A board's disk is full, so its copy of the state falls behind.";
+        BaseFull => "A board's database has reached `base_bytes`, so its copy of the state falls behind.";
         NotFolded, FoldFailed =>
             "The node cannot compact its log. Nothing is lost, but the log grows.";
         LogFull, LogFilled =>
             "The log has reached twice `log_bytes_max`, so all work waits for a compaction. Without \
              `not_folded`, the storage is only slow.";
-        CopyFailed => "A board could not read or write a part of a copy.";
+        CopyFailed => "A board could not read or write a part of the state while it was being copied to \
+            another board.";
         SnapshotFailed =>
             "A periodic [snapshot](snapshots.md) fails or hangs. Check its destination.";
         RetainedFull =>
-            "The listener has no room to retain a value, and has removed the topic's older one.";
+            "The listener has no room to retain a value, and removed the topic's older value.";
     }
 
     "Check the storage":
@@ -75,16 +76,16 @@ explain! {
         CommitHangs =>
             "A write, or its confirmation by the other boards, has taken more than 10 s.";
         ReadOnly, WriteFailed, DiskHangs =>
-            "A board cannot write, so it keeps no copy.";
+            "A board cannot write, so its copy of the state falls behind.";
         ListenerSlow =>
-            "More than 1 % of the commits take over a second, so devices may repeat records. A `messageId` \
-             recognises those.";
+            "More than 1 % of the commits take over a second, so devices may repeat records. With a \
+             `messageId` (`message_id` in Rust), the node recognises such duplicates.";
         RetainedUnwritten =>
-            "Storage was too slow to retain a value, and the topic's older one is removed.";
+            "Storage was too slow to retain a value, and the topic's older value was removed.";
         BacklogUnread,
         IdsUnread,
         TimersUnread,
-        ListenerUnread => "A read has failed, and the node tries again.";
+        ListenerUnread => "A read failed, and the node retries.";
         LogDamaged =>
             "A part of the log is unreadable, but its values are still in memory or on other boards.";
         BacklogDamaged,
@@ -93,21 +94,21 @@ explain! {
             "Stored results, delayed messages or values of a session are unusable. They are damaged, or a \
              newer version wrote them.";
         TickIncomplete =>
-            "Some ids have missed a tick, because their key group is damaged or the schedule has changed.";
+            "Some ids missed a tick, because their key group is damaged or the schedule changed.";
         CopiesDiffer =>
             "A board's data differs from the majority's, so it fetches a copy. Without a majority, [choose \
              the right copy](cluster.md#the-boards-copies-differ).";
     }
 
     "Restore or accept lost data":
-    "Replace the storage that has failed. Then restore a [snapshot](snapshots.md), or run `fogfun doctor \
-     --accept` and correct values with `fogfun state set`. A damaged board of a cluster needs neither, \
-     because it gets a copy from the others." {
+    "Replace the failed storage. Then restore a [snapshot](snapshots.md), or run `fogfun doctor --accept` \
+     and correct values with `fogfun state set`. A damaged board of a cluster needs neither, because it gets \
+     a copy from the others." {
         Degraded =>
-            "Storage has [lost data](faults.md), and the text says which. After lost epochs, any id may lack \
-             changes, and records may repeat. A lost manifest alone costs no state.";
+            "Storage has [lost data](faults.md), and the text says which. If commits were lost, any id may \
+             be missing changes, and records may repeat. If only the manifest was lost, the state is intact.";
         BaseDamaged =>
-            "Old entries have changed or vanished. See [the repair](#repair-a-damaged-base).";
+            "Entries in the database are corrupt or missing. See [the repair](#repair-a-damaged-base).";
         KeyGroupsStopped =>
             "The ids, ingresses and egresses of [damaged key groups](faults.md#a-damaged-base) wait.";
         StateDoubtful =>
@@ -116,29 +117,31 @@ explain! {
             "The cluster has lost acknowledged records that only this board had. Compare the state in \
              `given-up-TIME`, and accept the loss on this board.";
         Restored =>
-            "A [restore](listener.md#a-new-card-a-restore-or-a-new-name) has emptied the queues of sites, or sends a \
-             site's results again. Correct that, and accept it while the node runs.";
+            "A [restore](listener.md#a-new-card-a-restore-or-a-new-name) emptied the queues of sites, or \
+             makes a site send its results again. Correct the effects, and run `fogfun doctor --accept` \
+             while the node runs.";
         KafkaGap =>
-            "Kafka has deleted unread records. Let it keep them longer, and accept the loss while the node \
-             runs.";
+            "Kafka deleted unread records. Increase the topic's retention, and accept the loss while the \
+             node runs.";
         KafkaShrunk =>
-            "Kafka has lost records that the node had counted. Give the topic replicas, or read a recreated \
-             topic under [a new id](kafka.md#a-new-id).";
+            "Kafka lost records that the node had counted. Increase the topic's replication factor, or read \
+             a recreated topic under [a new id](kafka.md#a-new-id).";
     }
 
     "Raise a limit":
-    "Raise the limit that the row names, or send less." {
+    "Raise the limit given in the table, or send less." {
         ResultsLate =>
             "Results, questions or a subscriber's records are [a minute late](#late-or-refused-work), and \
-             not catching up. Raise the egress's `rate` or `requestsMax`, or make the receiver faster.";
+             not catching up. Raise the egress's `rate` or `requestsMax` (`requests_max` in Python and \
+             Rust), or make the receiver faster.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
              wait. Fix other alarms first.";
         Qos0Dropped =>
-            "Records with QoS 0 were dropped for lack of room or of a connection. Use QoS 1 or 2 for what \
-             must arrive.";
+            "Records with QoS 0 were dropped because there was no room or no connection. Use QoS 1 or 2 for \
+             records that must arrive.";
         ListenerMemory, ClientTooSlow =>
-            "The listener has refused a request or disconnected a slow reader to stay within `memory_bytes`.";
+            "The listener refused a request or disconnected a slow reader to stay within `memory_bytes`.";
         ListenerFull, AcceptFailed =>
             "A connection exceeds `connectionsMax` or the service's `LimitNOFILE`.";
         ListenerSessionsFull =>
@@ -156,7 +159,7 @@ explain! {
             "Timers have [waited for records](schedules.md#after-a-downtime) as long as `catchUp` allows, so \
              a function may report a false timeout.";
         KafkaBatch =>
-            "A batch is damaged or too large for `memory_bytes`, so its partition waits. You can [skip \
+            "A batch is damaged or too large for `memory_bytes`, so its partition is blocked. You can [skip \
              it](kafka.md#a-batch-that-cannot-be-read).";
         KafkaQuota => "The node is over its [quota](kafka.md#quotas) at Kafka.";
         RequestTooLarge =>
@@ -165,12 +168,12 @@ explain! {
 
     "Fix the function":
     "Read the reason in the text and in the log, and correct the function or start its endpoint. Its \
-     messages wait meanwhile, unless they become dead letters." {
+     messages wait until then, unless they become dead letters." {
         InvocationFailed, BatchFailed =>
-            "A function has failed, and the node tries again.";
+            "A function failed, and the node retries.";
         EndpointFailing =>
             "A remote function fails on every message. If the messages are at fault, `fogfun dlq add TYPE` \
-             makes dead letters of those that fail, and the others go on.";
+             turns the failing ones into dead letters, so that the others continue.";
         EndpointDown =>
             "An endpoint does not answer, or answers 408, 429, 502, 503 or 504.";
         EndpointSlow =>
@@ -179,30 +182,29 @@ explain! {
         FunctionBehind =>
             "Messages, timers or operations are [a minute late](#late-or-refused-work), and not catching up.";
         ProgramEnded, ProgramKeepsEnding =>
-            "A [program](remote-functions.md#programs) has ended, once or repeatedly, and the node \
-             restarts it.";
+            "A [program](remote-functions.md#programs) exited, once or repeatedly, and the node restarts it.";
         ProgramFailing =>
-            "A program ends on every message. A board without this problem takes over.";
+            "A program crashes on every message. A board without this problem takes over.";
         ProgramHung =>
             "A program did not start or answer in time, and was replaced. The timeout for an answer is \
              `call`.";
         ProgramSilent => "A program does not listen on the socket in `FOGFUN_SOCKET`.";
         HelperEnded =>
-            "A function has aborted its [helper process](compute.md), or exceeded `invocation_max_ms` there.";
+            "A function crashed its [helper process](compute.md), or exceeded `invocation_max_ms` there.";
         HelperFailed =>
             "A board's helpers do not start. `main` must reach `fogfun::run` in a second process too.";
     }
 
     "Fix the replica":
     "Read the log of [that replica](compute.md#replicas), and start it with the node's code and secret. The \
-     other replicas take its calls meanwhile." {
+     other replicas handle its calls until then." {
         ReplicaDown =>
             "A replica does not answer, runs other code, or fails calls that other replicas handle. Or a \
-             proxy before it refuses a call.";
+             proxy in front of it refuses a call.";
     }
 
     "Raise the limits on sizes":
-    "Raise the setting that the text names, and restart the node. In a cluster, do that on every board. Or \
+    "Raise the setting given in the alarm, and restart the node. In a cluster, do that on every board. Or \
      delete the state, or drop the message. [Sizes](../../boards/README.md#limits-on-sizes) has the limits." {
         ValueTooLarge =>
             "An id has a state or a message that was stored under a higher limit, or its call exceeds a \
@@ -214,12 +216,13 @@ explain! {
      Then run `dlq retry` or `dlq drop`." {
         DeadLetter => "A message or record has become a dead letter.";
         DeadLettersDropped =>
-            "A worker has 1,000 letters, or 4 MiB, of one function type, or of one ingress or egress and \
-             kind. It keeps the first 10 and the newest.";
+            "A worker has 1,000 dead letters, or 4 MiB, of one function type, or of one ingress or egress \
+             and kind. It keeps the first 10 and the newest.";
         DeadLettersFull =>
-            "That limit is reached under `whenFull: wait`, so the ingresses are closed.";
+            "The limit on dead letters is reached under `whenFull: wait`, so the node stops accepting \
+             records.";
         ClientLettersDropped =>
-            "A client has caused 100 letters in one ingress. Further ones are only counted, except under \
+            "A client caused 100 dead letters in one ingress. Further ones are only counted, except under \
              `whenFull: wait`.";
     }
 
@@ -232,29 +235,31 @@ explain! {
 
     "Look after a site":
     "`fogfun sites` lists a hub's [sites](listener.md#sites). None of these alarms stops the hub." {
-        SiteAlarm => "A site reports an alarm. `fogfun status` at the site names the remedy.";
-        SiteAway => "A site has been away for longer than `awayMax`. Check its power and its link.";
+        SiteAlarm => "A site reports an alarm. `fogfun status` at the site says what to do.";
+        SiteAway => "A site has been offline for longer than `awayMax`. Check its power and its link.";
         SiteSkipping =>
-            "A site and its hub disagree about a JSON key, so [records are skipped](listener.md#the-health-of-sites). Let \
-             the method take that key.";
+            "A site and its hub disagree about a JSON key, so [records are \
+             skipped](listener.md#the-health-of-sites). Change the method to read the key that the sender \
+             uses.";
         SiteRunsTwice =>
-            "Two boards log in as one site. Stop one. If both have had the session, [records may count \
+            "Two boards log in as one site. Stop one. If both used the session, [records may count \
              twice](listener.md#a-clone).";
         SiteRemoved =>
-            "`usersFile` lacks the user of a site for which records wait, or they have expired. Restore \
-             the file, or add the user.";
+            "A site's user is no longer in `usersFile`, and its queued records will expire or have expired. \
+             Restore the file, or add the user.";
         SiteLeftOut =>
-            "A user has got no queue. Raise the setting that the alarm names, or change the user's name.";
+            "The hub created no queue for a user. Raise the setting given in the alarm, or change the user's \
+             name.";
         RecordUnrouted =>
-            "No ingress and no subscriber takes a topic of a declared session. Update the hub, and then \
-             run `fogfun dlq retry --reason refused --yes` at the site.";
+            "The client of a declared session publishes to a topic that no ingress or client subscribes to. \
+             Update the hub, and then run `fogfun dlq retry --reason refused --yes` at the site.";
         SessionUndeclared =>
             "A client has a session that can expire, because its id is not declared. Make `clientId` equal \
              to the id that `fogfun check` prints at the site, or declare that id too.";
     }
 
     "Finish a change of the module":
-    "Stored data belongs to something that the module no longer names. Put that back, or [rename or delete \
+    "Stored data belongs to something that is no longer in the module. Put that back, or [rename or delete \
      the data](commands.md#renaming-and-deleting-for-all-ids)." {
         MessagesUnbound =>
             "Messages wait for a function type that is not bound. `fogfun messages drop TYPE` deletes them.";
@@ -265,27 +270,27 @@ explain! {
         EgressRemoved, OtherKind =>
             "Results wait for an egress that was removed, or replaced by one of another kind.";
         FormerSession, SessionNotEnded =>
-            "The node cannot end the session of a removed ingress, and gives up after a day. End it at the \
-             broker, if that still exists.";
+            "The node cannot delete the session of a removed ingress, and gives up after a day. Delete it at \
+             the broker, if the broker still exists.";
         KafkaNoOffsets =>
-            "`storedAs` names an id without offsets, so `startupPosition` applies.";
+            "The id in `storedAs` has no stored offsets, so `startupPosition` applies.";
         FlinkRenamed =>
             "`name` has changed since the move to Flink. The node keeps the old one.";
     }
 
     "Check the connection":
     "Check that the broker or server runs and can be reached, and read its log. `fogfun doctor module.yaml` \
-     tests the connections. The node tries again by itself." {
+     tests the connections. The node retries automatically." {
         Disconnected,
         BrokerDisconnects,
         MetricsDisconnected =>
-            "A connection to an MQTT broker has failed or ended.";
+            "A connection to an MQTT broker failed or was closed.";
         ConnectTimeout, PingLost, BrokerSilent =>
             "The broker does not answer.";
         BrokerThrottles =>
-            "The broker puts records off, or leaves them without an answer, so they are sent again. Set the \
+            "The broker throttles records, or does not acknowledge them, so they are sent again. Set the \
              egress's `rate` and `qos` to [its limits](brokers.md#cloud-brokers).";
-        BrokerBrokeProtocol => "The broker has sent something that MQTT forbids.";
+        BrokerBrokeProtocol => "The broker sent something that MQTT forbids.";
         PeerAway, KafkaAway =>
             "Kafka or an HTTP server is unreachable. Each Kafka broker must answer at its advertised \
              address.";
@@ -295,14 +300,15 @@ explain! {
             "Requests of an HTTP egress fail, so results wait. You can [set one \
              aside](http.md#a-stuck-sender).";
         QuestionsFailing =>
-            "[Questions](../guide/questions.md#when-there-is-no-answer) have failed in the last hour: a \
-             service is overloaded, has not answered or does not know the path, an asked function keeps \
-             failing, or an answer does not fit its type or the asker's state.";
+            "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
+             is overloaded, has not answered or does not know the path, an asked function keeps failing, or \
+             an answer does not fit its type or the asker's state.";
         BacklogFilling =>
             "Waiting results fill an egress's storage, and the node stops accepting messages when it is \
              full. `fogfun messages drop EGRESS` deletes them.";
         ResultsStuck =>
-            "No waiting result has moved at an egress for 30 s. If the logs show no cause, restart the node.";
+            "An egress has made no progress with its waiting results for 30 s. If the logs show no cause, \
+             restart the node.";
         ClientsShutOut =>
             "The listener has not started, or has answered no new client for 10 s. If the log shows no \
              cause, restart the node.";
@@ -332,7 +338,7 @@ explain! {
             "A result was answered with 303, and counts as delivered. If the target is a login page, it is \
              lost.";
         LoginRefused, TlsFailed =>
-            "A client of the listener has failed its login or its TLS handshake, or is a [foreign web \
+            "A client of the listener failed its login or its TLS handshake, or is a [foreign web \
              page](listener.md#websocket).";
         ClientRevoked =>
             "A client was disconnected, because its user was removed or has a new password.";
@@ -340,8 +346,8 @@ explain! {
             "The [access list](listener.md#access-lists) forbids a client's record or will, which is \
              dropped.";
         CertificateExpires =>
-            "A certificate that the node presents or trusts [ends soon](tls.md#before-a-certificate-ends), or \
-             has ended.";
+            "A certificate that the node presents or trusts [expires \
+             soon](tls.md#before-a-certificate-ends), or has expired.";
         UsersUnread,
         AccessUnread,
         CertificateUnread =>
@@ -361,17 +367,17 @@ explain! {
             "The broker lowers the QoS, ignores a subscription, or cannot tell overlapping filters apart. \
              So records are not delivered exactly once.";
         RetainUnavailable =>
-            "The broker retains nothing, so records leave without that flag.";
+            "The broker does not support retained messages, so records are sent without the retain flag.";
         RepeatSuspected =>
-            "The node has ignored a record as a repeat, because the broker seems to have restored an older \
-             save. If it was new, it is lost.";
+            "The node ignored a record as a duplicate, because the broker seems to have restarted from older \
+             data. If the record was new, it is lost.";
         ReleaseUnproven =>
             "After an interruption, the broker does not say whether it still had a result, which may be \
              lost. This is harmless if the broker stayed up.";
     }
 
     "Correct the client":
-    "Check the settings, the power and the network of the client that the text names." {
+    "Check the settings, the power and the network of the client in the alarm's text." {
         MostlyRefused =>
             "An ingress, an egress or the listener has had [most of its messages \
              refused](#late-or-refused-work). The text has the last reason.";
@@ -380,22 +386,22 @@ explain! {
              allows a device only one connection, which needs `oneSession: true`.";
         ClientIdShared => "Two clients of the listener have the same client id.";
         ClientRefused =>
-            "A client has sent something that MQTT or WebSocket forbids, or that the listener lacks.";
+            "A client sent something that MQTT or WebSocket forbids, or that the listener does not support.";
         TopicRefused, FilterRefused =>
             "A topic is invalid or begins with `$`, or a filter is invalid or shared.";
         ConnectLate, ClientSilent =>
-            "A client has sent no CONNECT in time, or has missed its keep-alive.";
+            "A client sent no CONNECT in time, or missed its keep-alive.";
         RecordUnacknowledged =>
-            "A client has skipped an acknowledgement. The record may exceed its buffer.";
+            "A client did not acknowledge a record. The record may be too large for the client's buffer.";
         ClientSessionReplaced =>
-            "A client has returned with a clean start or as another user, so its queue is dropped.";
+            "A client reconnected with a clean start or as another user, so its queue is dropped.";
         ResultsNotKept =>
             "A client without a persistent session may miss [results after a \
              restart](listener.md#results-after-a-restart).";
         ResultsHeld, ResultsUnheard =>
-            "After a switch from a broker to the listener, results wait or are dropped for lack of a \
-             subscriber with QoS 1 or 2. They wait at most five minutes. At a hub, a result [has \
-             reached no site](listener.md#the-pattern-of-sites).";
+            "After a switch from a broker to the listener, results wait or are dropped, because no client \
+             subscribes with QoS 1 or 2. They wait at most five minutes. At a hub, a result [has reached no \
+             site](listener.md#the-pattern-of-sites).";
         HttpRefused =>
             "An HTTP ingress has [refused](http.md#status-codes) a request or a connection.";
         FetchableDropped =>
@@ -410,7 +416,7 @@ explain! {
              server, write `clock: trusted`.";
         ClockSetBack =>
             "A schedule waits until the clock has passed its last tick. If that tick was wrong, give the \
-             schedule a new `name`.";
+             schedule a new `name` (in Python and Rust, rename its method).";
         DowntimeNotCounted =>
             "The clock was set late, so some timers and states last longer. Enable `systemd-time-wait-sync`.";
         KafkaClock =>
@@ -418,21 +424,21 @@ explain! {
     }
 
     "Bring the boards together":
-    "Start the boards that `status` names, and repair the network between them. It must carry large packets: \
+    "Start the boards that `status` lists, and repair the network between them. It must carry large packets: \
      `ping -s 1472 BOARD`." {
         NoMajority =>
             "No board is active. If the others are lost for good, run `fogfun cluster recover`.";
         BoardAway, LinkCut =>
-            "A board is unreachable for all others, or for one.";
+            "A board is unreachable from all other boards, or from one of them.";
         BoardStuck =>
             "A connected board is behind, and has stored nothing for 10 s. It may be fetching a copy.";
         TakeoversRepeat =>
             "The active board keeps changing, so few records get through.";
         BoardsMissing, Joins =>
-            "The cluster waits for new boards, which join two at a time. There is no copy yet.";
+            "The cluster waits for new boards, which join two at a time. Until then, the state has no copy.";
         UnknownName => "No board answers to a name in `--peers`.";
         RelayFailed =>
-            "A standby cannot pass clients on to the active board's port. Over IPv6, listen at `address: \
+            "A standby cannot forward clients to the active board's port. Over IPv6, listen at `address: \
              \"::\"`.";
     }
 
@@ -443,12 +449,12 @@ explain! {
             "The boards have different modules, binaries or files of a program.";
         TwoUsersFiles =>
             "The `usersFile` or the `accessFile` differs. Copying it needs no restart.";
-        OtherKey, Stranger => "A board or a connection lacks the cluster's key.";
+        OtherKey, Stranger => "A board or a connection does not have the cluster's key.";
         BoardsDisagree => "The boards have different values of `--boards`.";
         LinkFull, MessageMalformed =>
             "Another board does not read its messages, or sends unknown ones.";
         ListenerWaits =>
-            "The listener cannot start for the first time while a board is away or too old.";
+            "The listener cannot start for the first time while a board is offline or runs an older version.";
     }
 
     "Choose which state continues":
@@ -459,11 +465,11 @@ explain! {
             "Two boards have started from [the same \
              state](cluster.md#a-board-that-ran-alone-brings-its-state).";
         SecondCluster =>
-            "Another board has a state of its own, so neither joins the other.";
+            "Another board already has a different state, so neither joins the other.";
         BoardTwice =>
             "Two boards have one identity, because [a disk was copied](cluster.md#a-copied-disk).";
         SetAside =>
-            "This board ran alone and has rejoined. Only inspect and remove the data that it has set aside.";
+            "This board ran alone and has rejoined. Just inspect and remove the data that it set aside.";
     }
 
     "Flink":
@@ -474,11 +480,11 @@ explain! {
         FlinkTrouble =>
             "An endpoint or function fails, checkpoints are off, or the modules differ.";
         FlinkRestarted =>
-            "The job has gone back in time, so its results are held until you \
+            "The job restarted from older state, so its results are held until you \
              [decide](flink.md#if-flink-restarts).";
         FlinkOutdated =>
-            "The node's data has gone back in time, so nothing passes. Switch off devices that must not get \
-             old commands, and run `flink move --yes`.";
+            "The node's data was rolled back, so the node forwards no messages. Switch off devices that must \
+             not get old commands, and run `flink move --yes`.";
         FlinkMovedOn =>
             "The node runs on data from before a move. Restore a later snapshot, or stop the job and remove \
              or rename the Flink document.";
@@ -491,23 +497,23 @@ explain! {
         StatesMigrated,
         FlinkDecided => "The node has carried out your command.";
         SpareBoard =>
-            "The cluster is complete. This board replaces one that is away for `--replace-after`.";
+            "The cluster is complete. This board replaces a board that is offline for `--replace-after`.";
         SessionRenewed, CleanStart =>
             "The node has begun a new session at a broker. The text says what that means for records.";
         GuardHit, GivenAgain, RetainedAgain =>
-            "The broker has repeated a record, and the node has not applied it twice.";
+            "The broker repeated a record, and the node ignored the duplicate.";
         PacketIdReused,
         UnknownPuback,
         UnknownPubrec,
         UnknownPubcomp,
         UnknownSuback,
         UnknownUnsuback =>
-            "The broker has used a packet id that the node did not expect.";
+            "The broker used a packet id that the node did not expect.";
         ClientExpired, ClientSessionsEnded =>
-            "Persistent sessions and their queues have ended, by expiry or after a restore or a loss of \
+            "Persistent sessions and their queues expired, or were deleted after a restore or a loss of \
              data.";
         ClientSessionEvicted =>
-            "An absent client's empty session has made room for another.";
+            "An offline client's empty session was deleted to make room for another.";
         ConnectionOutdated =>
             "The listener has closed a connection that [arrived \
              late](listener.md#connections-that-arrive-late).";
@@ -518,7 +524,7 @@ explain! {
         KafkaNewTopic => "A topic was created again, and is read from its beginning.";
         KafkaLeftOut =>
             "A partition has no given offset, and begins at `autoOffsetResetPosition`.";
-        KafkaSkipped => "The ingress has obeyed `skipTo`, which you can now remove.";
+        KafkaSkipped => "The ingress applied `skipTo`, which you can now remove.";
     }
 }
 
@@ -527,8 +533,8 @@ explain! {
 
     "Functions and dead letters":
     "A *dead letter* is a message or record that the node could not handle and keeps for you. Each has a \
-     kind of reason, which `fogfun dlq` takes as `--reason`." {
-        Failed => "The function has rejected the message, or has failed on it too often.";
+     kind of reason, which you pass to `fogfun dlq` as `--reason`." {
+        Failed => "The function rejected the message, or failed on it too often.";
         NotUtf8, NotJson, NotNumber =>
             "The payload is not in the topic's `format`.";
         Id => "The id or the message id is missing or invalid.";
@@ -536,16 +542,18 @@ explain! {
         TooLarge =>
             "The record exceeds `packetBytesMax`, or 8 MiB from Kafka. Its payload is not kept.";
         Topic => "The record's topic matches none of the ingress's topics.";
-        NoValue => "The Kafka record is a tombstone. `ignoreTombstones` passes over those.";
+        NoValue => "The Kafka record is a tombstone. `ignoreTombstones` (`ignore_tombstones` in Python) \
+            skips tombstones.";
         NotParcel => "Another program has written to the topic of Flink's results.";
-        Router => "A router of the application has failed.";
+        Router => "A router of the application failed.";
         Storage => "The node could not read the message ids that it remembers.";
-        Refused => "The broker or server has refused the result, or `dlq add` has set it aside.";
-        Expired => "The result has waited for longer than its egress's `giveUpAfter`.";
+        Refused => "The broker or server refused the result, or `dlq add` set it aside.";
+        Expired => "The result waited for longer than its egress's `giveUpAfter` (`give_up_after` in Python \
+            and Rust).";
         NotPublishable => "The value cannot be published as a record.";
         Skipped => "Every method of a hub has skipped this record of [a site](listener.md#the-health-of-sites).";
         NoSession => "The module no longer has this egress.";
-        Other => "An earlier version has stored the letter without a kind.";
+        Other => "An earlier version stored the letter without a kind.";
     }
 }
 
@@ -562,23 +570,25 @@ explain! {
         RecordsRetainedIgnored =>
             "A retained record was skipped because of the topic's settings.";
         RecordsUnmatched =>
-            "A record was skipped, because its topic lacks the text around a capture, as in `{id}_motion`.";
+            "A record was skipped, because its topic does not have the text around a capture, as in \
+             `{id}_motion`.";
         RecordsSkipped =>
-            "A Python class has skipped a record that lacks a field of its method. `fogfun dev` names the \
+            "A Python class skipped a record without a field that its method needs. `fogfun dev` shows the \
              field, and so does `status` if the method has skipped all its recent records.";
         RecordsRefused, RepliesOverHttp =>
             "A record that came over HTTP was refused, or got a reply.";
         FieldsLeftOut => "A field of a point for InfluxDB was null, NaN or infinite.";
-        OperationsEnded => "An asynchronous operation has ended.";
+        OperationsEnded => "An asynchronous operation finished.";
         QuestionsFailed =>
-            "The node has answered a question with a failure, in place of a dead letter. `fogfun why` shows \
-             the reason among the asker's calls.";
+            "The node answered a question with a failure instead of making a dead letter. `fogfun why` shows \
+             the reason in the calls of the id that asked.";
         AnswersLate => "An answer came after its question's timeout, and was dropped.";
         IntakeClosed, IntakeOpened =>
-            "The ingresses have closed for lack of room, or opened again. If that is frequent, the board is \
-             too slow.";
+            "The node stopped accepting records because it had no room, or resumed. If that is frequent, the \
+             board is too slow.";
         EpochFull =>
-            "Work has waited for a commit at `epoch_bytes`. If that is frequent, the storage is slow.";
+            "Uncommitted changes reached `epoch_bytes`, so work waited for a commit. If that is frequent, \
+             the storage is slow.";
         TooLargeForHelper =>
             "An invocation ran in the node's own process because of its size.";
         WaitedForMemory, FoldWanted =>

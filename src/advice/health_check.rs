@@ -40,7 +40,7 @@ pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> 
 /// Why a node is not healthy.
 #[derive(Debug, thiserror::Error)]
 pub enum FailedCheck {
-    #[error("this version of `{program}` has never served here: {why}")]
+    #[error("this version of `{program}` has never started successfully here: {why}")]
     Unproven { program: String, why: String },
     #[error("`{0}` hangs after every restart")]
     Hangs(String),

@@ -203,7 +203,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
         None if cluster.joins => ("This board is waiting to join the cluster".to_owned(), "and"),
         // A board that loses its majority restarts, so `starting` does not mean that all was well before.
         None if cluster.serves.is_none() && (cluster.starting || cluster.majority > 0) => {
-            ("This board knows no active board, and is looking for the others".to_owned(), "but")
+            ("This board has not found an active board, and is looking for the others".to_owned(), "but")
         }
         None => ("The node is starting or stopping".to_owned(), "and"),
     };
@@ -224,11 +224,8 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
         _ if problems.iter().all(Problem::is_of_update) => {
             "the boards differ, as they do during an update".to_owned()
         }
-        1 => "one thing needs you".to_owned(),
-        count => {
-            let word = ["two", "three", "four", "five", "six"].get(count - 2);
-            format!("{} things need you", word.map_or_else(|| count.to_string(), |word| (*word).to_owned()))
-        }
+        1 => "1 problem needs attention".to_owned(),
+        count => format!("{count} problems need attention"),
     };
     let summary = if holds_timers { format!("{summary}, and timers are held") } else { summary };
     match problems.first() {
@@ -267,7 +264,8 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
         .or_else(|| progress::awaited(status, clock))
         .or_else(|| board().map(|board| format!("a connection to the board {board}")))
         .or_else(|| {
-            unreceived().map(|topic| format!("a former subscriber of {topic}, or its results are lost"))
+            unreceived().map(|topic| format!("a former subscriber of {topic} to return before its results \
+                are lost"))
         })
         .or_else(|| only_skipping(status).map(|method| format!("a record that {method} does not skip")))
         .or_else(|| {
@@ -281,7 +279,8 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
     let control = node.control.as_ref();
     if let Some(why) = node.write_blocked() {
         let text = format!("Cannot write to storage: {}", short(why));
-        let advice = "Check whether the disk is full, read-only or broken. The node retries. Meanwhile brokers or devices must keep their messages; those with QoS 0 may be lost.";
+        let advice = "Check whether the disk is full, read-only or broken. The node retries. Until it \
+            succeeds, brokers or devices must keep their messages, and QoS 0 messages may be lost.";
         problems.push(Problem {
             command: kernel_log(&node.platform),
             ..Problem::new(AlarmKind::Latched, text, advice).halting()
@@ -391,7 +390,8 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
         text: followed_by(summary, &reason),
         advice: match (halts, is_function) {
             (true, _) => {
-                "The node accepts no messages until there are fewer. Fix the cause, then retry or drop them."
+                "The node accepts no messages until there are fewer dead letters. Fix the cause, then retry \
+                 or drop them."
             }
             (false, true) => "Fix the cause and retry, or drop the messages if they are bad or late.",
             (false, false) => "Fix the cause, then retry or drop them.",
@@ -530,7 +530,7 @@ mod tests {
         assert_eq!(headline, "Running, but timers are held until the node has caught up");
         worker.dead_letter_piles.push(group("a/f", "", 1, "a bug", 5_000));
         let headline = judged(NodeStatus::default(), vec![worker]).headline;
-        assert_eq!(headline, "Running, but one thing needs you, and timers are held");
+        assert_eq!(headline, "Running, but 1 problem needs attention, and timers are held");
     }
 
     fn connector(name: &str, connection: &str, away_since_ms: Option<u64>) -> ConnectorStatus {
@@ -584,7 +584,7 @@ mod tests {
         assert_eq!(away(999_000).problems, []);
         assert_eq!(away(999_000).headline, "Running, and waiting for a connection to attic:1883");
         let judgement = away(940_000);
-        assert_eq!(judgement.headline, "Running, but one thing needs you");
+        assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
         assert_eq!(
             texts(&judgement),
             ["There is no connection to the broker attic:1883: Connection refused"]
@@ -676,7 +676,7 @@ mod tests {
         let several = judged(NodeStatus::default(), vec![of(vec![group("a/f", "", 2, "too hot", 5_000)])]);
         assert_eq!(texts(&several), ["a/f could not handle 2 messages; the last one: too hot"]);
         let judgement = judged(NodeStatus::default(), workers);
-        assert_eq!(judgement.headline, "Running, but two things need you");
+        assert_eq!(judgement.headline, "Running, but 2 problems need attention");
         assert_eq!(
             texts(&judgement),
             [
@@ -772,11 +772,11 @@ mod tests {
             ..Default::default()
         };
         let judgement = judged(NodeStatus::default(), vec![worker]);
-        assert_eq!(judgement.headline, "Stalled: three things need you");
+        assert_eq!(judgement.headline, "Stalled: 3 problems need attention");
         assert_eq!(judgement.problems[0].kind, "dead-letter");
         assert_eq!(judgement.problems[1].text, "Functions do not answer: refused: no (at http://b/f)");
         let write_blocked = NodeStatus { write_blocked: Some("no space".to_owned()), ..Default::default() };
-        assert_eq!(judged(write_blocked, Vec::new()).headline, "Stalled: one thing needs you");
+        assert_eq!(judged(write_blocked, Vec::new()).headline, "Stalled: 1 problem needs attention");
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub fn describe_skips(status: &Status) -> Vec<String> {
             let reason = skipped().next()?.reason.as_str();
             (format!("{recent} of {}", first_of(&ids, IDS_NAMED_MAX, ", ")), reason)
         };
-        Some(format!("{records} for {}, as on {reason}", title(&method)))
+        Some(format!("{records} for {}, for example on {reason}", title(&method)))
     };
     of(status).into_iter().filter_map(describe).collect()
 }

@@ -97,8 +97,8 @@ const NODE: &[Row<HostStatus>] = &[
 
 #[rustfmt::skip]
 const BOARD: &[Row<BoardCopy>] = &[
-    ("fogfun_board_here", |of| of.away_ms.is_none().into(), "1 if this board reaches the named one."),
-    ("fogfun_board_lacks", |of| of.lacks, "Committed log entries that the named board has not stored yet."),
+    ("fogfun_board_here", |of| of.away_ms.is_none().into(), "1 if this board can reach the board in the label."),
+    ("fogfun_board_lacks", |of| of.lacks, "Committed log entries that the board in the label has not stored yet."),
 ];
 
 #[rustfmt::skip]
@@ -114,7 +114,7 @@ const CONTROL: &[Row<NodeStatus>] = &[
 const STORE: &[Row<StoreSummary>] = &[
     ("fogfun_syncs_total", |of| of.syncs, "Syncs of the log."),
     ("fogfun_store_bytes_written_total", |of| of.bytes_written, "Bytes of pages written to log and base."),
-    ("fogfun_log_bytes", |of| of.log_bytes, "Size of the log that a start replays, uncompressed."),
+    ("fogfun_log_bytes", |of| of.log_bytes, "Uncompressed size of the log that the node replays at startup."),
     ("fogfun_log_segments", |of| of.segments as u64, "Segments of the log."),
 ];
 
@@ -136,7 +136,7 @@ const WORKER: &[Row<WorkerStatus>] = &[
     ("fogfun_messages_spilled", |of| of.messages_spilled, "Waiting messages that were moved from memory to storage."),
     ("fogfun_messages_unsent", |of| of.messages_unsent, "Messages that wait for a channel to another worker."),
     ("fogfun_messages_delayed", |of| of.messages_delayed, "Delayed messages."),
-    ("fogfun_records_without_session", |of| of.records_without_session, "Records for an egress that the module no longer names."),
+    ("fogfun_records_without_session", |of| of.records_without_session, "Records for an egress that is no longer in the module."),
     ("fogfun_dead_letters", |of| of.dead_letters, "Dead letters that have not been retried or dropped."),
     ("fogfun_addresses_retrying", |of| of.addresses_retrying, "Addresses whose invocation failed and is tried again."),
     ("fogfun_addresses_held", |of| of.addresses_held, "Addresses held until the states of their function are known."),
@@ -165,10 +165,10 @@ const LISTENER: &[Row<ListenerStatus>] = &[
     ("fogfun_listener_forbidden_total", |of| of.forbidden, "Records that the access list has forbidden."),
     ("fogfun_listener_sent_total", |of| of.sent, "Records sent to clients."),
     ("fogfun_listener_queued", |of| of.queued, "Records that wait for clients."),
-    ("fogfun_listener_queued_bytes", |of| of.queued_bytes, "Storage that queues take."),
-    ("fogfun_listener_dropped_total", |of| of.dropped, "Records that full queues or ended sessions have lost, or that were refused."),
-    ("fogfun_listener_discarded_total", |of| of.discarded, "Records that had expired, were too large for a client, ended with its connection, or told a bridge's state."),
-    ("fogfun_listener_unrouted_total", |of| of.unrouted, "Records that reached nothing."),
+    ("fogfun_listener_queued_bytes", |of| of.queued_bytes, "Storage used by queues."),
+    ("fogfun_listener_dropped_total", |of| of.dropped, "Records that were refused, or dropped from full queues or deleted sessions."),
+    ("fogfun_listener_discarded_total", |of| of.discarded, "Records that expired, were too large for a client, were dropped when it disconnected, or reported a bridge's state."),
+    ("fogfun_listener_unrouted_total", |of| of.unrouted, "Records that matched no ingress and no subscriber."),
     ("fogfun_listener_unheard_total", |of| of.unheard, "Results that reached no subscriber with QoS 1 or 2."),
     ("fogfun_listener_retained", |of| of.retained, "Retained values."),
     ("fogfun_listener_memory_bytes", |of| of.memory_bytes, "Memory in use by the listener."),
@@ -178,8 +178,8 @@ const LISTENER: &[Row<ListenerStatus>] = &[
 const DECLARED: &[Row<DeclaredStatus>] = &[
     ("fogfun_declared_connected", |of| of.away_since_ms.is_none().into(), "1 if the client of a declared session is connected."),
     ("fogfun_declared_queued", |of| of.queued, "Records that wait for the client."),
-    ("fogfun_declared_queued_bytes", |of| of.queued_bytes, "Storage that the client's queue takes."),
-    ("fogfun_declared_queued_bytes_max", |of| of.queued_bytes_max, "The size at which that queue loses records."),
+    ("fogfun_declared_queued_bytes", |of| of.queued_bytes, "Storage used by the client's queue."),
+    ("fogfun_declared_queued_bytes_max", |of| of.queued_bytes_max, "The size at which the client's queue drops records."),
     ("fogfun_declared_dropped_total", |of| of.dropped, "Records that the client's queue has lost."),
 ];
 
@@ -297,7 +297,7 @@ impl Exporter<'_> {
         }
         let mut ends =
             node.certificates.iter().map(|of| (vec![("file", of.file.clone())], (of.ends_ms / 1000) as f64));
-        let help = "When the first certificate of a file ends, in Unix time.";
+        let help = "When the first certificate of a file expires, in Unix time.";
         self.family("fogfun_certificate_end_timestamp_seconds", help, &mut ends);
         let copies = copies(node);
         let own_name = node.cluster.as_ref().map_or("", |cluster| &cluster.own_name);
@@ -366,7 +366,7 @@ impl Exporter<'_> {
 
         let share = |of: &RefusalStatus| of.refused as f64 / of.all.max(1) as f64;
         let mut shares = status.refusals().map(|of| (vec![("of", of.name.clone())], share(of)));
-        let help = "The share of the last minutes' messages that were refused at an entrance or exit.";
+        let help = "The share of recent messages that were refused at an ingress, an egress or the listener.";
         self.family("fogfun_refused_ratio", help, &mut shares);
     }
 
@@ -376,7 +376,7 @@ impl Exporter<'_> {
         let away_s =
             |of: &DeclaredStatus| of.away_since_ms.map_or(0, |ms| runtime_ms.saturating_sub(ms) / 1000);
         let mut away = sessions.iter().map(|(labels, of)| (labels.clone(), away_s(of) as f64));
-        self.family("fogfun_declared_away_seconds", "How long the client has been away.", &mut away);
+        self.family("fogfun_declared_away_seconds", "How long the client has been offline.", &mut away);
     }
 
     fn rows<T>(&mut self, rows: &[Row<T>], items: &[(Labels, &T)]) {

@@ -148,7 +148,7 @@ pub enum NotReady {
     Joining,
     #[error("this board cannot write to its storage")]
     WriteBlocked,
-    #[error("`{0}` has not begun to serve on this board")]
+    #[error("`{0}` has not started successfully on this board yet")]
     ProgramNeverServed(String),
     #[error("this board is fetching a copy of the state")]
     Copying,
@@ -156,17 +156,17 @@ pub enum NotReady {
     Behind { epochs: u64, active: String },
     #[error("this board's log has lost entries, and is being repaired")]
     LogDamaged,
-    #[error("this board cannot pass clients on to {active}: {why}")]
+    #[error("this board cannot forward clients to {active}: {why}")]
     NoRelay { active: String, why: String },
     #[error("this board is not in the cluster: {0}")]
     Excluded(Exclusion),
-    #[error("this board reaches no active board, and the cluster key differs on {names}")]
+    #[error("this board cannot reach an active board, and the cluster key differs on {names}")]
     OtherKey { names: String },
     #[error("this board is not a member: {0}")]
     NotMember(String),
-    #[error("this board reaches no active board: {0}")]
+    #[error("this board cannot reach an active board: {0}")]
     ActiveUnreached(String),
-    #[error("this board knows no active board yet")]
+    #[error("this board has not found an active board yet")]
     ActiveUnknown,
 }
 
@@ -227,15 +227,15 @@ mod tests {
             (json!({ "serves": null, "joins": true, "waits": "it is complete" }), "not a member: it is"),
             (json!({ "serves": null, "outside": "replaced" }), "not in the cluster: replaced"),
             (json!({ "serves": null, "links": other_key }), "the cluster key differs on attic"),
-            (json!({ "serves": null, "waits": "1 of 3" }), "no active board: 1 of 3"),
-            (json!({ "serves": null }), "no active board yet"),
+            (json!({ "serves": null, "waits": "1 of 3" }), "cannot reach an active board: 1 of 3"),
+            (json!({ "serves": null }), "has not found an active board yet"),
             (json!({ "boards": [{ "name": "attic" }] }), "is joining"),
             (json!({ "boards": [{ "name": THIS_BOARD, "lacks": 900 }] }), "900 epochs behind attic"),
             (json!({ "copying": true }), "fetching a copy"),
             (json!({ "boards": full }), "cannot write"),
             (json!({ "latched": "full" }), "cannot write"),
             (json!({ "damaged_logs": [THIS_BOARD] }), "has lost entries"),
-            (json!({ "relay_failure": "refused" }), "cannot pass clients on to attic"),
+            (json!({ "relay_failure": "refused" }), "cannot forward clients to attic"),
         ] {
             let observation = standby(&changes);
             let text = readiness(&observation).unwrap_err().to_string();
@@ -251,7 +251,7 @@ mod tests {
             readiness(&answered(json!({ "cluster": cluster, "programs": [program] })))
         };
         let broken = with(json!({ "program": "f.py", "state": "away", "has_never_served": true }));
-        assert_eq!(broken.unwrap_err().to_string(), "`f.py` has not begun to serve on this board");
+        assert_eq!(broken.unwrap_err().to_string(), "`f.py` has not started successfully on this board yet");
         assert!(with(json!({ "program": "f.py", "state": "away" })).is_ok());
     }
 

@@ -21,15 +21,15 @@ fn of_process(process: &ProgramStatus) -> Server {
         (ProgramState::Serving, Some(percent)) => format!("uses {percent} % of a core"),
         (ProgramState::Serving, None) => "serves".to_owned(),
         (ProgramState::Starting, _) => "is starting".to_owned(),
-        _ => "has ended".to_owned(),
+        _ => "exited".to_owned(),
     };
     Server { name: process.program.clone(), state }
 }
 
 fn of_replica(replica: &ReplicaStatus) -> Server {
     let state = match &replica.trouble {
-        Some(trouble) => format!("is left out: {trouble}"),
-        None => format!("has had {} calls, and has {} now", replica.calls, replica.in_flight),
+        Some(trouble) => format!("is not used: {trouble}"),
+        None => format!("has had {} calls, with {} in progress", replica.calls, replica.in_flight),
     };
     Server { name: replica.url.clone(), state }
 }

@@ -35,7 +35,7 @@ impl SessionProblem {
         let mut add = |cause, text| problems.push(Self { cause, text });
         if session.lost_in_restore > 0 {
             let records = count(session.lost_in_restore, "queued record");
-            add(Cause::Restored, format!("has lost {records} in a restore"));
+            add(Cause::Restored, format!("lost {records} in a restore"));
         }
         if session.percent() >= FILLING_PERCENT {
             add(Cause::QueueFilling, format!("has a queue that is {} % full", session.percent()));
@@ -46,7 +46,7 @@ impl SessionProblem {
         if let Some(rival) = &session.rival {
             let text = || format!("two boards, at {} and {}", rival.holder_address, rival.address);
             if rival.has_taken(now_ms) {
-                add(Cause::RunsTwice, format!("has run on {}, which have both had its session", text()));
+                add(Cause::RunsTwice, format!("ran on {}, and both used its session", text()));
             } else if rival.persists(now_ms) {
                 add(Cause::RunsTwice, format!("runs on {}", text()));
             }
@@ -54,7 +54,7 @@ impl SessionProblem {
         if let Some(topic) = &session.unrouted {
             add(
                 Cause::Unrouted,
-                format!("sends to {}, which no ingress and no subscriber takes", in_backticks(topic)),
+                format!("sends to {}, which no ingress or client subscribes to", in_backticks(topic)),
             );
         }
         if let Some(topic) = &session.unwritable {
@@ -71,7 +71,7 @@ impl SessionProblem {
 
     pub(crate) fn of_absence(away_ms: u64, has_connected: bool) -> Self {
         let text = match has_connected {
-            true => format!("has been away for {}", duration(away_ms)),
+            true => format!("has been offline for {}", duration(away_ms)),
             false => format!("was declared {} ago, and has never connected", duration(away_ms)),
         };
         Self { cause: Cause::Away, text }
@@ -124,7 +124,8 @@ impl Cause {
     pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::Restored => {
-                "It may have got them after the snapshot was made. Send again what it still needs, and then run `fogfun doctor --accept` while the node runs."
+                "The client may have received them after the snapshot was made. Send again what it still \
+                 needs, and then run `fogfun doctor --accept` while the node runs."
             }
             Self::QueueFilling => {
                 "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`."
@@ -133,33 +134,47 @@ impl Cause {
                 "Records that it may not read are not queued for it. Check its `user` and `topics` under `sessions`, or else allow the topic in the access list."
             }
             Self::LeftOut => {
-                "The hub keeps no records for such a site. If the user is not a site, name it under `except`."
+                "The hub queues no records for such a site. If the user is not a site, list it under \
+                 `except`."
             }
             Self::Removed => {
-                "`usersFile` lacks its user, so these records are lost after `sessionExpiry`. Restore the file, or add the user with `fogfun passwd`. If the site is gone for good, end its queue with `fogfun messages drop SITE --yes`."
+                "Its user is not in `usersFile`, so these records are lost after `sessionExpiry`. Restore \
+                 the file, or add the user with `fogfun passwd`. If the site is gone for good, delete its \
+                 queue with `fogfun messages drop SITE --yes`."
             }
             Self::OtherId => {
-                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints that id. If it prints several, write `oneSession: true` there, or declare each. To discard the queue of an old id, run `fogfun messages drop ID --yes` at the hub."
+                "Change the site or `clientId` under `sites`, so that `fogfun check` at the site prints the \
+                 declared id. If it prints several ids, write `oneSession: true` there, or declare each. To \
+                 discard the queue of an old id, run `fogfun messages drop ID --yes` at the hub."
             }
             Self::RunsTwice => {
-                "Stop one of the boards, or give it a user of its own. If both have had the session, records may have counted twice, or reached the wrong board."
+                "Stop one of the boards, or give it a different user. If both used the session, records may \
+                 have counted twice, or reached the wrong board."
             }
             Self::Unrouted => {
-                "Let the hub take the topic, even if it is an old one, or correct and restart the client. Only a FogFun under `sites` keeps such records, with MQTT 5 and QoS 1 or 2: run `fogfun dlq retry --reason refused --yes` there afterwards."
+                "Add a handler for this topic at the hub, even if the topic is outdated, or correct and \
+                 restart the client. The records are lost unless the sender is a FogFun site that uses MQTT \
+                 5 and QoS 1 or 2. If it is, run `fogfun dlq retry --reason refused --yes` there afterwards."
             }
             Self::Unwritable => {
-                "Allow the topic in the access list, or correct the client. Only a FogFun keeps such records, with MQTT 5 and QoS 1 or 2: run `fogfun dlq retry --reason refused --yes` there afterwards."
+                "Allow the topic in the access list, or correct the client. The records are lost unless the \
+                 sender is a FogFun node that uses MQTT 5 and QoS 1 or 2. If it is, run `fogfun dlq retry \
+                 --reason refused --yes` there afterwards."
             }
             Self::LoginRefused => {
-                "Its declared session is away, and its records wait. Compare the client's user and password with `sessions` and the `usersFile`."
+                "The client of this declared session is offline, and its records wait. Compare the client's \
+                 user and password with `sessions` and the `usersFile`."
             }
             Self::Away => {
-                "Its records wait. Check the site's power and link. If it may be away for so long, raise `awayMax`. If the user is not a site, name it under `except`."
+                "Its records wait. Check the site's power and link. If such an outage is normal, raise \
+                 `awayMax`. If the user is not a site, list it under `except`."
             }
             Self::Skipping => {
-                "Let the method take the key that the sender uses. A hub keeps the skipped records of its sites, so then run `fogfun dlq retry --reason skipped --yes` there. What a site has skipped is lost."
+                "Change the method to read the JSON key that the sender uses. A hub keeps the records that \
+                 it skipped, so then run `fogfun dlq retry --reason skipped --yes` there. Records that a \
+                 site skipped are lost."
             }
-            Self::Alarm => "Run `fogfun status` at the site, which names the remedy.",
+            Self::Alarm => "Run `fogfun status` at the site to see what to do.",
         }
     }
 }

@@ -66,7 +66,8 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
             && (skipped.is_kept || site.skipping.is_none())
         {
             let title = methods::title(method);
-            site.skipping = Some(format!("sends records that {title} skips, as on {}", skipped.reason));
+            site.skipping = Some(format!("sends records that {title} skips, for example on \
+                {}", skipped.reason));
             site.is_filtered = !skipped.is_kept;
         }
         // The listener lists these by name.
@@ -79,7 +80,7 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
     Some(sites)
 }
 
-/// "97 of 100 sites are well, 1 is unknown, 2 need you: `north`, `south`"
+/// "97 of 100 sites are well, 1 is unknown, 2 need attention: `north`, `south`"
 pub fn summary(sites: &[Site<'_>]) -> String {
     let with = |health| sites.iter().filter(move |site| site.health() == health);
     let number = |health| with(health).count() as u64;
@@ -91,7 +92,7 @@ pub fn summary(sites: &[Site<'_>]) -> String {
         (Health::Skipping, "has its records skipped", "have their records skipped"),
         (Health::Unknown, "is unknown", "are unknown"),
         (Health::Removed, "more was removed", "more were removed"),
-        (Health::Sick, "needs you: ", "need you: "),
+        (Health::Sick, "needs attention: ", "need attention: "),
     ] {
         match number(health) {
             0 => {}
@@ -128,7 +129,7 @@ impl<'s> Site<'s> {
 
     /// Explains the site's health in one line.
     pub fn detail(&self) -> String {
-        let removed = |ms| format!("is not in `usersFile`, so its queue ends in {}", duration(ms));
+        let removed = |ms| format!("is not in `usersFile`, so its queue expires in {}", duration(ms));
         let problems = self.problems.iter().map(|problem| problem.text.clone());
         let parts: Vec<_> = self
             .expires_in_ms

@@ -392,7 +392,7 @@ mod tests {
             });
             describe_skips(&serde_json::json!({ "workers": workers }).into())
         };
-        let row = "all 3 records for `m` of a/f, as on t: it needs `a`";
+        let row = "all 3 records for `m` of a/f, for example on t: it needs `a`";
         assert_eq!(with_other_worker(serde_json::json!({ "name": "m", "skipped": 1 })), [row]);
         assert_eq!(with_other_worker(serde_json::json!({ "name": "n", "has_taken_record": true })).len(), 1);
         assert!(with_other_worker(serde_json::json!({ "name": "m", "has_taken_record": true })).is_empty());
@@ -411,7 +411,7 @@ mod tests {
             });
             describe_skips(&serde_json::json!({ "workers": workers }).into())
         };
-        assert_eq!(with_record_at(9), ["the last 100 records for `m` of a/f, as on t: it needs `a`"]);
+        assert_eq!(with_record_at(9), ["the last 100 records for `m` of a/f, for example on t: it needs `a`"]);
         assert!(with_record_at(11).is_empty());
     }
 
@@ -426,7 +426,7 @@ mod tests {
         });
         let workers = serde_json::json!([{ "endpoints": [{ "methods": [method] }] }]);
         let status = serde_json::json!({ "node": { "serving": true }, "workers": workers }).into();
-        let row = "the last 100 records of `lamp`, `plug` for `m` of a/f, as on lamp: why";
+        let row = "the last 100 records of `lamp`, `plug` for `m` of a/f, for example on lamp: why";
         assert_eq!(describe_skips(&status), [row]);
         assert_eq!(judge(&status, 0).headline, "All is well");
     }

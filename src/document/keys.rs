@@ -56,11 +56,11 @@ pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut 
         ),
         Format::Text => (
             format!("`format: text` cannot produce `{text}`"),
-            format!("leave `valueType` out for `{}`, or name a type of your own", String::TYPENAME),
+            format!("leave `valueType` out for `{}`, or use a custom type name", String::TYPENAME),
         ),
         Format::Json => (
             format!("`format: json` cannot produce `{text}`"),
-            "name a type of your own; the value is the JSON text as it comes".into(),
+            "use a custom type name; the value is the unchanged JSON text".into(),
         ),
     };
     report.reject(node.place, message, help)
@@ -126,7 +126,8 @@ pub fn login(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
     file(fields.optional("passwordFile"), FileUse::Password, files, report);
     if let Some(node) = fields.optional("password") {
         let help =
-            "write it into a file that only FogFun can read, and name it: `passwordFile: …`".to_owned();
+            "write it into a file that only FogFun can read, and refer to it with `passwordFile: \
+             …`".to_owned();
         // Point to the key: a value on its own line would be printed unmasked.
         let place = fields.key_place("password").unwrap_or(node.place);
         report.add(place, "a password must not be written in module.yaml", help);

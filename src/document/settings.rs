@@ -152,7 +152,7 @@ impl NamedFile {
             return report.reject(self.place, format!("`{path}` is {what}"), None);
         };
         if secret.trim() != secret {
-            let message = format!("`{path}` begins or ends with a blank or an empty line");
+            let message = format!("`{path}` begins or ends with a space or an empty line");
             report.warn(self.place, message, "remove that, unless it is part of the password".to_owned());
         }
         Some(secret)

@@ -253,7 +253,7 @@ impl Builder<'_> {
         } else {
             return Ok(());
         };
-        let message = format!("the file has more than {too_much}, aliases counted as often as used");
+        let message = format!("the file has more than {too_much}, with its aliases expanded");
         self.report.add(place, message, None);
         Err(GiveUp)
     }

@@ -109,7 +109,7 @@ impl ModuleFile {
         // The node would run without the application's ingress, and end its session at the broker.
         if path.ends_with(MODULE) && App::is_missing_in(&text) && defines_app(&path.with_file_name(APP)) {
             let document = App::document(APP);
-            return Err(format!("{shown} does not name {APP}. Add these lines to it:\n---\n{document}"));
+            return Err(format!("{shown} does not refer to {APP}. Add these lines to it:\n---\n{document}"));
         }
         Ok(Self::new(path, text))
     }

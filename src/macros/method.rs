@@ -168,14 +168,16 @@ fn input(kind: &str, attribute: &Attribute) -> Result<TokenStream> {
 
 fn check_signature(signature: &Signature) -> Result<()> {
     if signature.asyncness.is_some() {
-        let text = "a method cannot wait: ask a `Service` or a `Task`, and continue in a `#[then]` method";
+        let text = "a method cannot be `async`: ask a `Service` or a `Task`, and continue in a `#[then]` \
+            method";
         return Err(Error::new_spanned(signature.asyncness, text));
     }
     if signature.receiver().is_none_or(|receiver| receiver.reference.is_none()) {
         return Err(Error::new_spanned(&signature.ident, "this method must take `&self` or `&mut self`"));
     }
     if !signature.generics.params.is_empty() {
-        let text = "a message cannot be generic: move a helper into a second `impl`";
+        let text = "a method of a `#[function]` cannot be generic: if it is a helper, move it into a second \
+            `impl`";
         return Err(Error::new_spanned(&signature.generics, text));
     }
     Ok(())
@@ -200,7 +202,8 @@ impl Parameter {
         let text = match &self.written {
             written if last_name(written) == "Cx" => "`cx` must be the first parameter after `self`",
             Type::Reference(_) | Type::ImplTrait(_) => {
-                "a message owns its arguments: take a type such as `String`, or move a helper into a second `impl`"
+                "a method of a `#[function]` must own its arguments: use a type such as `String`, or move a \
+                 helper into a second `impl`"
             }
             _ => return Ok(()),
         };

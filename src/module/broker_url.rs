@@ -67,7 +67,7 @@ fn split_path(rest: &str) -> Result<(&str, Option<String>), (String, String)> {
     if path.contains(|letter: char| !letter.is_ascii_graphic() || letter == '#') {
         return wrong(
             "the path has a character that a URL must encode",
-            "write a blank as `%20`, and `#` as `%23`",
+            "write a space as `%20`, and `#` as `%23`",
         );
     }
     Ok((authority, Some(path.to_owned())))
@@ -77,7 +77,7 @@ fn split_port(authority: &str) -> Result<(&str, Option<&str>), (String, String)>
     let bad_address = || {
         (
             format!("`{authority}` is not a valid host and port"),
-            "an IPv6 address stands in brackets: `mqtt://[::1]:1883`".to_owned(),
+            "put an IPv6 address in brackets: `mqtt://[::1]:1883`".to_owned(),
         )
     };
     if let Some(rest) = authority.strip_prefix('[') {

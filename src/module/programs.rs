@@ -40,7 +40,7 @@ impl Specification {
             if let Some(earlier) = self.endpoints[..index].iter().find(differs) {
                 let line = report.line(earlier.place(&["processes", "program"]));
                 let message =
-                    format!("this endpoint shares the processes of `{program}` with that in {line}");
+                    format!("this endpoint shares the processes of `{program}` with the endpoint in {line}");
                 let help = "give both the same `processes`".to_owned();
                 report.add(endpoint.place(&["processes", "program"]), message, help);
             }

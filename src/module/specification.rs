@@ -247,7 +247,7 @@ impl Specification {
         let address = |broker: &Broker| (broker.host.clone(), broker.port);
         let mut add_error = |place, who: String, client_id: &str| {
             let message = format!("{who} have the same client id `{client_id}` at the same broker");
-            let help = "the broker would disconnect one for the other, again and again";
+            let help = "each would keep disconnecting the other at the broker";
             report.add(place, message, help.to_owned());
         };
         for (index, session) in self.sessions().enumerate() {

@@ -57,7 +57,7 @@ fn mistakes_at_the_listener_are_reported() {
         (listener("anonymous: false"), "requires `usersFile`"),
         (listener("port: 1") + "---\n" + &listener("port: 2"), "only one listener"),
         (listener("port: 81") + "---\nkind: fogfun.http.v1/ingress\nspec: {id: a/b, port: 81}", "same port"),
-        (ingress.to_owned(), "no shared subscriptions"),
+        (ingress.to_owned(), "does not support shared subscriptions"),
         (ingress.replace("listener", "listner"), "did you mean `listener`?"),
         (ingress.replace("listener", "'Listener:1884'"), "did you mean `listener`?"),
     ] {
@@ -256,7 +256,7 @@ fn what_is_too_large_or_too_deep_is_refused() {
     assert!(parse(&"[".repeat(100_000)).unwrap_err().contains("nested more than 32 levels deep"));
     let laughs = "a: &a [x,x,x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]\nc: &c [*b,*b,*b,*b,*b,*b,*b,*b,*b,*b]\n\
                   d: &d [*c,*c,*c,*c,*c,*c,*c,*c,*c,*c]\ne: [*d,*d,*d,*d,*d,*d,*d,*d,*d,*d]\n";
-    assert!(parse(laughs).unwrap_err().contains("more than 100000 values, aliases counted as often as used"));
+    assert!(parse(laughs).unwrap_err().contains("more than 100000 values, with its aliases expanded"));
     let mut topics =
         String::from("kind: fogfun.mqtt.v1/ingress\nspec:\n  id: a/b\n  address: mqtt://b\n  topics:\n");
     for index in 0..=INGRESS_TOPICS_MAX {
@@ -505,7 +505,7 @@ fn what_aliases_copy_counts_as_often_as_it_is_held() {
     for yaml in [text, nested] {
         let taken = allocation_counter::measure(|| {
             let errors = parse(&yaml).unwrap_err();
-            assert!(errors.contains("aliases counted as often as used"), "{errors:.200}");
+            assert!(errors.contains("with its aliases expanded"), "{errors:.200}");
         });
         assert!(taken.bytes_max < 64 << 20, "{} MiB", taken.bytes_max >> 20);
     }

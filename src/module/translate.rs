@@ -184,7 +184,7 @@ fn ingress(&System { list, stream, .. }: &System, spec: &Yaml, egresses: &[&str]
     }
     session(spec, &["id", list], yaml);
     yaml.line(2, "topics:");
-    yaml.comment(4, "The last level is the id of the targets, as the key was: devices publish to it.");
+    yaml.comment(4, "Devices publish to this topic. Its last level replaces the record's key as the id.");
     let topics = last_of_each(spec.items_of(list), stream);
     if topics.is_empty() {
         yaml.comment(4, "Fill in: the original had no topic.");
@@ -221,7 +221,8 @@ fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
     if system.name == "Kafka" {
         yaml.comment(2, "A Kafka record is published to its own topic; its key is not used.");
         if !own_topics.is_empty() {
-            yaml.comment(2, "Except for these, which the module reads: there the key is the last level.");
+            yaml.comment(2, "Except for these topics, which the module reads: the key becomes their last \
+                level.");
             yaml.line(2, "keyedTopics:");
             own_topics.iter().for_each(|topic| yaml.line(4, &format!("- {}", scalar(topic))));
         }
@@ -233,11 +234,11 @@ fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
     let semantic = spec.find("deliverySemantic").and_then(|node| node.find("type")).and_then(Yaml::text);
     match semantic {
         Some("at-least-once") => {
-            yaml.comment(2, "At least once, as it was; 2 is exactly once.");
+            yaml.comment(2, "At least once, as in the original; 2 is exactly once.");
             yaml.field(2, "qos", "1");
         }
         Some("none") => {
-            yaml.comment(2, "At most once, as it was; 2 is exactly once.");
+            yaml.comment(2, "At most once, as in the original; 2 is exactly once.");
             yaml.field(2, "qos", "0");
         }
         _ => yaml.field(2, "qos", "2"),

@@ -258,7 +258,7 @@ pub fn credentials(header: &[u8]) -> Option<(String, String)> {
 /// Why a text is no file of users.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUsers {
-    #[error("it is not UTF-8: save it as that, or write it anew with `fogfun passwd`")]
+    #[error("it is not UTF-8: save it as UTF-8, or recreate it with `fogfun passwd`")]
     NotUtf8(#[source] std::str::Utf8Error),
     #[error("line {line} has an Argon2 hash, which FogFun cannot check; {REMEDY}")]
     Argon2 { line: usize },
@@ -267,7 +267,7 @@ pub enum InvalidUsers {
 }
 
 const REMEDY: &str =
-    "if this is the file of users, remove that line, and set its password with `fogfun passwd`";
+    "if this is the users file, remove that line, and set its password with `fogfun passwd`";
 
 /// Why a name and a password cannot be stored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -99,8 +99,8 @@ impl ClassEdit<'_> {
             return None;
         }
         let text = format!(
-            "the fields of {} are stored under the id `{id}`, so it would begin with its defaults. To keep \
-             them, write `{}`",
+            "the fields of {} are stored under the id `{id}`, so the object would start with default values. \
+             To keep the stored values, write `{}`",
             now.name,
             now.language.id(id)
         );
@@ -124,7 +124,7 @@ impl ClassEdit<'_> {
         let title = format!("{}.{}", class.name, field.name);
         if let Some((moved, present)) = class.fields.iter().find(|(_, it)| it.name == field.name) {
             let text = format!(
-                "{title} now reads the state `{moved}`. What it has stored as `{state}` stays there: see \
+                "{title} now reads the state `{moved}`. Its old values stay in the state `{state}`: see \
                  `fogfun state list`"
             );
             return at(&present.place, &text);
@@ -172,8 +172,8 @@ impl ClassEdit<'_> {
             && had_key != has_key
         {
             problems.push(format!(
-                "a `key` was added to the timers of {title} or removed, so those that wait could no longer be \
-                 cancelled or replaced. Let the method check whether it is still due"
+                "a `key` was added to or removed from the timers of {title}, so pending timers could no \
+                 longer be cancelled or replaced. Check in the method whether the timer still applies"
             ));
         }
         problems.iter().map(|problem| at(&present.place, problem)).collect()
@@ -184,8 +184,8 @@ impl ClassEdit<'_> {
         let title = format!("{}.{}", class.name, method.name);
         if let Some((moved, present)) = class.methods.iter().find(|(_, it)| it.name == method.name) {
             let text = format!(
-                "{title} now takes the calls of `{moved}`. Those that wait for `{stored}` would become dead \
-                 letters"
+                "{title} now handles the calls stored as `{moved}`. Calls that wait for `{stored}` would \
+                 become dead letters"
             );
             return method.is_sent.then(|| at(&present.place, &text));
         }
@@ -221,18 +221,19 @@ fn of_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<S
             "never expire".to_owned()
         };
         problems.push(format!(
-            "the stored values of {title} {old}. The new `expires` holds once a method has assigned them"
+            "the stored values of {title} {old}. The new `expires` applies once a method assigns them"
         ));
     }
     if let Some(topic) = &now.topic
         && now.topic != before.topic
     {
-        problems.push(format!("the stored values of {title} reach `{topic}` only when they change"));
+        problems.push(format!("the stored values of {title} are published to `{topic}` only when they \
+            change"));
     }
     if let (Some(topic), None) = (&before.topic, &now.topic) {
         problems.push(format!(
-            "{title} is no longer published, but the broker keeps its values on `{topic}`, and Home Assistant \
-             any entity. Clear each of these topics with an empty retained message"
+            "{title} is no longer published, but the broker keeps its values on `{topic}`, and Home \
+             Assistant keeps any entity for it. Clear each of these topics with an empty retained message"
         ));
     }
     problems

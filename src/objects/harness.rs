@@ -123,7 +123,7 @@ impl Harness {
     pub fn publish(&mut self, topic: &str, payload: impl AsRef<[u8]>) -> Result<Effects> {
         let messages = inputs::record(&self.application, None, topic, payload.as_ref())?;
         if messages.is_empty() {
-            return Err(format!("no method takes the topic `{topic}`").into());
+            return Err(format!("no method handles the topic `{topic}`").into());
         }
         self.messages.extend(messages);
         self.finish_step()
@@ -259,7 +259,7 @@ impl Harness {
             };
             outcome = outcome.and(self.deliver(&message));
         }
-        Err(format!("more than {MESSAGES_MAX} messages have followed from one step, so they seem to loop")
+        Err(format!("more than {MESSAGES_MAX} messages resulted from one step, so they seem to loop")
             .into())
     }
 
@@ -293,7 +293,8 @@ impl Harness {
         let function_type = target.function_type();
         if !self.functions.contains_key(function_type) {
             let made = self.application.make_function(function_type);
-            self.functions.insert(function_type.clone(), made.ok_or("the `App` lacks this object")?);
+            self.functions.insert(function_type.clone(), made.ok_or("this object was not added to the \
+                `App`")?);
         }
         let state = self.states.entry(target.clone()).or_default();
         state.expire(self.now_ms);

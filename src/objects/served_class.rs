@@ -112,7 +112,8 @@ impl ServedClass {
         let mut states = BTreeSet::from([QUESTIONS_STATE, TASKS_STATE]);
         for (state, place) in of_fields.chain(of_windows) {
             if !(1..=STATE_NAME_BYTES_MAX).contains(&state.len()) {
-                mistakes.push(format!("{place}: the name of a state has 1 to {STATE_NAME_BYTES_MAX} bytes"));
+                mistakes.push(format!("{place}: the name of a state must have 1 to {STATE_NAME_BYTES_MAX} \
+                    bytes"));
             } else if !states.insert(state) {
                 mistakes.push(format!("{place}: the state `{state}` exists already: choose another name"));
             }
@@ -129,7 +130,7 @@ impl ServedClass {
             windows.iter().filter(|it| methods.iter().all(|method| method.windows() != Some(it.state)))
         {
             let remedy = format!("mark one with `#[on_window(Self::{})]`", constant.name);
-            mistakes.push(format!("{}: no method takes these windows: {remedy}", constant.place));
+            mistakes.push(format!("{}: no method handles these windows: {remedy}", constant.place));
         }
         self.class.mistakes.extend(mistakes);
     }
@@ -204,7 +205,7 @@ fn mistake_of(method: &Method) -> Option<String> {
     if takes_records && payloads.len() > 1 {
         return Some(format!(
             "has the parameters `{}`, but only one can take the payload. Any other must have the name of a \
-             capture in the topic. For the fields of JSON, take a struct",
+             capture in the topic. For several JSON fields, use a struct",
             payloads.join("`, `")
         ));
     }

@@ -15,7 +15,7 @@ pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
     for Compiled { name, title, place } in inventory::iter::<Compiled> {
         if function_types.iter().all(|bound| bound.as_str() != *name) {
             warnings.push(format!(
-                "{place}: {title} never runs, because the `App` lacks it: add `.with::<{title}>()`"
+                "{place}: {title} never runs, because it is not in the `App`: add `.with::<{title}>()`"
             ));
         }
     }

@@ -126,7 +126,8 @@ impl Wiring {
     ) {
         let Some(id) = class.id_of_topic(topic, &keys) else {
             let remedy = "write `{id}` in it, or add `id = \"…\"` here or to `#[function]`";
-            return self.add_mistake(place, &format!("the topic chooses no object: {remedy}"));
+            return self.add_mistake(place, &format!("the topic does not say which object gets the record: \
+                {remedy}"));
         };
         let (format, value_type) = if id.contains("{/") { ("json", None) } else { decoding(payload) };
         let mut entry =
@@ -157,8 +158,8 @@ impl Wiring {
             Some((_, other, _)) if *other == spec => {}
             Some((.., place)) => {
                 let text = format!(
-                    "this output differs from that of {place}, but both would be the egress {}: make them equal, \
-                     or give one `#[egress(id = \"…\")]`",
+                    "this output differs from the one at {place}, but both would be the egress {}: make them \
+                     equal, or give one `#[egress(id = \"…\")]`",
                     egress.id
                 );
                 self.add_mistake(egress.place, &text);

@@ -65,11 +65,11 @@ impl Clock {
     /// For `status`: why the clock is trusted, or that it is not.
     pub(super) fn describe(self) -> &'static str {
         match self.reading.source {
-            _ if !self.is_trusted => "not synchronised: times of day wait",
+            _ if !self.is_trusted => "not synchronised: time-of-day schedules wait",
             ClockSource::Synchronised => "synchronised",
             ClockSource::OnceSynchronised => "synchronised earlier, and running since",
             ClockSource::Battery => "not synchronised, but kept by a battery",
-            ClockSource::Host => "never reported as synchronised on this machine, and taken as right",
+            ClockSource::Host => "never reported as synchronised on this machine, but assumed to be right",
             ClockSource::Guess => "not synchronised, but module.yaml trusts it",
         }
     }

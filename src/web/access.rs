@@ -52,7 +52,8 @@ pub fn check(
         headers.get(TOKEN_HEADER).is_some_and(|given| is_same(given.as_bytes(), token.as_bytes()));
     if is_change && !has_token {
         return forbidden(format!(
-            "a change needs the header `{TOKEN_HEADER}`: get it from `/v1/me` after each start of the node"
+            "a request that changes data needs the header `{TOKEN_HEADER}`: get it from `/v1/me` after each \
+             start of the node"
         ));
     }
     Ok(())

@@ -284,7 +284,8 @@ fn hint(kind: DeadLetterKind) -> Option<&'static str> {
             "The payload does not match the `format` in module.yaml. Change the format or the device, then send them again.",
         ),
         DeadLetterKind::Topic | DeadLetterKind::Id => {
-            Some("module.yaml gives these messages no function or id. Fix it, then send them again.")
+            Some("module.yaml does not map these messages to a function and an id. Fix it, then send them \
+                again.")
         }
         _ => None,
     }

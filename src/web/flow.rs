@@ -200,11 +200,11 @@ fn with_lag(status: &Status, place: &FlowBox) -> Option<String> {
 fn of_session(status: &Status, name: &str) -> Option<String> {
     match status.connectors().find(|connector| connector.name == name && !connector.is_connected()) {
         Some(connector) => {
-            Some(if connector.peer.is_some() { "out of reach" } else { "broker away" }.to_owned())
+            Some(if connector.peer.is_some() { "unreachable" } else { "broker offline" }.to_owned())
         }
         None => set_aside(status, name).or_else(|| {
             let connector = status.connectors().find(|connector| connector.name == name)?;
-            let words = if connector.is_on_demand { "requests fail" } else { "a topic needs you" };
+            let words = if connector.is_on_demand { "requests fail" } else { "a topic has a problem" };
             (!connector.problems.is_empty()).then(|| words.to_owned())
         }),
     }

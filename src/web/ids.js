@@ -105,7 +105,7 @@ function found(page) {
         !ids.length && !next && h("p.soft", after ? "No match in the remaining ids." : "No id or state matches."),
         ids.length > 0 && (next || ids.length < matches) && h("p.small.soft.end",
             `Only ${many(ids.length, "id is", "ids are")} shown. `,
-            next && `The page has sorted ${number(matches)}, and others may lie between them. `,
+            next && `Only ${number(matches)} were sorted, so other ids may belong between them. `,
             rows < ROWS_MAX
                 ? h("button.plain", { onclick: more }, "Show more")
                 : "Search for a part of an id or a value to find the others."),

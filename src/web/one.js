@@ -63,7 +63,7 @@ export function show(page, ofClass, listed) {
 function timerRow({ due_ms: due, value, from, key }, page) {
     const cancel = () => act(page, async () => {
         const { count } = await change("POST", "timers/cancel", { from, key });
-        return count ? `Cancelled: ${inWords(value)}.` : "The timer has fired or was replaced meanwhile.";
+        return count ? `Cancelled: ${inWords(value)}.` : "The timer already fired or was replaced.";
     });
     return h("div.state.timer", { key }, h("span", clock(due)), h("span", inWords(value), " ", h("small.soft", until(due))),
         page.mayChange && h("button.plain.small", { "aria-label": `Cancel ${inWords(value)}`, onclick: cancel }, "Cancel"));
@@ -80,7 +80,7 @@ function removal(ofClass, page) {
     const remove = () => act(page, async () => {
         removing = null;
         const { warning } = await change("DELETE", path);
-        return warning ? `Removed, but ${warning}.` : "Removed. A new record begins a new object.";
+        return warning ? `Removed, but ${warning}.` : "Removed. A new record creates a new object.";
     });
     const topics = (ofClass?.topics ?? []).map((topic) => topic.split("{id}").join(id));
     return h("div.removal", { key: "confirm" },

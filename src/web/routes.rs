@@ -286,7 +286,7 @@ fn bad(text: String) -> Refusal {
 fn not_found(path: &str) -> Refusal {
     Refusal::new(
         StatusCode::NOT_FOUND,
-        format!("nothing is at `{path}`: docs/reference/page-api.md lists the routes"),
+        format!("there is no route `{path}`: docs/reference/page-api.md lists the routes"),
     )
 }
 

@@ -12,7 +12,7 @@ const COMMIT_MS_MAX = 60_000;
 
 const parse = (time) => (time ? new Date(time).getTime() : null);
 const onBoard = (deviceMs) => deviceMs + now() - Date.now();
-const explain = (error) => (error.status ? error.message : "The board has not answered.");
+const explain = (error) => (error.status ? error.message : "The board did not answer.");
 
 export class Search {
     /** The answer on screen. It changes only on request, so that rows stay put while the user reads. */

@@ -168,7 +168,7 @@ async function send(page) {
         if (sent.isRecord) {
             const { count } = await change("POST", "records", { topic: sent.topic, payload: text });
             const topics = sent.topics.map(({ topic }) => topic).join(", ");
-            sent.outcome = count ? {} : { error: `No ingress takes this topic. The topics are ${topics}.` };
+            sent.outcome = count ? {} : { error: `No ingress subscribes to this topic. The topics are ${topics}.` };
         } else {
             await change("POST", `messages/${pathOf(type, id)}`, { text, type: valueType });
             sent.outcome = { type, id };

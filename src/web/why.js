@@ -181,7 +181,7 @@ function full(call, page) {
     ];
     return h("div.full",
         h("div", h("h3", "Message"), h("pre", inFull(message)),
-            values.some((value) => value?.is_cut) && h("button.plain", { onclick: () => search.loadWhole(call) }, "Show whole payloads"),
+            values.some((value) => value?.is_cut) && h("button.plain", { onclick: () => search.loadWhole(call) }, "Show full payloads"),
             note && h("p.need", { role: "alert" }, note)),
         h("div", h("h3", "State, before and after"), changes.length
             ? changes.map((change) => h("div", h("span.soft", placeOf(change)), h("pre.was", inFull(change.was)), h("pre", inFull(change.now))))

@@ -47,7 +47,7 @@ fn a_full_disk_is_told_on_each_board() {
         let is_told = |text: &str| text.contains(&named) || text.contains("The disk of this board is full");
         is_told(&status)
             && is_told(&cluster)
-            && status.contains("needs you")
+            && status.contains("needs attention")
             && [exit, of_cluster] == [Some(4); 2]
     };
     assert!(!boards.iter().any(is_told));

@@ -54,7 +54,7 @@ fn a_board_whose_program_is_broken_is_reported_and_does_not_serve() {
     boards[second].write_file("f.py", &format!("{LISTENS}# another\n"));
     boards[second].start();
     wait_until("the other program is reported, and nothing else", 2 * PATIENCE, || {
-        boards.iter().map(status).all(|(text, code)| code == Some(0) && text.contains("runs another f.py"))
+        boards.iter().map(status).all(|(text, code)| code == Some(0) && text.contains("runs a different f.py"))
     });
     boards.iter_mut().for_each(Node::kill);
 }
@@ -98,7 +98,7 @@ fn a_board_that_has_missed_a_deployment_is_named_although_its_program_is_the_sam
         board.start();
     }
     wait_until("the other version is reported", 2 * PATIENCE, || {
-        boards.iter().map(status).all(|(text, _)| text.contains("runs another deployment"))
+        boards.iter().map(status).all(|(text, _)| text.contains("runs a different deployment"))
     });
     boards.iter_mut().for_each(Node::kill);
 }

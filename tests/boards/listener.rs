@@ -100,7 +100,7 @@ fn status_names_a_passed_client_by_its_own_address_and_a_board_with_other_users(
         let passed = "Forwards   1 client";
         cluster.says(leader, &["status", "--json"], &address) && cluster.says(follower, &["status"], passed)
     });
-    let differs = || cluster.says(0, &["status", "--all"], "another `usersFile`");
+    let differs = || cluster.says(0, &["status", "--all"], "a different `usersFile`");
     assert!(!differs());
     cluster.boards[1].write_file("users", "\n");
     wait_until("status names the board with other users", PATIENCE, differs);

@@ -212,7 +212,7 @@ fn check_warns_of_a_declared_session_whose_user_is_unknown() {
         );
         fs::write(user.directory.join("module.yaml"), module).unwrap();
         let said = user.run("fogfun check").unwrap();
-        assert_eq!(said.contains("lacks the user `nroth`"), warns, "{said}");
+        assert_eq!(said.contains("does not contain the user `nroth`"), warns, "{said}");
     }
 }
 
@@ -226,7 +226,7 @@ fn passwd_names_its_file_and_check_warns_of_an_exception_that_is_not_in_it() {
         let module = format!("kind: fogfun.mqtt.v1/listener\nspec: {{usersFile: users, sites: {sites}}}\n");
         fs::write(user.directory.join("module.yaml"), module).unwrap();
         let said = user.run("fogfun check").unwrap();
-        assert_eq!(said.contains("which `except` names"), warns, "{said}");
+        assert_eq!(said.contains("which is listed under `except`"), warns, "{said}");
     }
 }
 
@@ -244,7 +244,7 @@ fn check_warns_once_if_an_output_with_keywords_reaches_no_site() {
         let app = include_str!("../../examples/shops/hub/app.py").replace("to/{id}/{fridge}", topic);
         fs::write(user.directory.join("app.py"), app).unwrap();
         let said = user.run("fogfun check").unwrap();
-        assert_eq!(said.matches("collect no result").count(), warnings, "{said}");
+        assert_eq!(said.matches("is queued for the sites").count(), warnings, "{said}");
     }
 }
 

@@ -124,7 +124,7 @@ fn a_program_that_keeps_ending_is_reported_although_it_serves_in_between() {
     stage.start(&[]);
     stage.send("counter/bad", "end");
     wait_until("it has ended often", 3 * PATIENCE, || stage.program()["starts"].as_u64() > Some(8));
-    wait_until("the status says so", PATIENCE, || stage.says(&["status"]).contains("keeps ending"));
+    wait_until("the status says so", PATIENCE, || stage.says(&["status"]).contains("keeps exiting"));
     let lines = |text: &str| stage.node.log().matches(text).count();
     assert!(lines("program-keeps-ending") > 0 && lines("is serving") <= 6, "{}", stage.node.log_tail());
 }

@@ -167,7 +167,7 @@ fn an_answer_that_does_not_fit_is_named_everywhere_and_a_secret_nowhere() {
     let server = serve(bank, &[("200 OK", "<html>")]);
     assert!(stage.ask("order/a/look", "-").starts_with("200 the body of the answer does not fit"));
     server.join().unwrap();
-    assert!(stage.says(&["status"]).contains("An answer of home/prices was not read"));
+    assert!(stage.says(&["status"]).contains("An answer from home/prices could not be read"));
     assert!(stage.node.log().contains("an answer of home/prices was not read"));
     stage.send("order/a/look", "-");
     wait_until("the question is open", PATIENCE, || stage.says(&["timers"]).contains("key=***"));

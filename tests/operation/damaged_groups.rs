@@ -56,7 +56,7 @@ fn a_blank_page_stops_its_ids_alone_through_folds_and_restarts() {
     // Each start finds the damaged key groups anew.
     rig.wait_status("stopped key groups", |status| status["workers"][0]["stopped"].is_object());
     let (code, text) = rig.command(&["status"]);
-    assert!(code == Some(4) && text.contains("Damage stops the ids in key group"), "{text}");
+    assert!(code == Some(4) && text.contains("Damaged data blocks the ids in key group"), "{text}");
     assert_eq!(rig.subscriber.count(), ids.len() + 2 * spared);
 
     // The storage returns the page again, so the repair loses nothing.

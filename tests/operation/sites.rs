@@ -72,7 +72,7 @@ fn a_restored_hub_names_the_queue_that_it_has_lost_until_that_is_accepted() {
     send(&hub, port, 2);
     wait_status(&hub, "2 records queued");
     let of_command = "`north-counting-out` loses 2 queued records";
-    restore_and_accept(&mut hub, of_command, "`north` has lost 2 queued records in a restore");
+    restore_and_accept(&mut hub, of_command, "`north` lost 2 queued records in a restore");
 }
 
 #[test]

@@ -308,7 +308,7 @@ class Board {
         const wire = (from, to, aMinute) => ({ from, to, a_minute: isFirst ? 0 : aMinute, total: isFirst ? 0 : Math.floor(((now - this.started) / MINUTE) * aMinute) });
         return {
             board: "cellar-pi", data: "/var/lib/fogfun", version: "0.1.0", time_ms: now, started_ms: this.started,
-            headline: isFirst ? "Running, and waiting for a first message" : needs.length ? `Running, but ${needs.length === 1 ? "one thing needs" : "two things need"} you` : "All is well",
+            headline: isFirst ? "Running, and waiting for a first message" : needs.length ? `Running, but ${needs.length === 1 ? "1 problem needs" : "2 problems need"} attention` : "All is well",
             needs, try: isFirst ? "mosquitto_pub -q 1 -t home/kitchen/temperature -m 21.5" : null,
             rates: { step_ms: step, in: counts(11, 2), out: counts(3, 1) },
             flow: this.day === "tangled" ? tangled(place, wire) : {

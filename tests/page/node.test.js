@@ -108,7 +108,7 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
 
     publish("fridge/kitchen/temperature", "5.5");
     await page.getByRole("link", { name: "Now", exact: true }).click();
-    await sees("Running, but one thing needs you");
+    await sees("Running, but 1 problem needs attention");
     await picture("fails");
     await page.getByRole("link", { name: "See why" }).click();
     await sees("The last call failed:");

@@ -102,7 +102,7 @@ function manySites() {
     });
     const sick = HOSTILE.map((text, i) => site(`sick${i}`, "sick", `reports: ${text}`, 5e9));
     const well = Array.from({ length: 2000 - sick.length }, (_, i) => site(`shop${i}`, "well", "All is well", 9e9 - i));
-    return { summary: `${well.length} of 2,000 sites are well, ${sick.length} need you: \`sick0\``, sites: [...sick, ...well] };
+    return { summary: `${well.length} of 2,000 sites are well, ${sick.length} need attention: \`sick0\``, sites: [...sick, ...well] };
 }
 
 promise("a hub's sites can be sorted and searched, with the worst first", { day: "quiet" }, async ({ board, page, open }) => {
@@ -198,7 +198,7 @@ promise("a test message goes to the chosen id, and a wrong one is explained", { 
 
 promise("what fails is found, mended and sent again", { day: "trouble" }, async ({ page, open }) => {
     await open();
-    await sees(page, "Running, but two things need you");
+    await sees(page, "Running, but 2 problems need attention");
     await page.getByRole("link", { name: "See why" }).click();
     await sees(page, "The last call failed: no price for off-peak.");
     await page.getByRole("link", { name: "See the messages" }).click();
@@ -226,7 +226,7 @@ promise("what fails is found, mended and sent again", { day: "trouble" }, async 
     await page.locator(":focus", { hasText: /^78 messages sent again/ }).waitFor();
     await sees(page, "491 messages could not be handled");
     await page.getByRole("link", { name: "Now", exact: true }).click();
-    await sees(page, "Running, but one thing needs you");
+    await sees(page, "Running, but 1 problem needs attention");
 });
 
 promise("an id is found by its name or its state", { day: "trouble" }, async ({ page, open }) => {
@@ -468,7 +468,7 @@ promise("the journal's pages and whole payloads tell calls of one millisecond ap
     assert.deepEqual(await press(page, "Show earlier"), texts.slice(50, 100));
     assert.equal((await press(page, "Show earlier")).length, 20);
     await page.locator(".call summary").nth(1).click();
-    await press(page, "Show whole payloads");
+    await press(page, "Show full payloads");
     await sees(page, texts[101]);
     assert.deepEqual(await press(page, "Show newer"), texts.slice(50, 100));
 });

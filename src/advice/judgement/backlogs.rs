@@ -13,15 +13,17 @@ pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Problem> {
     }
     let outlook = match egress.backlog_full_in_ms {
         _ if percent == 100 => String::new(),
-        Some(ms) => format!(". It is full in about {}, and then all functions stop", duration(ms)),
+        Some(ms) => format!(". It will be full in about {}, and then all functions stop", duration(ms)),
         None => ". When it is full, all functions stop".to_owned(),
     };
     let name = &egress.name;
     let text = format!("The results that wait for {name} fill {percent} % of its storage{outlook}");
     let advice = if egress.is_on_demand {
-        "Bring the server back, drop the results, set `giveUpAfter` in the egress, or raise `base_bytes` in the board file."
+        "Bring the server back, drop the results, set the egress's `giveUpAfter` (`give_up_after` in Python \
+         and Rust), or raise `base_bytes` in the board file."
     } else if egress.peer.is_none() {
-        "Bring the broker back, drop the results, set or lower `giveUpAfter` in the egress, or raise `base_bytes` in the board file."
+        "Bring the broker back, drop the results, set or lower the egress's `giveUpAfter` (`give_up_after` \
+         in Python and Rust), or raise `base_bytes` in the board file."
     } else {
         "Bring the broker back, drop the results, or raise `base_bytes` in the board file."
     };

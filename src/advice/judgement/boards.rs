@@ -39,13 +39,15 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem>
             .with_command("fogfun snapshot create ."),
             _ if has_nothing_to_save => problem("To rejoin, restart it with an empty data directory."),
             _ => problem(
-                "If another board is active, it has all that this one has acknowledged. To rejoin then, restart this one with an empty data directory.",
+                "If another board is active, it has every message that this board acknowledged. In that \
+                 case, restart this board with an empty data directory to rejoin.",
             ),
         });
     }
     if let Some(why) = &cluster.outside {
         let text = format!("This board cannot use its state: {why}");
-        let advice = "Only one board can continue with this state. To choose this one, restart the others with empty data directories. If they are lost for good, recover without them.";
+        let advice = "Only one board can continue with this state. To choose this board, restart the others \
+            with empty data directories. If they are lost for good, recover without them.";
         return Some(
             Problem::new(AlarmKind::StateElsewhere, text, advice)
                 .halting()
@@ -108,7 +110,9 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
         let text = format!(
             "No board is active: {damaged} damaged, and no board with all the lost entries has a majority{missing}{names}"
         );
-        let advice = "Start the missing boards, and the damaged log is repaired. If none is missing, or they are lost for good, stop all boards but the most up-to-date one, and recover from that one.";
+        let advice = "Start the missing boards to repair the damaged log. If none is missing, or they are \
+            lost for good, stop all boards but the most up-to-date one, and run `fogfun cluster recover` \
+            there.";
         return Some(
             Problem::new(AlarmKind::NoMajority, text, advice).halting().with_command("fogfun cluster status"),
         );
@@ -125,15 +129,16 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Proble
             cluster.disputed.join(", ")
         );
         let advice = if cluster.away.is_empty() {
-            "If the active board's state is right, restart one standby with an empty data directory. It gets a copy, and the third board follows that majority."
+            "If the active board's state is right, restart one standby with an empty data directory. It \
+             copies that state, and the third board then adopts the majority's state."
         } else {
             "Start the missing boards, so that a majority can decide."
         };
         return Some(Problem::new(AlarmKind::CopiesDiffer, text, advice));
     }
     if let Some(other @ [_, ..]) = cluster.compared.as_ref().map(|compared| &compared.other[..]) {
-        let text = format!("{} had a copy that differed from the other boards'", other.join(", "));
-        let advice = "It fetches a new copy by itself. If this happens again, replace its disk.";
+        let text = format!("The state on {} differed from that of the other boards", other.join(", "));
+        let advice = "That board fetches a new copy automatically. If this happens again, replace its disk.";
         return Some(Problem::new(AlarmKind::CopiesDiffer, text, advice));
     }
     if !cluster.other_module.is_empty() {
@@ -152,7 +157,8 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Proble
             cluster.set_aside.join(", ")
         );
         let advice =
-            "Inspect it with `fogfun state list --data DIRECTORY`, and delete it when you no longer need it.";
+            "Inspect that directory with `fogfun state list --data DIRECTORY`, and delete it when you no \
+             longer need it.";
         return Some(Problem::new(AlarmKind::SetAside, text, advice));
     }
     None
@@ -165,7 +171,8 @@ fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
     if there > 0 && there * 2 <= wanted && cluster.joining.is_empty() && cluster.serves.is_some() {
         let text = format!("The state is on only {there} of {wanted} boards: one failure can lose all of it");
         let advice =
-            "Start the other boards with empty data directories. They get a copy once all of them run.";
+            "Start the other boards with empty data directories. They copy the state once all of them are \
+             running.";
         return Some(Problem::new(AlarmKind::BoardsMissing, text, advice));
     }
     None
@@ -202,7 +209,7 @@ fn of_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
             Problem::new(AlarmKind::BoardAway, text, advise_on_replacement(replacement))
         }
         None => {
-            let advice = "Check its power and network, and start it. It catches up by itself.";
+            let advice = "Check its power and network, and start it. It catches up automatically.";
             Problem::new(AlarmKind::BoardAway, text, advice)
         }
     };
@@ -217,7 +224,7 @@ fn describe_replacement(replacement: &Replacement) -> String {
         seconds => format!("in {seconds} seconds"),
     };
     if *has_returned {
-        format!("{lost} has come back with an empty data directory, and takes its old place {when}")
+        format!("{lost} came back with an empty data directory, and will rejoin {when}")
     } else {
         format!("{lost} will be replaced by {new} {when}")
     }
@@ -225,17 +232,22 @@ fn describe_replacement(replacement: &Replacement) -> String {
 
 fn advise_on_replacement(replacement: &Replacement) -> &'static str {
     if replacement.has_returned {
-        "If its data is lost, just wait, and stop no other board meanwhile. If its disk or volume is only not mounted, stop that node now, and start it on its old data. `--replace-after` sets the wait."
+        "If its data is lost, just wait, and do not stop another board until the replacement is done. If its \
+         disk or volume is just not mounted, stop that node now, and start it with its old data. \
+         `--replace-after` sets the wait."
     } else {
-        "If that board is lost, just wait, and stop no other board meanwhile. To keep it, start it now, or stop the spare. `--replace-after` sets the wait."
+        "If that board is lost, just wait, and do not stop another board until the replacement is done. To \
+         keep it, start it now, or stop the spare. `--replace-after` sets the wait."
     }
 }
 
 /// Reports the boards that have another state than the active one.
 pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
-    let text = format!("{} cannot join, because it has a state of its own", cluster.refused.join(", "));
+    let text = format!("{} cannot join, because it already has a different \
+        state", cluster.refused.join(", "));
     let advice =
-        "A cluster has only one state. Restart that board with an empty data directory, and it gets a copy.";
+        "A cluster has only one state. Restart that board with an empty data directory, so that it copies \
+         the cluster's state.";
     (cluster.serves.is_some() && !cluster.refused.is_empty())
         .then(|| Problem::new(AlarmKind::SecondCluster, text, advice))
 }
@@ -243,8 +255,9 @@ pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
 /// Reports each board that is shut out because it has another board's identity.
 pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.twins.iter().map(|TwinStatus { name, of }| {
-        let text = format!("{name} has the same identity as {of}, and is shut out");
-        let advice = "One of the two disks is a copy of the other. Switch off the board that is shut out, or follow what `fogfun status` says there.";
+        let text = format!("{name} has the same identity as {of}, so the cluster refuses it");
+        let advice = "One of the two disks is a copy of the other. Switch off the refused board, or run \
+            `fogfun status` on it and follow the advice.";
         Problem::new(AlarmKind::BoardTwice, text, advice)
     })
 }
@@ -252,7 +265,7 @@ pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem>
 /// Reports that no board stays active, whatever the cause.
 pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
     let count = cluster.takeovers?;
-    let text = format!("No board stays active: {count} takeovers have followed each other within seconds");
+    let text = format!("No board stays active: {count} takeovers happened in a row, only seconds apart");
     let advice = "Nothing acknowledged is lost. Look for the cause in the logs of the boards. Check that none is overloaded, and that the network between them carries large packets (`ping -s 1472`).";
     Some(Problem::new(AlarmKind::TakeoversRepeat, text, advice).halting())
 }
@@ -260,8 +273,10 @@ pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
 /// Reports the boards whose copy stands still for a cause that no other rule knows.
 pub(super) fn of_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.boards.iter().filter(|board| is_stuck(board)).map(|board| {
-        let text = format!("The copy on {} has stopped following the active board", board.name);
-        let advice = "If it was away for long, it may be fetching a copy: wait. Otherwise check that its node is not frozen, and that the network to it carries large packets (`ping -s 1472`).";
+        let text = format!("The copy of the state on {} has stopped following the active board", board.name);
+        let advice = "If that board was offline for a long time, wait: it may be fetching a full copy. \
+            Otherwise check that its node is not frozen, and that the network to it carries large packets \
+            (`ping -s 1472`).";
         Problem::new(AlarmKind::BoardStuck, text, advice)
     })
 }
@@ -306,10 +321,10 @@ mod tests {
         let boards = |away_ms: u64| json!([{ "away_ms": null }, { "away_ms": away_ms }, { "away_ms": null }]);
         assert_eq!(with(boards(4_000)).headline, "This board is a standby for attic");
         let judgement = with(boards(6_000));
-        assert_eq!(judgement.headline, "This board is a standby for attic, but one thing needs you");
+        assert_eq!(judgement.headline, "This board is a standby for attic, but 1 problem needs attention");
         assert!(only(&judgement).ends_with("if one more board fails, the cluster stops"), "{judgement:?}");
         let judgement = of(json!({ "waits": "1 of 3 are there", "away": ["attic", "cellar"] }));
-        assert_eq!(judgement.headline, "Stalled: one thing needs you");
+        assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
         assert_eq!(only(&judgement), "No board is active: 1 of 3 are there. Missing: attic, cellar");
     }
 
@@ -317,7 +332,7 @@ mod tests {
     fn repeated_takeovers_are_a_stall_whichever_board_is_active_just_now() {
         for serves in [json!(null), json!("attic"), json!("this board")] {
             let judgement = of(json!({ "serves": serves, "majority": 2, "takeovers": 6 }));
-            assert_eq!(judgement.headline, "Stalled: one thing needs you");
+            assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
             assert!(only(&judgement).starts_with("No board stays active: 6 takeovers"));
         }
     }
@@ -325,7 +340,7 @@ mod tests {
     #[test]
     fn a_copy_that_stands_still_is_reported_unless_its_cause_is_known() {
         let judgement = with(json!([{ "name": "cellar", "is_stuck": true }]));
-        assert_eq!(only(&judgement), "The copy on cellar has stopped following the active board");
+        assert_eq!(only(&judgement), "The copy of the state on cellar has stopped following the active board");
         assert!(judgement.problems[0].is_of_board() && !judgement.is_stalled());
         let away = json!({ "name": "cellar", "is_stuck": true, "away_ms": 6_000 });
         let full = json!({ "name": "cellar", "is_stuck": true, "faults": [{ "kind": "disk-full" }] });
@@ -345,7 +360,7 @@ mod tests {
     #[test]
     fn boards_that_hold_different_things_are_told() {
         let judgement = of(json!({ "compared": { "other": ["attic"] } }));
-        assert_eq!(only(&judgement), "attic had a copy that differed from the other boards'");
+        assert_eq!(only(&judgement), "The state on attic differed from that of the other boards");
         let judgement = of(json!({ "serves": "attic", "disputed": ["attic", "cellar"] }));
         assert_eq!(
             only(&judgement),
@@ -363,10 +378,10 @@ mod tests {
     #[test]
     fn a_board_that_cannot_join_says_why() {
         let judgement = of(json!({ "waits": "the others let in two", "joins": true }));
-        assert_eq!(judgement.headline, "This board is waiting to join the cluster, and one thing needs you");
+        assert_eq!(judgement.headline, "This board is waiting to join the cluster, and 1 problem needs attention");
         assert_eq!(only(&judgement), "The others let in two");
         let judgement = of(json!({ "waits": "the others are complete", "spare": true, "joins": true }));
-        assert_eq!(judgement.headline, "This board is waiting to join the cluster, and one thing needs you");
+        assert_eq!(judgement.headline, "This board is waiting to join the cluster, and 1 problem needs attention");
         let refused = format!("10.0.0.3:7077: {OTHER_KEY}");
         let not_reached = json!({ "attic": "10.0.0.2:7077: refused", "cellar": refused });
         let judgement = of(json!({ "waits": "1 of 3 are there", "links": { "not_reached": not_reached } }));
@@ -385,14 +400,14 @@ mod tests {
     #[test]
     fn a_board_that_has_just_started_is_not_stalled_and_advises_no_recovery() {
         let judgement = of(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
-        assert_eq!(judgement.headline, "This board knows no active board, and is looking for the others");
+        assert_eq!(judgement.headline, "This board has not found an active board, and is looking for the others");
         assert_eq!(judgement.problems, []);
     }
 
     #[test]
     fn a_standby_that_has_lost_its_leader_is_not_starting() {
         let judgement = of(json!({ "majority": 2, "boards": [{}, {}, {}] }));
-        assert!(judgement.headline.starts_with("This board knows no active board"), "{judgement:?}");
+        assert!(judgement.headline.starts_with("This board has not found an active board"), "{judgement:?}");
     }
 
     #[test]
@@ -415,7 +430,7 @@ mod tests {
     #[test]
     fn a_twin_is_named_although_the_cluster_is_complete() {
         let judgement = of(json!({ "serves": "attic", "twins": [{ "name": "loft", "of": "cellar" }] }));
-        assert_eq!(only(&judgement), "loft has the same identity as cellar, and is shut out");
+        assert_eq!(only(&judgement), "loft has the same identity as cellar, so the cluster refuses it");
     }
 
     #[test]
@@ -437,7 +452,7 @@ mod tests {
         let spare = of(json!({ "spare": true, "joins": true, "replacement": replacement(THIS_BOARD) }));
         for judgement in [member, spare] {
             let words =
-                "cellar has come back with an empty data directory, and takes its old place in 20 seconds";
+                "cellar came back with an empty data directory, and will rejoin in 20 seconds";
             assert!(only(&judgement).ends_with(words), "{judgement:?}");
             assert!(judgement.problems[0].advice.starts_with("If its data is lost, just wait"));
         }

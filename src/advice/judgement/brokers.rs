@@ -28,28 +28,39 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
             let text = format!(
                 "Another client uses the client id of {name} at {place}, so this node stays disconnected"
             );
-            let advice = "Give each node a `clientId` of its own, or none, and each site its own `user`. Was the data directory copied to a second board? If the broker allows a device only one connection, write `oneSession: true` in its document.";
+            let advice = "Give each node a unique `clientId`, or none, and each site its own `user`. Was the \
+                data directory copied to a second board? If the broker allows a device only one connection, \
+                add `oneSession: true` to the broker's document in module.yaml.";
             Problem::new(AlarmKind::TakenOver, text, advice)
         } else if connector.peer.is_some() {
             let advice = if connector.is_on_demand {
-                "Check that the other side is running, and the settings for it. The node tries again by itself. `giveUpAfter` limits the wait."
+                "Check that the server is running, and that its address and login are right. The node \
+                 retries automatically. To limit the wait, set `giveUpAfter` (`give_up_after` in Python and \
+                 Rust)."
             } else {
-                "Check that the other side is running, and the settings for it. The node tries again by itself."
+                "Check that the server is running, and that its address and login are right. The node \
+                 retries automatically."
             };
             Problem::new(AlarmKind::PeerAway, because(format!("{name} cannot reach {place}"), error), advice)
                 .of_connector(name)
         } else {
             let text = because(format!("There is no connection to the broker {place}"), error);
             let advice = if connector.is_id_refused {
-                "If two boards run as this site, stop one, or give it a user of its own. Otherwise choose a `clientId` that the broker accepts. The node reconnects by itself."
+                "If two boards run as this site, stop one, or give it a different user. Otherwise choose a \
+                 `clientId` that the broker accepts. The node reconnects automatically."
             } else if connector.is_refused {
-                "Check the user name and password. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
+                "Check the user name and password. The node reconnects automatically, and nothing with QoS 1 \
+                 or 2 is lost."
             } else if connector.has_tls_failed {
-                "Correct the certificate, or the files that module.yaml names. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
+                "Correct the certificate, or the TLS files listed in module.yaml. The node reconnects \
+                 automatically, and nothing with QoS 1 or 2 is lost."
             } else if place.starts_with("localhost:") {
-                "Check that the broker is running. The node reconnects by itself, and nothing with QoS 1 or 2 is lost. To do without a broker, write `address: listener` in each ingress and egress."
+                "Check that the broker is running. The node reconnects automatically, and nothing with QoS 1 \
+                 or 2 is lost. To use the built-in broker instead, write `address: listener` in each ingress \
+                 and egress. For Python classes and Rust objects, add a listener to module.yaml."
             } else {
-                "Check that the broker is running and listens for other machines. The node reconnects by itself, and nothing with QoS 1 or 2 is lost."
+                "Check that the broker is running and listens for other machines. The node reconnects \
+                 automatically, and nothing with QoS 1 or 2 is lost."
             };
             Problem::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
         };
@@ -98,41 +109,58 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
             let advice = match kind {
                 AlarmKind::KafkaGap => GAP_ADVICE,
                 AlarmKind::Restored => {
-                    "The hub counts those that it had already got a second time. Correct its state if that matters, and then accept this while the node runs."
+                    "Results that the hub had already received count twice there. Correct the hub's state if \
+                     that matters, and then clear this alarm while the node runs."
                 }
                 AlarmKind::KafkaShrunk => {
-                    "Kafka has lost records that this node has counted. Give the topic replicas. If you have created it again, read it under a new id (docs/reference/kafka.md). Then accept the loss while the node runs."
+                    "Kafka has lost records that this node has counted. Increase the topic's replication \
+                     factor. If you recreated the topic, read it under a new id (docs/reference/kafka.md). \
+                     Then accept the loss while the node runs."
                 }
                 AlarmKind::KafkaTransaction => {
-                    "Later records wait until its writer ends it, or it times out. `kafka-transactions.sh find-hanging` finds lost ones."
+                    "Later records wait until the producer finishes the transaction, or it times out. \
+                     `kafka-transactions.sh find-hanging` finds abandoned transactions."
                 }
                 AlarmKind::KafkaQuota => {
-                    "Raise the quota of this user or `client.id` at Kafka. What waits is kept, but Kafka's retention goes on."
+                    "Raise the quota of this user or `client.id` at Kafka. Waiting results are kept, but \
+                     unread records can still expire in Kafka."
                 }
                 AlarmKind::KafkaBatch => {
-                    "The partition waits. Give the node more memory, or skip the batch with `skipTo` (docs/reference/kafka.md)."
+                    "The partition is blocked. Give the node more memory, or skip the batch with `skipTo` \
+                     (docs/reference/kafka.md)."
                 }
                 AlarmKind::ResultsHeld => {
-                    "Point the subscribers at the node, with QoS 1 or 2. Five minutes after the start the results leave without them."
+                    "Point the subscribers at the node, with QoS 1 or 2. Five minutes after its start, the \
+                     node sends the results even if no subscriber is there."
                 }
                 AlarmKind::OtherKind => {
-                    "Give this egress another `id`, and put the earlier one back until they are sent, or drop them with `fogfun messages drop`."
+                    "Give this egress another `id` (`name` in Python), and put the earlier egress back until \
+                     its results are sent. Or drop them with `fogfun messages drop`."
                 }
                 AlarmKind::ResultsRefused => {
-                    "Correct the cause, such as the access list at the other side, and then retry the dead letters. The node retries these results by itself, and nothing is lost. If they are wrong, drop the dead letters: these then take their place."
+                    "Correct the cause, such as the access list at the receiver, and then retry the dead \
+                     letters. The node retries the waiting results automatically, and nothing is lost. If \
+                     the results are wrong, drop the dead letters: the waiting results then become dead \
+                     letters."
                 }
                 _ if clock.age_ms(reported.since_ms) < GRACE_MS => continue,
                 AlarmKind::HttpHeld => {
-                    "Correct the egress's `url`, its login or the server; a change in module.yaml needs a restart. The node tries again by itself, and nothing is lost. `giveUpAfter` limits the wait."
+                    "Correct the egress's URL, its login or the server; a changed egress needs a restart. \
+                     The node retries automatically, and nothing is lost. To limit the wait, set \
+                     `giveUpAfter` (`give_up_after` in Python and Rust)."
                 }
                 AlarmKind::HttpFailing => {
-                    "Look for the cause in the server's log. The node tries again by itself, and nothing is lost. If the server will never take this result, `fogfun dlq add` with the name above sets it aside. The keys `refused` and `giveUpAfter` do that by themselves."
+                    "Look for the cause in the server's log. The node retries, and nothing is lost. If the \
+                     server will never accept this result, `fogfun dlq add` with the name above makes it a \
+                     dead letter. To automate that, set `refused` or `giveUpAfter` (`give_up_after` in \
+                     Python and Rust)."
                 }
                 _ if connector.flink.is_some() => {
                     "Run `fogfun flink files`, which creates the topics, or check the user's rights at Kafka. Nothing is lost."
                 }
                 _ => {
-                    "Check the topic and the user's rights at Kafka. The node tries again by itself, and nothing is lost."
+                    "Check the topic and the user's rights at Kafka. The node retries automatically, and \
+                     nothing is lost."
                 }
             };
             let problem = Problem::new(kind, format!("{}: {}", connector.name, reported.text), advice);
@@ -160,4 +188,5 @@ pub(super) fn of_gaps(status: &Status) -> Vec<Problem> {
     status.workers.iter().flat_map(|worker| &worker.gaps).map(problem).collect()
 }
 
-const GAP_ADVICE: &str = "Those records are lost to this node. Have Kafka keep records longer, and accept the loss while the node runs.";
+const GAP_ADVICE: &str = "The node cannot read those records any more. Increase the topic's retention, and \
+    accept the loss while the node runs.";

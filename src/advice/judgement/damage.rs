@@ -13,9 +13,9 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     let connectors = || stopped().flat_map(|stopped| &stopped.connectors);
     let stops_listener = stopped().any(Stopped::includes_listener);
     let what = if stops_listener {
-        "The listener passes only QoS 0 between its clients, because damage stops its storage and"
+        "The listener passes only QoS 0 between its clients, because damaged data blocks its storage and"
     } else {
-        "Damage stops"
+        "Damaged data blocks"
     };
     let mut text = format!("{what} the ids in {}; messages that wait for them: {messages}", named(&groups));
     for connector in connectors().filter(|connector| *connector != LISTENER_NAME) {
@@ -23,18 +23,19 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     }
     // Without its module, a stopped node knows a session only by the entries that can be read.
     if !status.node.serving && stopped().all(|stopped| stopped.connectors.is_empty()) {
-        text += "; any ingress or egress there stops too";
+        text += "; any ingress or egress stored there is blocked too";
     }
     let results: u64 = stopped().map(|stopped| stopped.results).sum();
     if results > 0 {
-        text += &format!("; results that are stored meanwhile: at least {results}");
+        text += &format!("; results that wait on storage: at least {results}");
     }
     let stops_all = groups.len() == usize::from(KEY_GROUPS);
     let halts = stops_all || stops_listener;
     let advice = if stops_all {
-        "No id runs until the repair. The messages are delivered after it."
+        "No function runs until the data is repaired. The messages are delivered after the repair."
     } else if stops_listener {
-        "Devices must keep their other messages until the repair. On a single board, the repair may end all persistent sessions, and lose the records that are queued for them."
+        "Devices must keep their other messages until the repair. On a single board, the repair may delete \
+         all persistent sessions, and lose the records that are queued for them."
     } else {
         "All other ids keep running. The messages are delivered after the repair."
     };
@@ -54,11 +55,11 @@ mod tests {
         let worker = serde_json::json!({ "stopped": { "groups": [0], "sessions": ["fogfun/listener"] } });
         let judged =
             judge(&serde_json::json!({ "node": { "serving": true }, "workers": [worker] }).into(), 0);
-        assert_eq!(judged.headline, "Stalled: one thing needs you");
+        assert_eq!(judged.headline, "Stalled: 1 problem needs attention");
         let problem = &judged.problems[0];
         assert!(problem.text.starts_with("The listener passes only QoS 0"), "{problem:?}");
         assert!(!problem.text.contains("broker") && !problem.advice.contains("keep running"), "{problem:?}");
-        assert!(problem.advice.contains("may end all persistent sessions"), "{problem:?}");
+        assert!(problem.advice.contains("may delete all persistent sessions"), "{problem:?}");
         assert_eq!(problem.command.as_deref(), Some("fogfun doctor --accept"));
     }
 
@@ -71,7 +72,7 @@ mod tests {
                 judge(&serde_json::json!({ "node": { "serving": true }, "workers": workers }).into(), 0);
             (judged.headline, judged.problems[0].advice.contains("keep running"))
         };
-        assert_eq!(judged(127), ("Running, but one thing needs you".to_owned(), true));
-        assert_eq!(judged(128), ("Stalled: one thing needs you".to_owned(), false));
+        assert_eq!(judged(127), ("Running, but 1 problem needs attention".to_owned(), true));
+        assert_eq!(judged(128), ("Stalled: 1 problem needs attention".to_owned(), false));
     }
 }

@@ -34,8 +34,9 @@ pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<
         return None;
     }
     let text =
-        format!("Results have reached no site and no subscriber, most recently on {}", topics.join(", "));
-    let advice = "Compare the topic with `topics` under `sites`, with `usersFile` and with the access list, and then send these results again. If they are meant for no site, retain them or give them QoS 0.";
+        format!("Results reached no site and no subscriber, most recently on {}", topics.join(", "));
+    let advice = "Compare the topic with `topics` under `sites`, with `usersFile` and with the access list, \
+        and then send these results again. If they are not meant for a site, retain them or give them QoS 0.";
     Some(Problem::new(AlarmKind::ResultsUnheard, text, advice))
 }
 
@@ -58,7 +59,8 @@ pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Problem> {
         return None;
     }
     let text = format!("At the listener, no session is declared for {}", first_of(&names, NAMED_MAX, ", "));
-    let advice = "Its records are lost in an outage beyond `sessionExpiry`. Add each id under `sessions`. If a site has a new id, its old queue is delivered only under the old one.";
+    let advice = "Its queued records are lost if it is offline for longer than `sessionExpiry`. Add each id \
+        under `sessions`. If a site has a new id, it gets its old queue only by connecting with the old id.";
     Some(Problem::new(AlarmKind::SessionUndeclared, text, advice))
 }
 

@@ -45,9 +45,10 @@ fn of_given_up(name: &str, entries: u64) -> Problem {
             format!("{entries} committed log entries")
         }
     );
-    let advice = "The disk of another board has lost data that it had confirmed. The state with these entries is \
-        kept in the directory `given-up-…`, within the data directory of the board that had them; `fogfun state` \
-        and `fogfun snapshot create` read it. Check your data, then accept the loss on that board.";
+    let advice = "Another board's disk lost data that it had reported as written. The state with these \
+        entries is kept in the directory `given-up-…`, within the data directory of the board that had them; \
+        `fogfun state` and `fogfun snapshot create` read it. Check your data, then accept the loss on that \
+        board.";
     Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept")
 }
 
@@ -66,13 +67,15 @@ pub(crate) fn is_damaged(board: &BoardStatus) -> bool {
     board.obstacles.iter().any(|obstacle| obstacle.kind == FaultKind::Damaged)
 }
 
-const GETS_COPY: &str = "It gets a copy from another board by itself. If it was active lately, ids in these key \
-    groups may have been given wrong state, which the copy does not undo. If this happens again, replace its disk.";
-const START_IT: &str = "This board belongs to a cluster: start it while the other boards run, and it gets a copy \
-    by itself. If this happens again, replace its disk.";
-const NO_SOUND_BOARD: &str = "Start a sound board, and it gets a copy. If there is none, make a snapshot on the \
-    board with the least damage: its damaged key groups are lost. Stop all boards, restore it into an empty data \
-    directory (`fogfun snapshot restore FILE`), and accept the loss there.";
+const GETS_COPY: &str = "It gets a copy from another board automatically. If it was active recently, \
+    functions may have read wrong state for the ids in these key groups, and the copy does not undo that. If \
+    this happens again, replace its disk.";
+const START_IT: &str = "This board belongs to a cluster: start it while the other boards run, and it gets a \
+    copy automatically. If this happens again, replace its disk.";
+const NO_SOUND_BOARD: &str = "Start an undamaged board, so that the damaged board can copy its state. If \
+    there is none, make a snapshot on the board with the least damage: its damaged key groups are lost. Stop \
+    all boards, restore the snapshot into an empty data directory (`fogfun snapshot restore FILE`), and \
+    accept the loss there.";
 
 /// Whether the board reports that it cannot write.
 pub(crate) fn keeps_no_copy(board: &BoardStatus) -> bool {
@@ -97,25 +100,27 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
         FaultKind::DiskFull => (
             AlarmKind::DiskFull,
             format!("The disk of {name} is full"),
-            "Free some space on it. The board then catches up by itself.",
+            "Free some space on it. The board then catches up automatically.",
             None,
         ),
         FaultKind::ReadOnly => (
             AlarmKind::ReadOnly,
             format!("The disk of {name} is read-only"),
-            "The disk may be broken: check that board's kernel log. With a new disk and an empty data directory, the board gets a copy.",
+            "The disk may be broken: check that board's kernel log. With a new disk and an empty data \
+             directory, the board copies the state from the others.",
             kernel_log(platform),
         ),
         FaultKind::BaseFull => (
             AlarmKind::BaseFull,
             format!("The state has reached its size limit on {name}"),
-            "Raise `base_bytes` in its board file and restart it. It then catches up by itself.",
+            "Raise `base_bytes` in its board file and restart it. It then catches up automatically.",
             None,
         ),
         FaultKind::DiskHangs => (
             AlarmKind::DiskHangs,
             format!("A write to the disk of {name} hangs"),
-            "If this happens again, replace the disk. With an empty data directory the board gets a copy.",
+            "If this happens again, replace the disk. With an empty data directory the board copies the \
+             state from the others.",
             kernel_log(platform),
         ),
         FaultKind::Degraded => {
@@ -127,7 +132,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
         _ => (
             AlarmKind::WriteFailed,
             because(format!("Writes to the storage of {name} fail"), &fault.text),
-            "Check that board's kernel log. The board retries, and catches up by itself.",
+            "Check that board's kernel log. The board retries, and catches up automatically.",
             kernel_log(platform),
         ),
     };
@@ -165,12 +170,12 @@ mod tests {
     fn each_board_tells_what_is_wrong_with_another() {
         let boards = [(THIS_BOARD, None, None), ("attic", None, None), ("cellar", Some("disk-full"), None)];
         let judgement = judged(true, &boards);
-        assert_eq!(judgement.headline, "Running, but one thing needs you");
+        assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
         assert_eq!(
             judgement.problems[0].text,
             "The disk of cellar is full, so it keeps no copy: if one more board fails, the cluster stops"
         );
-        assert!(judged(false, &boards).headline.ends_with("but one thing needs you"));
+        assert!(judged(false, &boards).headline.ends_with("but 1 problem needs attention"));
     }
 
     #[test]
@@ -191,7 +196,7 @@ mod tests {
             ("cellar", None, None),
         ];
         let judgement = judged(true, &boards);
-        assert_eq!(judgement.headline, "Stalled: two things need you");
+        assert_eq!(judgement.headline, "Stalled: 2 problems need attention");
         assert!(
             judgement.problems.iter().all(|problem| problem.text.ends_with("so the cluster has stopped")),
             "{judgement:?}"

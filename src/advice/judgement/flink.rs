@@ -13,7 +13,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
     let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
     if flink.awaits_start {
-        let text = "The held results are discarded, and Flink's job has not answered since".to_owned();
+        let text = "The held results were discarded, and Flink's job has not answered since".to_owned();
         problems.push(Problem::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
     } else if let Some(since) = flink
         .silent_since_ms
@@ -21,15 +21,15 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     {
         let advice = match flink.step {
             FlinkStep::Check => {
-                "Check that Flink's job runs and reaches `serve`, as start.sh arranges it. Flink finds a late \
-                 `serve` only at its next attempt, which may take minutes; a restart of the job is quicker."
+                "Check that Flink's job runs and reaches `serve`, as start.sh sets it up. If `serve` started \
+                 late, Flink may take minutes to retry; restarting the job is quicker."
             }
             FlinkStep::Rest | FlinkStep::States | FlinkStep::Timers => {
-                "Check Flink's job and `serve`. No messages come in until the move ends."
+                "Check Flink's job and `serve`. The node accepts no messages until the move is finished."
             }
             _ => {
-                "Check that Flink's job runs, completes checkpoints and reaches `serve`. Messages wait in Kafka. \
-                 Flink finds a `serve` that was away only at its next attempt, which may take minutes."
+                "Check that Flink's job runs, completes checkpoints and reaches `serve`. Messages wait in \
+                 Kafka. After an outage of `serve`, Flink may take minutes to retry."
             }
         };
         // A hello also waits behind a backlog that Flink is working off, as in any large move.
@@ -44,7 +44,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     }
     problems.extend(flink.trouble.iter().map(|trouble| {
         let what = if flink.has_left() { "The application on Flink" } else { "The move to Flink" };
-        let text = format!("{what} has trouble: {}", trouble.trim_end_matches('.'));
+        let text = format!("{what} has a problem: {}", trouble.trim_end_matches('.'));
         Problem::new(AlarmKind::FlinkTrouble, text, "See the log of `serve`, and docs/reference/flink.md.")
     }));
     if flink.has_restarted {
@@ -65,16 +65,18 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     }
     if flink.is_outdated {
         let text =
-            "This node's data has gone back in time and Flink's has not, so no messages pass".to_owned();
-        let advice = "Results since then will repeat, and records may count twice. Switch off what must not get old \
-                      commands, then go on with";
+            "This node's data was rolled back and Flink's was not, so the node forwards no \
+             messages".to_owned();
+        let advice = "Results since the time of that data will be sent again, and records may count twice. \
+            Switch off devices that must not get old commands, then continue with";
         let problem =
             Problem::new(AlarmKind::FlinkOutdated, text, advice).with_command("fogfun flink move --yes");
         problems.push(Problem { halts: true, ..problem });
     }
     if flink.has_missed_move {
         let text =
-            "The application has moved to Flink, but this node runs it on data from before that".to_owned();
+            "The application has moved to Flink, but this node runs it on data from before the \
+             move".to_owned();
         let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data instead, \
                       stop Flink's job, and remove the document for Flink or change its `name`.";
         problems.push(Problem::new(AlarmKind::FlinkMovedOn, text, advice));

@@ -7,7 +7,8 @@ use super::{AlarmKind, Problem, Status, because};
 pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
     let problem = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
         let what = format!("The broker {broker} queues messages for {name}, which no longer uses it");
-        let advice = "The node ends that session by itself once it can connect. If the broker is gone for good, ignore this.";
+        let advice = "The node deletes that session automatically once it can connect. If the broker is gone \
+            for good, ignore this.";
         Problem::new(AlarmKind::FormerSession, because(what, last_error), advice)
     };
     node.former_sessions.iter().map(problem).collect()
@@ -18,11 +19,13 @@ pub(super) fn of_removed_egresses(status: &Status) -> Option<Problem> {
     let wait = if results == 1 { "result waits" } else { "results wait" };
     let names = status.workers.iter().flat_map(|worker| worker.egresses_without_session.clone());
     let is_listener = names.clone().eq([fogfun_core::admin::LISTENER_NAME]);
-    let text = format!("{results} {wait} for an egress that module.yaml no longer names");
+    let text = format!("{results} {wait} for an egress that is no longer in the module");
     let advice = if is_listener {
-        "They are queued for clients of the listener. Put it back until these have fetched them. With `sessionExpiry: 1 s` it discards them."
+        "They are queued for clients of the listener. Put the listener back until the clients have received \
+         them. To discard them instead, give it `sessionExpiry: 1 s`."
     } else {
-        "Put the egress back, with an `address` or `url` that works, and restart. Remove it again once they are sent. If its receiver is gone for good, drop them."
+        "Put the egress (the `Output` in Python and Rust) back, with an address or URL that works, and \
+         restart. Remove it again once the results are sent. If its receiver is gone for good, drop them."
     };
     let first = names.clone().find(|name| name != fogfun_core::admin::LISTENER_NAME);
     let command = first.map(|name| format!("fogfun messages drop {name}"));

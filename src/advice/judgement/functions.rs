@@ -46,7 +46,8 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
             Some(_) => {
                 let text = text("Functions do not answer");
                 let advice = if endpoint.program.is_some() {
-                    "Their messages wait, and nothing is lost. The log of the node, or of its replicas, says why the program does not serve."
+                    "Their messages wait, and nothing is lost. The log of the node, or of its replicas, says \
+                     why the program does not answer."
                 } else {
                     "Start the program that serves them. Their messages wait, and nothing is lost."
                 };
@@ -58,7 +59,9 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
                     text += &slow_replicas(&status.node);
                 }
                 let advice = if endpoint.program.is_some() {
-                    "Its messages wait. If it is not meant to take this long, look for a call without a timeout, or one that blocks in an `async` function. The node restarts a hung program by itself."
+                    "Its messages wait. If it is not meant to take this long, look for a call without a \
+                     timeout, or one that blocks in an `async` function. The node restarts a hung program \
+                     automatically."
                 } else {
                     "Its messages wait. If it is not meant to take this long, fix it, and restart its server."
                 };
@@ -90,8 +93,11 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
                     followed_by(format!("{name} fails for every id"), &short_with_remedy(&function.error));
                 let is_class = endpoint.program.as_deref().is_some_and(serves_classes);
                 let advice = match (function.has_bad_messages, is_class) {
-                    (true, true) => "Fix the class: its messages wait. If the messages are at fault, let it raise `Reject` for them. Or set aside those that fail as dead letters, and the others go on.",
-                    (true, false) => "Fix the function: its messages wait. If the messages are at fault, set aside those that fail as dead letters, and the others go on.",
+                    (true, true) => "Fix the class: its messages wait. If the messages are at fault, raise \
+                        `Reject` for them. Or turn the failing messages into dead letters, so that the \
+                        others continue.",
+                    (true, false) => "Fix the function: its messages wait. If the messages are at fault, \
+                        turn the failing ones into dead letters, so that the others continue.",
                     (false, true) => "Fix the class: its messages wait. If you have renamed it, keep its stored name with `name=\"OLD_NAME\"`. If you have removed it, drop the messages.",
                     (false, false) => "Fix the function: its messages wait. If it was renamed or removed, drop them.",
                 };
@@ -140,7 +146,8 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
             text += &format!(". These boards have less memory or an older FogFun: {}", smaller.join(", "));
         }
         let advice =
-            "Other ids go on, and nothing is lost. `state delete` or `messages drop` also frees an id.";
+            "Other ids keep running, and nothing is lost. `state delete` or `messages drop` also unblocks an \
+             id.";
         Problem::new(AlarmKind::ValueTooLarge, text, advice)
     };
     by_type.into_values().map(problem).collect()

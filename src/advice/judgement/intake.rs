@@ -32,7 +32,7 @@ mod tests {
             judge(&json!({ "node": node, "workers": [{ "intake_closed": null }, worker] }).into(), 1_000_000)
         };
         let judgement = judged("records", 50_000);
-        assert_eq!(judgement.headline, "Stalled: one thing needs you");
+        assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
         assert!(judgement.problems[0].text.contains("wait for a broker"));
         assert_eq!(judged("records", 99_000).headline, "All is well", "not for a moment");
         assert_eq!(judged("log", 50_000).problems, [], "the log says so itself");

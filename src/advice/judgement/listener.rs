@@ -11,9 +11,10 @@ pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
     if !listener.older_boards.is_empty() {
         let boards = listener.older_boards.join(", ");
         let text = format!(
-            "No client gets in. The listener waits for boards that may not read what it stores: {boards}"
+            "No client can connect. The listener waits for boards that may be too old to read its data: \
+             {boards}"
         );
-        let advice = "Upgrade or start these boards. It then starts by itself.";
+        let advice = "Upgrade or start these boards. The listener then starts automatically.";
         problems.push(Problem::new(AlarmKind::ListenerWaits, text, advice).halting());
     }
     for trouble in listener.recent(status.node.runtime_ms) {
@@ -54,7 +55,8 @@ pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
 pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
     let problem = |name: &str, why: &str| {
         let text =
-            format!("No client gets in at {name} through a port that it cannot reach at the active board");
+            format!("Clients cannot connect through {name}, because it cannot reach a listener port of the \
+                active board");
         let advice = "Open that port between the boards. If they are linked over IPv6, listen at `address: \"::\"`. Until then, devices must use the active board.";
         Problem::new(AlarmKind::RelayFailed, because(text, why), advice)
     };
@@ -70,7 +72,7 @@ pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Problem> {
         "After a failover other passwords or rights would apply. Copy one board's files to all others.";
     Some(Problem::new(
         AlarmKind::TwoUsersFiles,
-        format!("{} has another `usersFile` or `accessFile`", other.name),
+        format!("{} has a different `usersFile` or `accessFile`", other.name),
         advice,
     ))
 }
@@ -88,18 +90,21 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
             "Correct the files. The earlier certificate still applies, but the next start would fail."
         }
         AlarmKind::PacketTooLarge => {
-            "If a right record was too large, raise the listener's `packetBytesMax`. Otherwise correct the client."
+            "If a legitimate record was too large, raise the listener's `packetBytesMax`. Otherwise correct \
+             the client."
         }
         AlarmKind::ListenerSessionsFull => {
-            "Look for a device that takes a new client id each time, and give it a fixed one or a clean session. Or lower `sessionExpiry`, or raise `connectionsMax`."
+            "Look for a device that uses a new client id each time, and give it a fixed id or a clean \
+             session. Or lower `sessionExpiry`, or raise `connectionsMax`."
         }
         AlarmKind::ResultsUnheard => {
-            "These results are lost to later subscribers. Point them at the node, with QoS 1 or 2."
+            "Later subscribers will not get these results. Point the subscribers at the node, with QoS 1 or \
+             2."
         }
         AlarmKind::ListenerFull => "Raise `connectionsMax`, and the limit of open files.",
         AlarmKind::ListenerMemory => "Raise `memory_bytes` in the board file, or lower `sessionExpiry`.",
         AlarmKind::ListenerUnread => {
-            "Check the storage with `fogfun doctor`. The node tries again by itself."
+            "Check the storage with `fogfun doctor`. The node retries automatically."
         }
         AlarmKind::ClientQueueFull => {
             "Check why the client is absent or slow. For a persistent session, `queueBytesMax` can be raised."
@@ -107,7 +112,7 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
         AlarmKind::SiteRemoved => {
             "These records are lost. If the site still exists, add its user with `fogfun passwd`."
         }
-        AlarmKind::ClientIdShared => "Give each device a client id of its own.",
+        AlarmKind::ClientIdShared => "Give each device a unique client id.",
         AlarmKind::RetainedFull => {
             "Clear retained topics that are not needed, or raise `base_bytes` in the board file."
         }
@@ -133,46 +138,46 @@ mod tests {
 
     #[test]
     fn a_listener_that_waits_for_an_older_board_is_stalled() {
-        assert_eq!(headline(&json!({ "older_boards": ["attic"] })), "Stalled: one thing needs you");
+        assert_eq!(headline(&json!({ "older_boards": ["attic"] })), "Stalled: 1 problem needs attention");
     }
 
     #[test]
     fn a_record_that_was_dropped_for_its_size_needs_the_operator() {
         let listener = json!({ "troubles": [{ "kind": "packet-too-large" }] });
-        assert_eq!(headline(&listener), "Running, but one thing needs you");
+        assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
     }
 
     #[test]
     fn a_declared_session_needs_the_operator_before_it_loses_records() {
         let listener = |bytes, unreadable: &[&str]| json!({ "declared": [{ "queued_bytes": bytes, "queued_bytes_max": 1_000, "unreadable": unreadable }] });
         assert_eq!(headline(&listener(499, &[])), headline(&json!({})));
-        assert_eq!(headline(&listener(500, &[])), "Running, but one thing needs you");
-        assert_eq!(headline(&listener(0, &["to/north/#"])), "Running, but one thing needs you");
+        assert_eq!(headline(&listener(500, &[])), "Running, but 1 problem needs attention");
+        assert_eq!(headline(&listener(0, &["to/north/#"])), "Running, but 1 problem needs attention");
     }
 
     #[test]
     fn a_declared_client_whose_login_is_refused_needs_the_operator() {
         let listener = json!({ "declared": [{ "refusal": "the client `north` has a wrong password" }] });
-        assert_eq!(headline(&listener), "Running, but one thing needs you");
+        assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
     }
 
     #[test]
     fn a_declared_client_whose_records_are_refused_needs_the_operator() {
         let listener = json!({ "declared": [{ "id": "north-shop-hub", "unwritable": "from/north/milk" }] });
-        assert_eq!(headline(&listener), "Running, but one thing needs you");
+        assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
     }
 
     #[test]
     fn a_declared_client_whose_records_reach_nothing_needs_the_operator() {
         let listener = json!({ "declared": [{ "id": "north-shop-hub", "unrouted": "from/north/door" }] });
-        assert_eq!(headline(&listener), "Running, but one thing needs you");
+        assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
     }
 
     #[test]
     fn undeclared_sites_are_named_together() {
         let undeclared = json!([{ "id": "west-shop-hub", "queued": 5 }, { "id": "west-shop-log" }]);
         let listener = json!({ "undeclared": undeclared });
-        assert_eq!(headline(&listener), "Running, but one thing needs you");
+        assert_eq!(headline(&listener), "Running, but 1 problem needs attention");
         let problem = declared_sessions::of_undeclared(&serde_json::from_value(listener).unwrap()).unwrap();
         assert!(problem.text.ends_with("for `west-shop-hub` (5 queued), `west-shop-log`"), "{problem:?}");
     }
@@ -192,10 +197,10 @@ mod tests {
         let judged = |cluster| judge(&json!({ "node": { "cluster": cluster } }).into(), 0);
         let boards = |name: &str| json!([{ "name": name, "relay_failure": why }]);
         let own = judged(json!({ "serves": "attic", "relay_failure": why, "boards": boards(THIS_BOARD) }));
-        assert_eq!(own.headline, "Stalled: one thing needs you");
+        assert_eq!(own.headline, "Stalled: 1 problem needs attention");
         let other = judged(json!({ "serves": "attic", "boards": boards("cellar") }));
-        assert_eq!(other.headline, "This board is a standby for attic, but one thing needs you");
-        assert!(other.problems[0].text.starts_with("No client gets in at cellar"));
+        assert_eq!(other.headline, "This board is a standby for attic, but 1 problem needs attention");
+        assert!(other.problems[0].text.starts_with("Clients cannot connect through cellar"));
         assert!(other.problems[0].is_of_board());
     }
 

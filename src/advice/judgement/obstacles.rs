@@ -74,7 +74,8 @@ fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Problem {
         }
         _ => (
             "",
-            "Fix the program there, or start it. The node notices that by itself, and its log has the program's errors.",
+            "Fix the program there, or start it. The node notices that automatically, and its log shows the \
+             program's errors.",
         ),
     };
     let verb = if when.is_empty() { "cannot" } else { "could not" };
@@ -86,12 +87,14 @@ fn of_obstacle(kind: &FaultKind, text: &str, names: &str) -> Problem {
 pub(super) fn of_other_code(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     let others = cluster.boards.iter().filter(|board| !board.other_code.is_empty());
     let reported =
-        |board: &BoardStatus| format!("{} runs another {}", board.name, board.other_code.join(", "));
+        |board: &BoardStatus| format!("{} runs a different {}", board.name, board.other_code.join(", "));
     let reported: Vec<String> = others.map(reported).collect();
     let advice = match platform {
         Platform::Pod => pod::ROLLOUT,
         _ => {
-            "During an upgrade this is expected: go on with the next board. Otherwise run `fogfun deploy` again, or put the same files on every board and restart each. Until then your functions may behave differently after a failover."
+            "During an upgrade this is expected: continue with the next board. Otherwise run `fogfun deploy` \
+             again, or put the same files on every board and restart each. Until then your functions may \
+             behave differently after a failover."
         }
     };
     (!reported.is_empty()).then(|| Problem::new(AlarmKind::TwoPrograms, reported.join("; "), advice))
@@ -114,7 +117,7 @@ mod tests {
         let obstacles = json!([{ "kind": "no-broker", "text": "No broker" }]);
         let with = |name: &str| json!({ "name": name, "obstacles": obstacles });
         let boards = json!([with(THIS_BOARD), { "name": "attic", "other_code": ["f.py"] }, with("cellar")]);
-        assert_eq!(texts(&boards), ["This board, cellar cannot serve. No broker", "attic runs another f.py"]);
+        assert_eq!(texts(&boards), ["This board, cellar cannot serve. No broker", "attic runs a different f.py"]);
     }
 
     #[test]
@@ -122,8 +125,8 @@ mod tests {
         let boards = json!([{ "name": "attic", "other_code": ["version of FogFun"] }]);
         let cluster = json!({ "serves": "attic", "majority": 2, "boards": boards });
         let problems = judge(&json!({ "node": { "cluster": cluster } }).into(), 0).problems;
-        assert_eq!(problems[0].text, "attic runs another version of FogFun");
-        assert!(problems[0].advice.contains("go on with the next board"), "{problems:?}");
+        assert_eq!(problems[0].text, "attic runs a different version of FogFun");
+        assert!(problems[0].advice.contains("continue with the next board"), "{problems:?}");
     }
 
     #[test]
@@ -138,7 +141,7 @@ mod tests {
             "This board is a standby for attic, but the boards differ, as they do during an update"
         );
         let no_broker = json!([{ "kind": "no-broker", "text": "No broker" }]);
-        assert_eq!(headline(no_broker), "This board is a standby for attic, but two things need you");
+        assert_eq!(headline(no_broker), "This board is a standby for attic, but 2 problems need attention");
     }
 
     #[test]

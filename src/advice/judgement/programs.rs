@@ -27,7 +27,7 @@ pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
         }
     }
     let problem = |(trouble, urls): (&str, Vec<&str>)| {
-        let text = because(format!("The node leaves out the replica at {}", urls.join(", ")), trouble);
+        let text = because(format!("The node does not use the replica at {}", urls.join(", ")), trouble);
         let advice = "Nothing is lost. Start that replica with the node's code, time zone and secret, or read its log. During an update this is normal.";
         Problem::new(AlarmKind::ReplicaDown, text, advice)
     };
@@ -38,8 +38,9 @@ pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
 pub(super) fn of_refused_call(status: &Status) -> Option<Problem> {
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let refused = endpoints.find_map(|endpoint| endpoint.refused.as_ref())?;
-    let text = because("A proxy before the replicas refuses a call".to_owned(), &refused.cause);
-    let advice = "That id's messages wait, and nothing is lost. Correct the proxy: after the status 413, raise its limit on the size of a request.";
+    let text = because("A proxy in front of the replicas refuses a call".to_owned(), &refused.cause);
+    let advice = "That id's messages wait, and nothing is lost. Correct the proxy. If the status is 413, \
+        raise its request size limit.";
     Some(Problem::new(AlarmKind::ReplicaDown, format!("{text} ({})", refused.call), advice))
 }
 
@@ -104,7 +105,7 @@ impl ProgramFault {
         let name = &program.program;
         match self {
             Self::EndsAtEveryMessage => {
-                let text = with_cause(format!("`{name}` keeps ending, and answers no message"), program);
+                let text = with_cause(format!("`{name}` keeps exiting, and answers no message"), program);
                 let advice = "Fix the program, or the libraries that it uses on this board. The node keeps restarting it.";
                 Problem::new(AlarmKind::ProgramFailing, text, advice)
             }
@@ -115,7 +116,8 @@ impl ProgramFault {
             }
             Self::Hangs => {
                 let text = format!("`{name}` answers no call, although the node has restarted it");
-                let advice = "Fix the program, or raise `call` in module.yaml. Its messages wait, and nothing is lost.";
+                let advice = "Fix the program, or raise the endpoint's `call` timeout in module.yaml. Its \
+                    messages wait, and nothing is lost.";
                 Problem::new(AlarmKind::ProgramHung, text, advice)
             }
             Self::Silent if serves_classes(name) => {
@@ -129,8 +131,9 @@ impl ProgramFault {
                 Problem::new(AlarmKind::ProgramSilent, text, advice)
             }
             Self::KeepsEnding => {
-                let text = with_cause(format!("`{name}` keeps ending"), program);
-                let advice = "Fix the program: a message that ends it at every attempt is given up. This goes away once it has served for 30 s.";
+                let text = with_cause(format!("`{name}` keeps exiting"), program);
+                let advice = "Fix the program: a message that crashes it at every attempt becomes a dead \
+                    letter. This alarm clears once the program has run for 30 s.";
                 Problem::new(AlarmKind::ProgramKeepsEnding, text, advice)
             }
         }

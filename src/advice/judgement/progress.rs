@@ -52,7 +52,8 @@ pub(super) fn awaited(status: &Status, clock: &Clock) -> Option<String> {
 fn of_commit(status: &Status, clock: &Clock) -> Option<Problem> {
     let since = committing_since_ms(status).filter(|since| clock.age_ms(*since) >= HANGS_AFTER_MS)?;
     let text = "Nothing is acknowledged or sent, because a write to storage does not finish".to_owned();
-    let advice = "Nothing acknowledged is lost, and the node resumes when the write ends. Check the disk, and on several boards the network.";
+    let advice = "Nothing acknowledged is lost, and the node resumes when the write completes. Check the \
+        disk, and in a cluster also the network.";
     let problem = Problem::new(AlarmKind::CommitHangs, text, advice).halting();
     Some(Problem { command: kernel_log(&status.node.platform), since_ms: clock.wall(since), ..problem })
 }
@@ -69,18 +70,19 @@ fn of_clients(status: &Status, clock: &Clock) -> Option<Problem> {
     }
     let since_ms = Some(clock.wall_ms.saturating_sub(shut_out.for_ms));
     if let Some(refusal) = &shut_out.refusal {
-        let text = because("The listener turns every new client away".to_owned(), refusal);
+        let text = because("The listener refuses every new client".to_owned(), refusal);
         let advice = "Raise `connectionsMax`, and the limit of open files.";
         // A listener that is full of working clients still gets records through.
         let halts = status.listener().is_none_or(|listener| listener.connected == 0);
         return Some(Problem { halts, since_ms, ..Problem::new(AlarmKind::ClientsShutOut, text, advice) });
     }
     let text = if shut_out.is_closed {
-        "No client gets in, because the listener has not started"
+        "No client can connect, because the listener has not started"
     } else {
-        "No client gets in, because the listener answers no CONNECT"
+        "No client can connect, because the listener does not answer CONNECT packets"
     };
-    let advice = "Devices must keep their messages meanwhile. Look for the cause in the node's log. If it has none, restart the node.";
+    let advice = "Devices must keep their messages until they can connect. Look for the cause in the node's \
+        log. If it shows none, restart the node.";
     let problem = Problem::new(AlarmKind::ClientsShutOut, text.to_owned(), advice)
         .halting()
         .with_command("fogfun doctor");
@@ -93,12 +95,13 @@ fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Problem> {
         return None;
     }
     let verb = if connector.outbox_entries == 1 { "waits" } else { "wait" };
-    let text = format!("No result leaves {}, although {} {verb}", connector.name, connector.outbox_entries);
+    let text = format!("{} sends no results, although {} {verb}", connector.name, connector.outbox_entries);
     let text = match &connector.last_error {
         Some(error) => because(format!("{text}; its last error"), error),
         None => text,
     };
-    let advice = "Nothing is lost. Look for the cause in the logs of the node and of the receiver. If they have none, restart the node.";
+    let advice = "Nothing is lost. Look for the cause in the logs of the node and of the receiver. If they \
+        show none, restart the node.";
     let problem = Problem::new(AlarmKind::ResultsStuck, text, advice).halting().with_command("fogfun doctor");
     Some(Problem { since_ms: clock.wall(since), ..problem })
 }
@@ -122,7 +125,7 @@ mod tests {
 
     use crate::judgement::{Judgement, judge};
 
-    const STALLED: &str = "Stalled: one thing needs you";
+    const STALLED: &str = "Stalled: 1 problem needs attention";
 
     /// Judges a node with one session at the runtime time 100 s.
     fn judged(mut node: Value, mut connector: Value) -> Judgement {
@@ -163,7 +166,7 @@ mod tests {
             judged(node, json!({ "listener": { "connected": connected } })).headline
         };
         assert_eq!(with(0), STALLED);
-        assert_eq!(with(9), "Running, but one thing needs you");
+        assert_eq!(with(9), "Running, but 1 problem needs attention");
     }
 
     #[test]
@@ -179,7 +182,7 @@ mod tests {
         assert_eq!(since(99_000).headline, "All is well");
         assert_eq!(since(90_000).headline, "Running, and waiting for a/out to send its results");
         assert_eq!(since(70_000).headline, STALLED);
-        assert_eq!(since(70_000).problems[0].text, "No result leaves a/out, although 3 wait");
+        assert_eq!(since(70_000).problems[0].text, "a/out sends no results, although 3 wait");
     }
 
     #[test]

@@ -15,10 +15,10 @@ pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut problems = Vec::new();
     for ((asked, cause), (count, failed)) in by_asked {
         let what = match (cause, count) {
-            (QuestionFailure::Unread, 1) => format!("An answer of {asked} was not read"),
-            (QuestionFailure::Unread, _) => format!("{count} answers of {asked} were not read"),
-            (_, 1) => format!("A question to {asked} has failed"),
-            _ => format!("{count} questions to {asked} have failed"),
+            (QuestionFailure::Unread, 1) => format!("An answer from {asked} could not be read"),
+            (QuestionFailure::Unread, _) => format!("{count} answers from {asked} could not be read"),
+            (_, 1) => format!("A question to {asked} failed"),
+            _ => format!("{count} questions to {asked} failed"),
         };
         let advice = match cause {
             QuestionFailure::Unanswered if failed.is_crowded => OF_CROWDED,
@@ -43,15 +43,16 @@ pub(super) fn recent_failures<'a>(
     all.filter(|failed| clock.age_ms(failed.last_ms) < SHOWN_MS)
 }
 
-const OF_FAILED: &str = "The askers have gone on without an answer, and `fogfun why` shows each. Fix the service or \
-    the function. This notice ends after an hour, or with a service's next answer.";
-const OF_CROWDED: &str = "The server has answered others, so it may serve one request after the other. Lower the egress's \
-    `requestsMax` (`requests_max` in Python), for example to 1. Then only the excess fails, and is not sent. \
-    If more fail with that, remove it again: some of the targets are dead.";
-const OF_OVERLOAD: &str = "They have not left, and their askers know that. Ask less often, or with a longer timeout. \
-    If the service can take more from different ids, raise the egress's `requestsMax` or `rate`. This notice ends \
-    after an hour.";
-const OF_UNREAD: &str = "The askers have got a failure instead, and `fogfun why` shows each answer. Correct the type of \
-    the answer, or ask for less. This notice ends after an hour, or with a restart.";
+const OF_FAILED: &str = "The callers continued without an answer, and `fogfun why` shows each failure. Fix \
+    the service or the function. This notice clears after an hour, or when the service answers again.";
+const OF_CROWDED: &str = "The server answered other requests, so it may handle only one at a time. Lower the \
+    egress's `requestsMax` (`requests_max` in Python and Rust), for example to 1. Then only the excess \
+    questions fail, without being sent. If that causes more failures, undo it: some of the target devices \
+    are down.";
+const OF_OVERLOAD: &str = "The questions were not sent, and their callers were told so. Ask less often, or \
+    with a longer timeout. If the service can handle more requests from different ids, raise the egress's \
+    `rate` or `requestsMax` (`requests_max` in Python and Rust). This notice clears after an hour.";
+const OF_UNREAD: &str = "The callers got a failure instead, and `fogfun why` shows each answer. Correct the \
+    type of the answer, or ask for less data. This notice clears after an hour, or with a restart.";
 /// Chosen: a monitor that polls `status` sees it, and one failure does not stay for days.
 const SHOWN_MS: u64 = 3_600_000;

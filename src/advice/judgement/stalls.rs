@@ -66,12 +66,14 @@ impl<'a> Stall<'a> {
         let Self { program, waiting, .. } = self;
         let mut text = format!("`{program}` answers no call, although {waiting} ids wait");
         if let Some(address) = self.oldest {
-            text = format!("{text}; the oldest call is that of {address}");
+            text = format!("{text}; the oldest call is for {address}");
         }
         let advice = if self.has_replicas {
-            "Nothing is lost. Read the logs of the replicas: the program may keep ending there, or hang."
+            "Nothing is lost. Read the logs of the replicas: the program may keep exiting there, or hang."
         } else {
-            "Nothing is lost. Look for a call without a timeout that holds a lock, or that blocks in an `async` function. The node replaces a hung program by itself, which takes minutes unless you lower `call`."
+            "Nothing is lost. Look for a call without a timeout that holds a lock, or that blocks in an \
+             `async` function. The node restarts a hung program automatically, which takes minutes unless \
+             you lower the `call` timeout in module.yaml."
         };
         let problem = Problem::new(AlarmKind::EndpointSlow, text + slow_replicas, advice).halting();
         Problem { since_ms: clock.wall(self.since_ms), ..problem }
@@ -122,8 +124,8 @@ mod tests {
     #[test]
     fn two_ids_without_an_answer_for_30_s_are_a_stall_that_names_the_oldest_call() {
         let judgement = judged(&[waits(70), waits(60)]);
-        assert_eq!(judgement.headline, "Stalled: one thing needs you");
-        let text = "`f.py` answers no call, although 2 ids wait; the oldest call is that of a/f/60";
+        assert_eq!(judgement.headline, "Stalled: 1 problem needs attention");
+        let text = "`f.py` answers no call, although 2 ids wait; the oldest call is for a/f/60";
         assert_eq!(judgement.problems[0].text, text);
     }
 

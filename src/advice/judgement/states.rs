@@ -35,7 +35,8 @@ fn of_rename(
     let kind = AlarmKind::MigrationUnfinished;
     if !is_declared {
         let text =
-            format!("{} does not run, because the module lacks the rename of {rename}", rename.function_type);
+            format!("{} does not run, because the module does not declare the rename of \
+                {rename}", rename.function_type);
         let advice = "Its messages wait, because old code would find no state. Install the version with the rename, or declare the opposite rename. If the old code is gone for good, free the former name with `fogfun state delete TYPE [NAME] --all-ids --yes`.";
         return Problem::new(kind, text, advice);
     }

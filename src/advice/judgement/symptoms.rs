@@ -37,19 +37,24 @@ fn of_late(queue: &QueueStatus) -> Problem {
     let (kind, advice) = match queue.kind {
         QueueKind::Mailboxes | QueueKind::Timers => (
             AlarmKind::FunctionBehind,
-            "Nothing is lost, but results and timers are late. Make the function faster, send it less, or give its program more `processes`.",
+            "Nothing is lost, but results and timers are late. Make the function faster, send it fewer \
+             messages, or give its program more `processes`.",
         ),
         QueueKind::Operations => (
             AlarmKind::FunctionBehind,
-            "They wait for running operations to end. Make each operation or task give up by itself after a while, or start fewer.",
+            "They wait for running operations to finish. Give each operation or task a timeout, or start \
+             fewer.",
         ),
         QueueKind::Results | QueueKind::Questions => (
             AlarmKind::ResultsLate,
-            "Send less, or make the receiver faster. If the egress has a `rate`, raise it. For an HTTP server, raise `requestsMax` too; but the requests of one id always leave one after the other.",
+            "Send less, or make the receiver faster. If the egress has a `rate`, raise it. For an HTTP \
+             server, also raise `requestsMax` (`requests_max` in Python and Rust). The requests of one id \
+             are always sent one at a time.",
         ),
         QueueKind::Subscriber => (
             AlarmKind::ResultsLate,
-            "The client is connected, but reads or acknowledges too slowly. Restart it, or let it subscribe to less. A full queue loses its oldest messages.",
+            "The client is connected, but reads or acknowledges too slowly. Restart it, or subscribe it to \
+             fewer topics. A full queue loses its oldest messages.",
         ),
     };
     let age = duration(queue.age_ms);
@@ -68,9 +73,12 @@ fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> P
         format!("At {place}, {} of the last {} messages were refused", grouped(*refused), grouped(*all));
     let text = followed_by(format!("{text}; the last one"), &short_with_remedy(reason));
     let advice = if name == LISTENER_NAME {
-        "Correct the client, or allow its topic in the access list. This notice ends when most of the last messages pass."
+        "Correct the client, or allow its topic in the access list. This notice clears when most recent \
+         messages are accepted."
     } else {
-        "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary answer to a question, list it under the egress's `refused`. This notice ends when most of the last messages pass, or 15 minutes after the last refusal."
+        "Correct the sender, or the settings of the receiver. If an HTTP server's status is an ordinary \
+         answer to a question, list it under the egress's `refused`. This notice clears when most recent \
+         messages are accepted, or 15 minutes after the last refusal."
     };
     Problem::new(AlarmKind::MostlyRefused, text, advice)
 }

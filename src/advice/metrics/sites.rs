@@ -32,7 +32,7 @@ type Row<T> = (&'static str, fn(&Site<'_>) -> T, &'static str);
 
 #[rustfmt::skip]
 const VALUES: [Row<Option<u64>>; 4] = [
-    ("fogfun_site_away_seconds", |of| if of.is_connected { Some(0) } else { Some(of.away_ms? / 1000) }, "How long the site has been away."),
+    ("fogfun_site_away_seconds", |of| if of.is_connected { Some(0) } else { Some(of.away_ms? / 1000) }, "How long the site has been offline."),
     ("fogfun_site_queued", |of| Some(of.queued), "Records that wait for the site."),
     ("fogfun_site_free_bytes", |of| of.report?.0.free_bytes, "Free space on the site's disk, as of its last report."),
     ("fogfun_site_report_age_seconds", |of| Some(of.report?.1 / 1000), "Time since the site's last report."),
@@ -40,7 +40,7 @@ const VALUES: [Row<Option<u64>>; 4] = [
 
 #[rustfmt::skip]
 const KINDS: [Row<Vec<String>>; 2] = [
-    ("fogfun_site_problems", |of| of.problems.iter().map(|it| it.cause.kind().to_string()).collect(), "What makes the site sick, by kind."),
+    ("fogfun_site_problems", |of| of.problems.iter().map(|it| it.cause.kind().to_string()).collect(), "The site's problems, by kind."),
     ("fogfun_site_alarms", |of| of.report.iter().flat_map(|it| &it.0.alarms).map(|it| it.kind.to_string()).collect(), "The alarms in the site's last report, by kind."),
 ];
 

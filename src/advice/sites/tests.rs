@@ -57,17 +57,17 @@ fn each_fault_makes_a_site_sick_for_as_long_as_it_lasts() {
         (json!({ "report": null, "reported_ms": null }), "unknown has not reported"),
         (json!({ "reported_ms": NOW_MS - 26 * 3_600_000 }), "unknown has not reported for 26 hours"),
         (json!({ "away_since_ms": NOW_MS - AWAY_MAX_MS }), "well All is well"),
-        (json!({ "away_since_ms": NOW_MS - AWAY_MAX_MS - 1 }), "sick has been away for 10 minutes"),
+        (json!({ "away_since_ms": NOW_MS - AWAY_MAX_MS - 1 }), "sick has been offline for 10 minutes"),
         (stalled(), "sick reports: Cannot write to storage"),
         (json!({ "unwritable": "a" }), "sick sends to `a`, which the access list refuses"),
-        (json!({ "unrouted": "a" }), "sick sends to `a`, which no ingress and no subscriber takes"),
+        (json!({ "unrouted": "a" }), "sick sends to `a`, which no ingress or client subscribes to"),
         (json!({ "queued_bytes": 500 }), "sick has a queue that is 50 % full"),
         (rival(4_000, 0), "well All is well"),
         (rival(60_000, 30_000), "sick runs on two boards, at 10.0.0.1 and 10.0.0.2"),
         (rival(60_000, 45_000), "well All is well"),
         (
             taken(599_000),
-            "sick has run on two boards, at 10.0.0.1 and 10.0.0.2, which have both had its session",
+            "sick ran on two boards, at 10.0.0.1 and 10.0.0.2, and both used its session",
         ),
         (taken(600_000), "well All is well"),
         (json!({ "report": { "skipping": "`m` of a/f" } }), "skipping skips the records for `m` of a/f"),
@@ -87,13 +87,13 @@ fn a_session_that_a_site_does_not_use_changes_nothing() {
     refused["refusal"] = "wrong password".into();
     assert_eq!(judged(&[json!({}), refused]), "well All is well");
     let away = json!({ "away_since_ms": NOW_MS - 3_600_000 });
-    assert_eq!(judged(&[away, unused(NOW_MS)]), "sick has been away for 1 hour");
+    assert_eq!(judged(&[away, unused(NOW_MS)]), "sick has been offline for 1 hour");
 }
 
 #[test]
 fn a_removed_site_needs_the_operator_only_if_records_wait_or_it_still_tries_to_log_in() {
     let mut removed = json!({ "away_since_ms": 0, "expires_ms": NOW_MS + 3_600_000 });
-    let detail = "is not in `usersFile`, so its queue ends in 1 hour";
+    let detail = "is not in `usersFile`, so its queue expires in 1 hour";
     assert_eq!(judged(&[removed.clone()]), format!("removed {detail}"));
     let mut with_records = removed.clone();
     with_records["queued"] = 2.into();
@@ -124,12 +124,12 @@ fn a_site_whose_records_the_hub_skips_needs_the_owner_unless_another_method_take
     status.workers[0].endpoints.push(serde_json::from_value(json!({ "methods": [method] })).unwrap());
     let sites = of(&status).unwrap();
     assert_eq!(summary(&sites), "1 of 2 sites is well, 1 has its records skipped");
-    assert_eq!(sites[0].detail(), "sends records that `m` of a/f skips, as on t: why");
+    assert_eq!(sites[0].detail(), "sends records that `m` of a/f skips, for example on t: why");
     let headline = judge(&status, 0).headline;
     assert_eq!(headline, "Running, and waiting for a record of the site `north` that is not skipped");
     status.workers[0].endpoints[0].methods[0].skipped_ids[0].is_kept = true;
     let problems = judge(&status, 0).problems;
-    assert_eq!(problems[0].text, "The site `north` sends records that `m` of a/f skips, as on t: why");
+    assert_eq!(problems[0].text, "The site `north` sends records that `m` of a/f skips, for example on t: why");
 }
 
 #[test]
@@ -140,14 +140,14 @@ fn the_worst_sites_come_first_and_are_named_among_thousands() {
     sessions.push(session("y", &json!({ "away_since_ms": 0 })));
     let status = hub(&sessions, &[json!({ "user": "z", "why": "no room" })]);
     let sites = of(&status).unwrap();
-    assert_eq!(summary(&sites), "2,000 of 2,004 sites are well, 1 is unknown, 3 need you: `z`, `y`, `x`");
+    assert_eq!(summary(&sites), "2,000 of 2,004 sites are well, 1 is unknown, 3 need attention: `z`, `y`, `x`");
     assert_eq!(sites[3].name, "new");
     let texts: Vec<_> = judge(&status, 0).problems.into_iter().map(|problem| problem.text).collect();
     assert_eq!(
         texts,
         [
             "The site `z` is left out: no room",
-            "The site `y` has been away for 4 days",
+            "The site `y` has been offline for 4 days",
             "The site `x` reports: Cannot write to storage"
         ]
     );
@@ -158,7 +158,7 @@ fn many_stalled_sites_are_one_need_and_leave_the_hub_healthy() {
     let sessions: Vec<_> = (0..100).map(|number| session(&number.to_string(), &stalled())).collect();
     let status = hub(&sessions, &[]);
     let judgement = judge(&status, 0);
-    assert_eq!(judgement.headline, "Running, but one thing needs you");
+    assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
     assert!(judgement.problems[0].text.ends_with("; and 97 more") && !judgement.problems[0].is_of_board());
     assert!(crate::health_check::check(&status, &judgement).is_ok());
 }
@@ -190,7 +190,7 @@ fn many_sites_do_not_crowd_the_other_metrics_out_of_mqtt() {
 
 #[test]
 fn lost_results_are_a_need_for_a_day_and_leave_the_hub_healthy() {
-    let named = "Results have reached no site and no subscriber, most recently on `set/north` (24 hours ago)";
+    let named = "Results reached no site and no subscriber, most recently on `set/north` (24 hours ago)";
     for (hours, expected) in [(24, Some(named)), (26, None)] {
         let mut status = hub(&[session("north", &json!({}))], &[]);
         let lost = json!([{ "topic": "set/north", "at_ms": NOW_MS - hours * 3_600_000 }]);
@@ -209,6 +209,6 @@ fn a_hub_is_not_well_while_it_keeps_results_that_have_reached_nothing() {
     listener.sites.as_mut().unwrap().awaited_topic = Some("set/north".to_owned());
     assert_eq!(
         judge(&status, 0).headline,
-        "Running, and waiting for a former subscriber of `set/north`, or its results are lost"
+        "Running, and waiting for a former subscriber of `set/north` to return before its results are lost"
     );
 }

@@ -103,7 +103,7 @@ impl Application {
         let others = connectors.iter().map(|config| config.name());
         let kafka = self.of_kind::<KafkaConfig>();
         let others = others.filter(|name| kafka.iter().all(|(_, kafka)| kafka.name != **name));
-        let mut parts: Vec<_> = others.map(|name| format!("`{name}`, which is not Kafka's,")).collect();
+        let mut parts: Vec<_> = others.map(|name| format!("`{name}`, which does not use Kafka,")).collect();
         parts.extend(self.routers.keys().map(|ingress| format!("the router of `{ingress}`")));
         parts.extend(self.operations.keys().map(|name| format!("the operation `{name}`")));
         parts.iter_mut().for_each(|part| *part += " needs a node: add a document `fogfun.flink.v1/cluster`");

@@ -112,7 +112,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     {
         report.add(
             node.place,
-            format!("`{name}` is not beside the module"),
+            format!("`{name}` is not in the same directory as module.yaml"),
             "for example `app.py`".to_owned(),
         );
     }

@@ -28,7 +28,7 @@ pub(super) fn read(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> V
         let Some(entity) = entity(node, topic, report) else { continue };
         if entities.iter().any(|earlier| earlier.suffix == entity.suffix) {
             let help = "for example `suffix: peak`".to_owned();
-            report.add(node.begin(), "this entity needs a `suffix` that no other in the list has", help);
+            report.add(node.begin(), "this entity needs a `suffix` that is unique in the list", help);
         }
         entities.push(entity);
     }

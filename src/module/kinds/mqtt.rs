@@ -134,7 +134,7 @@ fn alpn(node: &Yaml, plain_scheme: Option<&str>, report: &mut Report) -> Option<
         return report.reject(node.place, message, format!("did you mean `{scheme}s://`?"));
     }
     if !(1..=ALPN_BYTES_MAX).contains(&text.len()) {
-        let message = format!("the name of a protocol has 1 to {ALPN_BYTES_MAX} bytes");
+        let message = format!("a protocol name must have 1 to {ALPN_BYTES_MAX} bytes");
         return report.reject(node.place, message, None);
     }
     Some(text.to_owned())

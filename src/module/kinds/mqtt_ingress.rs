@@ -74,8 +74,8 @@ fn check_overlaps(topics: &[Subscription], places: &[Span], report: &mut Report)
         for earlier in filters[..position].iter().filter(|earlier| earlier.pattern.overlaps(filter.pattern)) {
             let line = report.line(places[earlier.index]);
             let message = format!("`{}` overlaps `{}` in {line}", filter.pattern.text, earlier.pattern.text);
-            let help = "under MQTT 3.1.1 a record for both may count twice; use `protocol: 5`, or add a topic \
-                        that contains both";
+            let help = "under MQTT 3.1.1 a record that matches both may count twice; use `protocol: 5`, or \
+                add a topic filter that covers both";
             report.add(places[filter.index], message, help.to_owned());
         }
     }

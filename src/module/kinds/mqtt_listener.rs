@@ -56,7 +56,8 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     {
         let help =
             "add `usersFile: users`, which `fogfun passwd --file users NAME` writes, or `anonymous: true`";
-        report.add(node.place, "every device in the network could publish and subscribe", help.to_owned());
+        report.add(node.place, "every device in the network could publish and subscribe without a \
+            login", help.to_owned());
     } else if let Some(node) = spec.find("anonymous")
         && is_open
         && is_anonymous == Some(false)
@@ -93,7 +94,7 @@ fn read_port(node: Option<&Yaml>, tls_node: Option<&Yaml>, config: &mut Listener
     if let Some(tls_node) = tls_node
         && !config.has_plain_port()
     {
-        let message = format!("the listener has the port {} with and without TLS", config.port);
+        let message = format!("the listener uses port {} both with and without TLS", config.port);
         let help = "give one of them another `port`, or write `port: off` to have only TLS".to_owned();
         report.add(tls_node.begin(), message, help);
     }
@@ -126,15 +127,17 @@ fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: 
                 }
                 for name in &sites.except {
                     if !names.iter().any(|user| SitePattern::fits(name, user)) {
-                        let message = format!("`{path}` has no user `{name}`, which `except` names");
-                        let help = "correct the name, because each other user is a site".to_owned();
+                        let message = format!("`{path}` has no user `{name}`, which is listed under \
+                            `except`");
+                        let help = "correct the name, because every user that is not listed there is a \
+                            site".to_owned();
                         report.warn(file.place, message, help);
                     }
                 }
             }
             let declared = config.sessions.iter().filter_map(|session| session.user.as_deref());
             for user in declared.filter(|user| !users.contains(user)).collect::<BTreeSet<_>>() {
-                let message = format!("`{path}` lacks the user `{user}` of a declared session");
+                let message = format!("`{path}` does not contain the user `{user}` of a declared session");
                 let help = format!(
                     "correct the name, because a session loses its queue when its user changes; or else \
                      `fogfun passwd --file {path} {user}` adds it"
@@ -150,7 +153,7 @@ fn check_access_list(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, re
     match AccessList::read(bytes) {
         Err(error) => report.add(file.place, format!("`{path}`: {error}"), None),
         Ok(list) if list.lacks_users_file(config) => {
-            let message = format!("`{path}` has rules for users, but the listener checks no login");
+            let message = format!("`{path}` has rules for users, but the listener does not check logins");
             report.add(file.place, message, "add `usersFile: users`".to_owned());
         }
         Ok(list) if list == AccessList::default() => {
@@ -189,7 +192,7 @@ impl Specification {
                     let help = "leave `$share/group/` out: one node serves each ingress".to_owned();
                     report.add(
                         node.find("topic").unwrap_or(node).place,
-                        "the listener has no shared subscriptions",
+                        "the listener does not support shared subscriptions",
                         help,
                     );
                 }

@@ -96,7 +96,7 @@ fn read_session(
 fn client_id(node: &Yaml, report: &mut Report) -> Option<String> {
     let text = fields::text(node, report)?;
     if text.len() > CLIENT_ID_BYTES_MAX {
-        let message = format!("the listener takes client ids of at most {CLIENT_ID_BYTES_MAX} bytes");
+        let message = format!("the listener accepts client ids of at most {CLIENT_ID_BYTES_MAX} bytes");
         return report.reject(node.place, message, None);
     }
     Some(text.to_owned())
@@ -117,7 +117,8 @@ fn user(fields: &mut Fields<'_>, listener: &ListenerConfig, report: &mut Report)
     let node = if needs_login { fields.required("user", "north") } else { fields.optional("user") }?;
     if !has_users {
         let help = "add `usersFile: users`, or leave `user` out".to_owned();
-        return report.reject(node.place, "the session has a user, but the listener checks no login", help);
+        return report.reject(node.place, "the session has a user, but the listener does not check \
+            logins", help);
     }
     fields::text(node, report).map(str::to_owned)
 }

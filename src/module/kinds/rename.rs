@@ -15,7 +15,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     let rename = Declared::new(rename, spec, Vec::new());
     let place = rename.place(&["formerly"]);
     if rename.former() == rename.present() {
-        let help = "write the name that the previous version has used".to_owned();
+        let help = "write the name that the previous version used".to_owned();
         report.add(place, "the former name is the same as the new one", help);
     }
     for earlier in &module.renames {
@@ -25,7 +25,8 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
             twice(place, "the former name", name, first, report);
         } else if earlier.retires(rename.present()) || rename.retires(earlier.present()) {
             let message = format!("this rename and the one in {} form a chain", report.line(first));
-            let help = "write today's names for `function` and `state` in both, or remove the one to undo";
+            let help = "write the current names for `function` and `state` in both, or remove the rename \
+                that you want to undo";
             report.add(place, message, help.to_owned());
         }
     }
@@ -58,7 +59,7 @@ fn function_type(node: &Yaml, report: &mut Report) -> Option<String> {
 fn state_name(node: &Yaml, report: &mut Report) -> Option<String> {
     let name = fields::text(node, report)?;
     if name.len() > STATE_NAME_BYTES_MAX {
-        report.add(node.place, format!("a state's name has 1 to {STATE_NAME_BYTES_MAX} bytes"), None);
+        report.add(node.place, format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"), None);
         return None;
     }
     Some(name.to_owned())

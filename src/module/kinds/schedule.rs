@@ -34,7 +34,7 @@ pub(super) fn read(
         None if time.has_own_zone => Some(time.zone.clone()),
         None => Zone::of_system(report.time_zone.as_deref()).or_else(|| {
             let help = "correct it, or add `timeZone: Europe/Berlin`".to_owned();
-            report.reject(spec.begin(), "the environment variable `TZ` names no time zone", help)
+            report.reject(spec.begin(), "the environment variable `TZ` is not a valid time zone", help)
         }),
     };
     let trusts = [("auto", Trust::Auto), ("synchronised", Trust::Synchronised), ("trusted", Trust::Always)];
@@ -62,7 +62,7 @@ pub(super) fn read(
         {
             report.add(
                 node.begin(),
-                format!("the schedule `{}` has no time that exists", schedule.name),
+                format!("the schedule `{}` never fires, because its time does not exist", schedule.name),
                 None,
             );
         }
@@ -84,7 +84,7 @@ pub(crate) fn read_zone_file(
         config.zone.file.clone().map(|path| read(&path).is_ok_and(|file| config.zone.load(&file)));
     if is_loaded == Some(false) && config.zone.name().is_none() {
         let help = "add `timeZone: Europe/Berlin`, or `timeZone: UTC`".to_owned();
-        report.warn(declared.place(&["id"]), "this system has no time zone, so schedules go by UTC", help);
+        report.warn(declared.place(&["id"]), "this system has no time zone, so schedules use UTC", help);
     }
     schedule_place::check(&config, declared, report);
     declared.config = Arc::new(config);
@@ -124,7 +124,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     if let Some(offset) = offset
         && rule.as_ref().is_some_and(|rule| !matches!(rule, Rule::Sun(_)))
     {
-        report.add(offset.place, "only a time of the sun can have an `offset`", None);
+        report.add(offset.place, "only a sun event, such as `at: sunset`, can have an `offset`", None);
     }
     let list = targets?;
     let mut targets = Vec::new();
@@ -143,7 +143,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
             let address = Address::new(first.clone(), fields::text(id, report)?);
             if id.text() == Some("all") && !report.is_wiring(id.place) {
                 let help = "for every id that has state, write `ids: all`".to_owned();
-                report.warn(id.place, "this is the one id that is named `all`", help);
+                report.warn(id.place, "this selects only the id `all`", help);
             }
             Some(address.map_err(|error| report.add(id.place, error.to_string(), None)).ok()?.id().into())
         }
@@ -197,7 +197,7 @@ fn cron_mistake(text: &str) -> Option<(String, String)> {
             "a step counts only within its field: write `every: 90 min` or the like".to_owned()
         } else {
             Rule::cron(&alone.collect::<Vec<_>>().join(" ")).err()?;
-            format!("{least} to {most}, `*`, `*/2`, lists, and ranges that rise: for 22-6 write `22-23,0-6`")
+            format!("{least} to {most}, `*`, `*/2`, lists, and ascending ranges: for 22-6 write `22-23,0-6`")
         };
         Some((format!("its {name} cannot be `{}`", parts[at]), help))
     })
@@ -242,7 +242,7 @@ fn read_at(
     let offset_ms = offset.map_or(Some(0), |offset| read_offset(offset, report))?;
     let Some(location) = location else {
         let help = "add `latitude: 52.52` and `longitude: 13.40` to `spec`; south and west are negative";
-        return report.reject(node.place, format!("`{text}` needs the place of the board"), help.to_owned());
+        return report.reject(node.place, format!("`{text}` needs the board's location"), help.to_owned());
     };
     Some(Rule::Sun(Sun { location, horizon, is_rising, offset_ms }))
 }

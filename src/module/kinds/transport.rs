@@ -62,7 +62,7 @@ pub(super) fn okhttp(timeouts: Option<&Yaml>, report: &mut Report) -> Transport 
                 && call < given
             {
                 let message = format!("`{key}` is longer than the whole call ({call:?})");
-                report.add(node.place, message, "raise `call`, or lower it".to_owned());
+                report.add(node.place, message, "raise `call`, or lower this timeout".to_owned());
             }
             given.unwrap_or(default).min(call)
         };

@@ -423,7 +423,7 @@ spec:
   address: mqtt://${BROKER:-localhost}
   # Omitted, because MQTT has no equivalent: consumerGroupId, startupPosition.
   topics:
-    # The last level is the id of the targets, as the key was: devices publish to it.
+    # Devices publish to this topic. Its last level replaces the record's key as the id.
     - topic: ${TOPIC:-orders}/{id}
       # Raw bytes. For devices that send text, numbers or JSON, set `format`.
       valueType: com.example/Order
@@ -443,7 +443,7 @@ spec:
   address: mqtt://${BROKER:-localhost}
   # Omitted, because MQTT has no equivalent: properties.
   # A Kafka record is published to its own topic; its key is not used.
-  # Except for these, which the module reads: there the key is the last level.
+  # Except for these topics, which the module reads: the key becomes their last level.
   keyedTopics:
     - names
     - ${TOPIC:-orders}

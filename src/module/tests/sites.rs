@@ -149,7 +149,7 @@ fn the_pattern_says_which_users_are_sites() {
 
 #[test]
 fn topics_of_sites_that_can_collect_no_result_are_a_warning() {
-    let unheard = Some("collect no result");
+    let unheard = Some("is queued for the sites");
     for (topics, egress, warning) in [
         ("topics: ['to/%u/#']", "topic: 'to/{caller.id}', format: text", None),
         ("topics: ['to/%u/#']", "", None),
@@ -233,10 +233,10 @@ fn each_mistake_has_one_error() {
         (session("user: u, topics: ['to/{id}']"), "write `+`"),
         (session("user: u, qos: 0"), "`1` or `2`"),
         (session("user: u}, {clientId: a, user: v"), "twice"),
-        (listener("sessions: [{clientId: a, user: u}]"), "checks no login"),
+        (listener("sessions: [{clientId: a, user: u}]"), "does not check logins"),
         (hub("").replace("%u", "north"), "write `%u`"),
         (hub("").replace("'%u-hub'", "'%u-hub', user: north"), "`user`"),
-        (hub("").replace("usersFile: users,", ""), "checks no login"),
+        (hub("").replace("usersFile: users,", ""), "does not check logins"),
         (hub("").replace("usersFile", "packetBytesMax: 1024, usersFile"), "raise `packetBytesMax`"),
         (hub("users: '*-*'"), "only one `*`"),
         (listener("usersFile: users, sites: {sessions: []}"), "needs a session"),

@@ -148,10 +148,10 @@ impl<'a> Comparison<'a> {
 
     fn unfit(&self, old: &Shape, new: &Shape, path: &str) -> String {
         let harm = match (old.kind(), new.kind()) {
-            ("list", "set") => "would lose their order and their repeats",
+            ("list", "set") => "would lose their order and their duplicates",
             ("bytes", "base64") | ("base64", "bytes") => "would be misread",
             ("int" | "float", "float") => "would lose digits",
-            _ => "make dead letters unless they fit",
+            _ => "cause dead letters unless they fit the new type",
         };
         let has_variants = |shape: &Shape| matches!(shape, Shape::Choice(_) | Shape::Union(_));
         let remedy = match self.language {

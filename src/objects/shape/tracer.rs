@@ -58,7 +58,7 @@ impl Tracer {
     /// Says what is wrong with the types that were traced since the last call.
     pub(crate) fn take_mistake(&mut self) -> Option<&'static str> {
         std::mem::take(&mut self.has_found_zone).then_some(
-            "has a `ZonedDateTime`, whose zone could not be read back. Take a `Timestamp`, as from \
+            "has a `ZonedDateTime`, whose zone could not be read back. Use a `Timestamp`, such as \
              `cx.now().timestamp()`",
         )
     }

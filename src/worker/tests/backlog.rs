@@ -199,7 +199,7 @@ fn a_backlog_that_fills_is_reported_with_the_time_that_is_left() {
     let problem =
         judge(&status.into(), 0).problems.into_iter().find(|it| it.kind == "backlog-filling").unwrap();
     assert!(
-        problem.text.contains("fill 11 % of its storage. It is full in about 5 days"),
+        problem.text.contains("fill 11 % of its storage. It will be full in about 5 days"),
         "{}",
         problem.text
     );

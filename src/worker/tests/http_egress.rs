@@ -329,7 +329,7 @@ fn h8_the_records_of_a_removed_egress_wait_until_it_is_back() {
     rig.bench.restart_with(1, forwarding());
     assert_eq!(
         rig.alarms(),
-        ["egress-removed 2 results wait for an egress that module.yaml no longer names: test/web"]
+        ["egress-removed 2 results wait for an egress that is no longer in the module: test/web"]
     );
     rig.restart_with(PER_ID);
     assert_eq!(rig.requests(), first);

@@ -153,7 +153,7 @@ fn status_counts_and_watches_a_kind_that_does_nothing_for_it() {
     bench.restart_with(1, forwarding());
     assert_eq!(
         judged(&mut bench).1,
-        ["2 results wait for an egress that module.yaml no longer names: pipe/out"]
+        ["2 results wait for an egress that is no longer in the module: pipe/out"]
     );
     assert!(bench.events.iter().any(|(kind, text)| *kind == "egress-removed" && text.contains("pipe/out")));
 }

@@ -188,7 +188,7 @@ fn of_fields() -> Vec<Case> {
             "",
         ),
         warns("Meter.kept still expire 60 s").python("Field(0, expires=60)", "0", ""),
-        warns("reach `kept` only when they change")
+        warns("are published to `kept` only when they change")
             .python("expires=60", "expires=60, publish='kept'", "")
             .rust(&count, meter!({ #[publish("kept")] count: i64 }), ""),
     ]
@@ -277,12 +277,12 @@ fn of_methods() -> Vec<Case> {
         warns("Meter.remind(what) was")
             .python("what: str", "what: int", "`str`")
             .rust(&remind, meter!({} { fn remind(&self, _who: String, _what: u8) {} }), "`String`"),
-        warns("2 arguments by position")
+        warns("2 positional arguments")
             .python("what: str,", "*, what: str = '',", "")
             .rust(&remind, meter!({} { fn remind(&self, _who: String) {} }), ""),
         warns("may lack `urgent`").python("urgent: bool = False", "urgent: bool", ""),
         warns("`urgent` is gone").python("urgent", "loud", "Key(\"urgent\")"),
-        warns("a `key` was added to the timers of Meter.remind").python("after(60)", "after(60, key='a')", ""),
+        warns("a `key` was added to or removed from the timers of Meter.remind").python("after(60)", "after(60, key='a')", ""),
         warns("Meter.quoted is gone").python("quoted", "held", "name=\"quoted\""),
         warns("Meter.price is gone").python("price", "cost", ""),
         warns("Meter.quoted(tag) was `str` and is now `int`").python("tag: str", "tag: int", ""),

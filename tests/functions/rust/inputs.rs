@@ -109,7 +109,7 @@ fn captures_and_the_payload_fill_the_parameters_by_name() -> Result {
     assert_says(&failure(harness.publish("sensor/a/tank/two", "1")), "Room::level cannot read `channel`");
     assert_says(&failure(harness.publish("sensor/a/tank/2", "1.5")), "Room::level cannot read `level`");
     assert_eq!(harness.publish("frame/a", b"\xffraw")?.published, [("raw/a", "raw")]);
-    assert_says(&failure(harness.publish("lamp/a", "1")), "no method takes the topic");
+    assert_says(&failure(harness.publish("lamp/a", "1")), "no method handles the topic");
     Ok(())
 }
 
@@ -232,15 +232,15 @@ fn a_mistake_in_a_declaration_names_its_line_and_its_remedy() {
     let printed = Module::from(App::new("home").with::<Mistaken>()).built_in().objects.unwrap();
     for (code, words) in [
         ("twin: u32", "the state `unpublished` exists already"),
-        ("const LOST", "no method takes these windows: mark one with `#[on_window(Self::LOST)]`"),
+        ("const LOST", "no method handles these windows: mark one with `#[on_window(Self::LOST)]`"),
         ("fn two_payloads", "Mistaken::two_payloads has the parameters `sensro`, `level`"),
-        ("#[on(\"a/b\")]", "the topic chooses no object"),
+        ("#[on(\"a/b\")]", "the topic does not say which object gets the record"),
         ("seen: Vec", "`seen` has a `ZonedDateTime`"),
         ("rival: u32", "another field is published on `a/{id}`"),
         ("shared: u32", "all ids publish this field on `a`"),
         ("#[on(\"a/{id}/{sensor}", "no parameter of Mistaken::two_payloads takes `{sensor}`"),
         ("fn unfilled", "Mistaken::unfilled gets no `count` from a schedule"),
-        ("#[function(\"home/room\")]", "Room never runs, because the `App` lacks it: add `.with::<Room>()`"),
+        ("#[function(\"home/room\")]", "Room never runs, because it is not in the `App`: add `.with::<Room>()`"),
     ] {
         assert_says(&printed, &format!("inputs.rs:{}: {words}", line_of(code)));
     }

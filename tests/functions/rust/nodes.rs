@@ -209,7 +209,7 @@ fn a_client_gets_the_reason_of_a_rejection_and_status_names_a_failed_task() {
     assert_eq!(node.ask(&["dlq", "list"])["letters"], serde_json::json!([]));
 
     assert_says(&post("a/receipt", "{}"), "500 the request failed");
-    assert_says(&run(&node, "status").1, "A question to hotel/printer has failed: out of paper");
+    assert_says(&run(&node, "status").1, "A question to hotel/printer failed: out of paper");
     assert_says(&run(&node, "why hotel/desk/a").1, "runs hotel/printer null");
 }
 

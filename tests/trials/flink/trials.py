@@ -489,7 +489,7 @@ def refusals():
     assert "will repeat" in bed.run(program, "snapshot", "restore", after, "--data", "after").stdout
     node = start_node("after", module)
     counting.write("0", "hello")
-    assert "gone back in time" in node.ask("status") and counting.reader.poll(5) is None
+    assert "data was rolled back" in node.ask("status") and counting.reader.poll(5) is None
     assert move("after")[1] == 1 and move("after", "--yes")[1] == 0
     until("results come again", lambda: counting.reader.poll(1))
     claim("a snapshot from after the move passes nothing until the operator agrees")

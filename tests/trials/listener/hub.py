@@ -187,7 +187,7 @@ class Trial:
         self.send()
         self.sites["west"].kill()
         self.send(but=["west"])
-        self.expect_named("west", "site-away", "has been away", AWAY_MAX_SECONDS + 10)
+        self.expect_named("west", "site-away", "has been offline", AWAY_MAX_SECONDS + 10)
         self.sites["west"].start()
         self.expect_all_well("when the site runs again")
 
@@ -225,7 +225,7 @@ class Trial:
         until("north gives its connection up", lambda: not north.is_connected(), pause=1)
         drop_at_switch([], ADDRESS_OF["north"])
         self.send()
-        self.expect_named("north", "site-runs-twice", "which have both had its session")
+        self.expect_named("north", "site-runs-twice", "and both used its session")
         self.check_books_of(north)
         claim("records in flight count once, although a clone has had the session")
 

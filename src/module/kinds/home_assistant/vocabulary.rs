@@ -44,7 +44,7 @@ pub(super) fn check(entity: &Entity, warn: &mut Warn<'_>) {
     ] {
         let is_given = entity.discovery.contains_key(key) || entity.discovery.contains_key(abbreviation);
         if has(components, component) && !is_given {
-            let message = format!("Home Assistant creates no `{component}` without `{key}`");
+            let message = format!("Home Assistant does not create a `{component}` without `{key}`");
             warn("component", message, format!("for example `discovery: {{{key}: {example}}}`"));
         }
     }
@@ -68,7 +68,8 @@ fn check_combinations(entity: &Entity, warn: &mut Warn<'_>) {
         ("device_class", is("number") && has(NOT_NUMERIC, class), "use `component: sensor`"),
     ] {
         if is_refused && entity.discovery.contains_key(key) {
-            let message = format!("Home Assistant creates no `{}` with this `{key}`", entity.component);
+            let message = format!("Home Assistant does not create a `{}` with this \
+                `{key}`", entity.component);
             warn(key, message, help.to_owned());
         }
     }
@@ -81,7 +82,7 @@ fn check_combinations(entity: &Entity, warn: &mut Warn<'_>) {
 fn check_word(key: &str, word: &str, known: &[&str], warn: &mut Warn<'_>) {
     if !known.contains(&word) {
         let what = key.replace('_', " ");
-        let message = format!("Home Assistant creates no entity with the {what} `{word}`");
+        let message = format!("Home Assistant does not create an entity with the {what} `{word}`");
         warn(key, message, suggest::help(word, known.iter().copied()));
     }
 }

@@ -413,7 +413,7 @@ fn status_names_failed_questions_until_the_service_answers_or_declines() {
         rig.heard("a");
         rig.alarms().concat()
     };
-    assert!(alarms_after(404).starts_with(&format!("questions-failing A question to {WEB} has failed")));
+    assert!(alarms_after(404).starts_with(&format!("questions-failing A question to {WEB} failed")));
     assert!(alarms_after(404).contains("2 questions"));
     assert_eq!(alarms_after(402), "");
     assert!(alarms_after(404).contains("A question"));
@@ -438,7 +438,7 @@ fn an_answer_that_does_not_fit_its_type_stays_in_status_through_later_answers() 
     }
     let alarm = rig.alarms().concat();
     assert!(
-        alarm.contains(&format!("2 answers of {WEB} were not read")) && alarm.contains("not fit"),
+        alarm.contains(&format!("2 answers from {WEB} could not be read")) && alarm.contains("not fit"),
         "{alarm}"
     );
 }
