@@ -1,10 +1,11 @@
-//! The file `clock` in the data directory, by which runtime time continues while no node runs.
+//! The file `clock` in the data directory, which lets runtime time advance while no node runs.
 //!
-//! An idle node writes no frames, so the log does not know how far its time has come. The file has one
-//! reading of runtime time and the kernel's boot clock. Within the same boot, the present runtime time
-//! follows from it. After a reboot it says how far the time had come at the last clean stop.
+//! An idle node writes no frames, so the log does not contain its latest runtime time. The file pairs one
+//! reading of runtime time with one of the kernel's boot clock. Within the same boot, the current runtime
+//! time is calculated from that pair. After a reboot, the file gives the runtime time of the last clean stop.
 //!
-//! The file is never synced. If it is missing, damaged or of another node, the log's time counts.
+//! The file is never synced. If it is missing, damaged or belongs to another node, the time in the log is
+//! used.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -59,7 +60,7 @@ pub fn save(data: &Path, identity: u64, clock: Clock) {
     }
 }
 
-/// Records how far the time has come, for the start after a reboot.
+/// Records the current runtime time, so that a start after a reboot continues from it.
 pub fn note_stop(data: &Path) {
     if let Some(saved) = SavedClock::load(data)
         && let Some(now) = saved.now()
@@ -68,7 +69,8 @@ pub fn note_stop(data: &Path) {
     }
 }
 
-/// Keeps a standby's file at the leader's time, because any board may lead after a restart of all.
+/// Keeps a standby's clock file in step with the leader's runtime time, because any board may become the
+/// leader after all boards restart.
 pub struct Follower {
     data: PathBuf,
     saved: Mutex<Option<Clock>>,

@@ -29,7 +29,7 @@ use fogfun_process::clock::{Clock, monotonic_micros};
 use fogfun_worker::io::WorkerIndex;
 use fogfun_worker::{Notes, Suspect};
 
-/// Suspects at most. A new one replaces the one with the fewest crashes.
+/// The maximum number of suspects. A new suspect replaces the one with the fewest crashes.
 pub const SUSPECTS_MAX: usize = 64;
 
 const MAGIC: u64 = u64::from_be_bytes(*b"fognote1");

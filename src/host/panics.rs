@@ -1,7 +1,7 @@
 //! Adds file and line to the panics of an application's code, so that a dead letter names them.
 //!
 //! Only the panic hook learns where a panic happened. It notes that for the thread, and a wrapper around each
-//! function, router and operation raises the panic again with the place in its text.
+//! function, router and operation raises the panic again with the location in its message.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -14,13 +14,15 @@ use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::IngressRecord;
 use fogfun_module::Module;
 
-/// The places that wait for their wrappers. The bound is for panics of threads that have no wrapper.
+/// The most panic locations that are kept until a wrapper reads them. The limit is needed because some
+/// threads have no wrapper.
 const PLACES_MAX: usize = 64;
 
-/// The place of each thread's last panic.
+/// The source location of each thread's last panic.
 static PLACES: Mutex<VecDeque<(ThreadId, String)>> = Mutex::new(VecDeque::new());
 
-/// Returns a module whose panics name their place. The panic hook that was set before still runs.
+/// Returns a module whose panic messages include file and line. The panic hook that was set before still
+/// runs.
 pub fn locate(module: Module) -> Module {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

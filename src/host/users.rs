@@ -65,7 +65,7 @@ fn change(
     let before = fs::metadata(path);
     let changed = change(&mut users)?;
     files::replace_file(path, &users.to_text()).map_err(with_path)?;
-    // A service reads the file through its group. Only root may give a file away.
+    // A service reads the file through its group. Only root may change a file's owner.
     if let Ok(before) = before
         && chown(path, Some(before.uid()), Some(before.gid())).is_ok()
     {

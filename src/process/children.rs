@@ -21,8 +21,8 @@ const ZOMBIE_PATIENCE: Duration = Duration::from_secs(1);
 /// The time that killed children get to end before the next round.
 const KILL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Keeps the descriptors whose path is selected from the programs that this process executes. The standard
-/// streams stay.
+/// Sets close-on-exec on the descriptors whose path is selected, so that child programs do not inherit them.
+/// The standard streams are left unchanged.
 #[expect(unsafe_code, reason = "the descriptors belong to other code")]
 pub fn close_on_exec(is_selected: impl Fn(&Path) -> bool) {
     for entry in fs::read_dir("/proc/self/fd").into_iter().flatten().flatten() {
@@ -53,8 +53,9 @@ pub fn end_with_parent(command: &mut Command, signal: Signal) {
     }
 }
 
-/// Kills and reaps all descendants of a subreaper, whose children in each round are the orphans of the last.
-/// Gives up after `time_max`, because a process may belong to another user or hang in the kernel.
+/// Kills and reaps all descendants of a subreaper. It works in rounds: each round kills the children that the
+/// previous round orphaned. Gives up after `time_max`, because a process may belong to another user or hang
+/// in the kernel.
 pub fn kill_descendants(time_max: Duration) {
     let since = Instant::now();
     while since.elapsed() < time_max {

@@ -1,8 +1,8 @@
 //! The node's clock. It counts runtime time: microseconds that never go back, even across a restart.
 //!
-//! Runtime time is where the start resumes (`src/engine/time.rs`), plus the CLOCK_BOOTTIME (which includes
-//! suspend) elapsed since. It never jumps. [`embassy_time::Instant::now`] and its timers use the same clock,
-//! through the driver at the end of this file.
+//! Runtime time is the time at which the node resumed at its start (`src/engine/time.rs`), plus the
+//! CLOCK_BOOTTIME (which includes suspend) elapsed since. It never jumps. [`embassy_time::Instant::now`] and
+//! its timers use the same clock, through the driver at the end of this file.
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::task::Waker;
@@ -109,7 +109,7 @@ pub fn wall_us() -> u64 {
     micros(clock_gettime(ClockId::Realtime))
 }
 
-/// CLOCK_MONOTONIC in microseconds: the watchdog must not take a suspend for a long invocation.
+/// CLOCK_MONOTONIC in microseconds: the watchdog must not mistake a system suspend for a long invocation.
 pub fn monotonic_micros() -> u64 {
     micros(clock_gettime(ClockId::Monotonic))
 }

@@ -1,7 +1,7 @@
-//! Remembers the addresses of host names, for the time in which the name server is silent or fails.
+//! Remembers the addresses of host names, for use while the name server does not answer or fails.
 //!
 //! The name server is often a home router, which may fail together with a board. Each lookup still asks it,
-//! but waits only briefly if the name has had an answer before. A late answer counts for the next lookup.
+//! but waits only briefly if the name was resolved before. A late answer is used for the next lookup.
 //!
 //! A board of a cluster restarts its process at each handover, so it also keeps the addresses in a file. Each
 //! line has a name and its addresses.

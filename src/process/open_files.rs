@@ -10,7 +10,8 @@ use std::os::fd::AsRawFd;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the soft limit as far as the hard limit allows. The usual 1,024 only protect users of `select`.
+/// Raises the soft limit as far as the hard limit allows. The usual soft limit of 1,024 exists only for
+/// programs that use `select`.
 pub fn raise_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let raised = maximum.unwrap_or(RAISED_MAX).min(RAISED_MAX);

@@ -12,7 +12,8 @@
 //!     └────────── the suspect fails, or a call has waited for a head start ───┘
 //! ```
 //!
-//! After a suspect has ended a process, the next one is `Reserved` for the other calls before it is `Open`.
+//! After a suspect has crashed a process, the next process is `Reserved` for the other calls before it is
+//! `Open`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ pub(crate) struct PendingCall {
     pub(crate) refusal: Option<String>,
 }
 
-/// A failure at one replica, which a second one has yet to confirm.
+/// A call's failure at one replica, which a second replica has yet to confirm.
 pub(crate) struct FirstFailure {
     pub(crate) peer: Arc<Peer>,
     pub(crate) began: Instant,
@@ -84,9 +85,10 @@ pub(crate) struct Attempt {
     pub(crate) place: Place,
     pub(crate) began: Instant,
     pub(crate) deadline: Instant,
-    /// Whether no earlier call could disturb it when it began.
+    /// Whether no earlier call could interfere when this attempt began: its process had no abandoned call, or
+    /// its replica was idle.
     pub(crate) is_fair: bool,
-    /// Why its connection broke. It then waits for the report of its process's end.
+    /// Why the attempt's connection broke. The attempt then waits for a report that its process exited.
     pub(crate) broken: Option<String>,
 }
 
@@ -117,12 +119,14 @@ impl Calls {
         }
     }
 
-    /// Holds the suspects back after a start, so that the other ids catch up for as long as it has taken.
+    /// Holds the suspects back after a restart, so that the other calls can catch up. The hold lasts as long
+    /// as the restart took, up to `HEAD_START_MAX`.
     pub(crate) fn reserve(&mut self, now: Instant, start_time: Duration) {
         self.turn = Turn::Reserved { until: now + start_time.min(HEAD_START_MAX) };
     }
 
-    /// Gives the next turn to the suspects if it was reserved, because new calls may end every process.
+    /// Cancels a reservation and lets the suspects go next. Otherwise new calls that crash every process
+    /// would keep the suspects waiting for ever.
     pub(crate) fn end_reservation(&mut self, now: Instant) {
         if matches!(self.turn, Turn::Reserved { .. }) && !self.suspects.is_empty() {
             self.turn = Turn::Draining { until: now };
@@ -155,7 +159,7 @@ impl Calls {
         self.attempts.get_mut(self.position(number)?)
     }
 
-    /// Ends an attempt. After that of a suspect, the waiting calls go next.
+    /// Removes an attempt. If it was a suspect's, the ordinary waiting calls go next.
     pub(crate) fn take(&mut self, number: AttemptNumber) -> Option<Attempt> {
         let attempt = self.attempts.remove(self.position(number)?)?;
         if attempt.pending.is_suspect {
@@ -175,7 +179,8 @@ impl Calls {
         numbers.into_iter().filter_map(|number| self.take(number)).collect()
     }
 
-    /// Hands a call's answer to its caller. A suspect passes its turn on, unless others have waited for long.
+    /// Hands a call's answer to its caller. After a suspect, the next suspect goes next, unless an ordinary
+    /// call has already waited for a head start.
     pub(crate) fn answer(
         &mut self,
         now: Instant,
@@ -203,7 +208,8 @@ impl Calls {
         }
     }
 
-    /// Queues a call again that may have caused a failure. A probe runs no function, so it is no suspect.
+    /// Queues a call again that may have caused a failure. A probe runs no function, so it does not become a
+    /// suspect.
     pub(crate) fn repeat_as_suspect(&mut self, now: Instant, mut pending: PendingCall) {
         if pending.is_suspect {
             return self.repeat(now, pending);
@@ -254,7 +260,8 @@ impl Calls {
         self.attempts.binary_search_by_key(&number, |attempt| attempt.number).ok()
     }
 
-    /// It doubles with each further break, so that a slow suspect is alone for all of its call in the end.
+    /// How long a suspect has its process to itself. The time doubles each time its connection breaks again,
+    /// so that a slow suspect eventually runs alone for its whole call.
     fn head_start(&self, suspect: &PendingCall) -> Duration {
         if !self.isolates {
             return Duration::MIN;
@@ -296,7 +303,8 @@ impl PendingCall {
     }
 }
 
-/// The first head start, unless a quarter of the timeout is shorter. Chosen: what a batch is sized to take.
+/// The first head start, unless a quarter of the timeout is shorter. Chosen: the time that one batch of
+/// messages is meant to take.
 const HEAD_START_MAX: Duration = Duration::from_secs(5);
-/// The head start then exceeds an hour, or the timeout.
+/// After this many doublings, the head start exceeds an hour or the call's timeout.
 const DOUBLINGS_MAX: u32 = 10;

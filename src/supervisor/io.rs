@@ -27,12 +27,12 @@ pub enum Input {
     Call(Caller, Call),
     /// The shell no longer waits for this call of its own.
     Cancel(CallNumber),
-    /// An attempt has ended. `Unreachable` says that no program has got the request.
+    /// An attempt has ended. `Unreachable` says that no program received the request.
     Attempted(AttemptNumber, CallOutcome),
     /// The connection of an attempt has broken, for this reason.
     Broke(AttemptNumber, String),
     Listens(ProcessNumber),
-    /// A process has ended or could not be started, for this reason.
+    /// A process exited or could not be started, for this reason.
     Ended(ProcessNumber, String),
     /// The host in a URL of `--replicas` now has these addresses.
     Found {
@@ -84,7 +84,7 @@ pub enum Place {
     Replica(Arc<Peer>),
 }
 
-/// The way to one replica.
+/// The URLs of one replica.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Peer {
     /// The URL with one address of its host.

@@ -4,33 +4,33 @@
 //! |---|---|
 //! | a call comes while its process starts | it waits, for `connect` at most; its timeout begins later |
 //! | a process does not listen in time | it is replaced, and the next one gets twice the time |
-//! | a process ends while it starts | the pause doubles; during a long one, calls fail with the cause |
-//! | a process ends with one call unanswered | that call is broken |
-//! | a process ends with several | none fails: each is repeated alone, as a *suspect* |
-//! | a process refuses a connection, and its end is reported later | the call waits for the next start |
+//! | a process exits during its start | the pause doubles; during a long one, calls fail with the cause |
+//! | a process exits with one call unanswered | that call is broken |
+//! | a process exits with several calls | none fails: each is repeated alone, as a *suspect* |
+//! | a process refuses a connection, and its exit is reported later | the call waits for the next start |
 //! | a connection breaks, and the process lives on | only that call is broken |
-//! | new calls come while suspects wait | the two kinds take turns, also across ends |
-//! | a suspect ends a process | the other calls have the next one for as long as its start took, up to 5 s |
-//! | a suspect is slow | it holds the others up for a head start, which doubles if they break it |
+//! | new calls come while suspects wait | the two kinds take turns, even across restarts |
+//! | a suspect crashes a process | other calls get the next one for as long as its start took, up to 5 s |
+//! | a suspect is slow | other calls wait for a head start, which doubles if they interrupt it |
 //! | an ordinary call times out | it may only be slow, so the process stays |
 //! | a probe or a suspect times out | the process is replaced, and its other calls are repeated |
 //! | a suspect times out, and another call may have blocked it | its message is not blamed |
 //! | a process accepts no connection for a whole timeout | it is replaced |
 //! | `dev` reloads the programs | the calls are repeated, and none is a suspect |
-//! | a caller gives up | its call is abandoned, and may still be what ends the process |
+//! | a caller gives up | its call is abandoned, and may still be what crashes the process |
 //! | a call times out inside a replica | the process is replaced at once, since the retry may go elsewhere |
 //! | a replica fails a call | a second one gets it, and the caller learns only of a second failure |
-//! | a replica fails three calls in a row that another handles | it is *sick*: it rests, and blames nothing |
+//! | a replica fails three calls in a row that another handles | it is *sick*: paused, its failures ignored |
 //! | a replica starts, or has other code | it is down until it passes a probe, and the call goes on |
-//! | a replica leaves a probe unanswered | its calls move, unless it has answered one meanwhile |
-//! | a replica ends with several calls | none fails: each is repeated, and after a second end alone |
+//! | a replica leaves a probe unanswered | its calls move, unless it has answered a call since then |
+//! | a replica exits with several calls | none fails: each is repeated, and runs alone after a second exit |
 //! | a proxy refuses one call | the replica stays up, and only that call waits |
 //! | a name loses an address | that replica finishes its calls, and gets no more |
 //!
 //! Invariants:
 //! - Each call that is not cancelled gets exactly one outcome, of the same kinds whichever way it has taken.
-//! - `Broken` and `Hung` mean that no other call can be the cause. What such a failure costs the messages is
-//!   left to the caller, which follows [`blame`](fogfun_core::remote::blame).
+//! - `Broken` and `Hung` mean that no other call can be the cause. The caller decides whether such a failure
+//!   uses up a retry of its messages, according to [`blame`](fogfun_core::remote::blame).
 //! - After `Unreachable`, or the timeout of a probe or a single suspect, [`Output::Serving`] follows as soon
 //!   as the program serves.
 //!

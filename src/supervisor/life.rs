@@ -1,4 +1,4 @@
-//! The starts and ends of one process of a program.
+//! Starts one process of a program, and restarts it when it exits.
 //!
 //! ```text
 //!     ┌──────────── it has ended ──────────── Replaced ◀─┐ it hangs, or is reloaded
@@ -31,11 +31,11 @@ pub(crate) struct Life {
     since: Instant,
     starts: u64,
     has_served: bool,
-    /// The cause of the last end and the pause after it, until the program serves again.
+    /// The cause of the last exit and the pause after it. Cleared when the program serves again.
     ended: Option<(String, Duration)>,
-    /// When the first of the latest starts that were too slow began.
+    /// When the current series of timed-out starts began.
     silent_since: Option<Instant>,
-    /// Whether the start that is under way follows an end or a hang that a message may have caused.
+    /// Whether the start that is under way follows an exit or a hang that a message may have caused.
     restarts_after_message: bool,
 }
 
@@ -171,7 +171,7 @@ impl Life {
         }
     }
 
-    /// When the start that is under way has taken too long for a call to wait.
+    /// The time at which calls stop waiting for the start that is in progress.
     pub(crate) fn late_at(&self) -> Option<Instant> {
         matches!(self.state, State::Starting | State::Replaced).then_some(self.since + self.connect_patience)
     }
@@ -218,7 +218,7 @@ impl Life {
         self.is_serving() && self.restarts.had_messages()
     }
 
-    /// Starts the program as if it had never ended by itself.
+    /// Starts the program as if it had never exited on its own.
     fn start_afresh(&mut self, now: Instant, outputs: &mut Outputs) {
         self.restarts = Restarts::default();
         self.start_again(now, outputs);
@@ -240,7 +240,7 @@ impl Life {
     }
 }
 
-/// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the end.
+/// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// The least time that a program gets to begin to serve. It gets its endpoint's `call` if that is longer, and
 /// twice as much after each start that was too slow. Chosen: the default of `connect`.

@@ -1,7 +1,8 @@
-//! Sends the calls of one process, and decides which call is the cause if the process ends or hangs.
+//! Sends the calls of one process, and decides which call is the cause if the process exits or hangs.
 //!
-//! An end or a hang hits all calls, and only one is the cause. So a call is blamed only if no other one can
-//! have done it. A call that has timed out or was cancelled counts too, because it may still run.
+//! An exit or a hang affects all calls in flight, but only one call is the cause. So a call is blamed only if
+//! no other call can be the cause. A call that timed out or was cancelled is a possible cause too, because it
+//! may still be running.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::status::ProgramStatus;
@@ -23,7 +24,7 @@ pub(crate) struct SupervisedProcess {
     resumes_at: Option<Instant>,
     /// Whether the current process may still run a call that has no caller.
     has_abandoned: bool,
-    /// Whether the last process that served was ended by a suspect.
+    /// Whether a suspect crashed the last process that served.
     was_ended_by_suspect: bool,
     /// Whether the calls that waited for the current start have been given up.
     is_late: bool,
@@ -55,7 +56,8 @@ impl SupervisedProcess {
                 pending.fail(CallFailure::Unreachable, why.to_owned(), outputs);
             }
         } else if self.is_late {
-            // The callers would send the broken calls side by side again, after each slow start.
+            // Keep the calls whose connection has broken. If they failed, their callers would resend them
+            // concurrently after each slow start, and the cause would never be isolated.
             for pending in self.calls.withdraw(&|pending| pending.breaks == 0) {
                 pending.fail(CallFailure::Unreachable, self.life.lateness(now), outputs);
             }
@@ -111,7 +113,8 @@ impl SupervisedProcess {
         }
     }
 
-    /// The report of the process's end may follow, and says more than the broken connection.
+    /// Records a broken connection, and waits briefly before failing the call. A report that the process
+    /// exited may follow, and gives a better reason.
     pub(crate) fn on_break(&mut self, now: Instant, number: AttemptNumber, why: String) {
         if let Some(attempt) = self.calls.get_mut(number) {
             attempt.broken = Some(why);
@@ -183,7 +186,8 @@ impl SupervisedProcess {
         self.calls.attempts().find(|attempt| attempt.deadline <= now).map(|attempt| attempt.number)
     }
 
-    /// The process seems to live on. Several broken calls may still mean that it is slow to end.
+    /// Handles broken connections when no exit was reported in time. The process seems to be alive, but
+    /// several broken calls may mean that it is exiting slowly.
     fn on_break_without_end(&mut self, now: Instant, outputs: &mut Outputs) {
         self.calls.isolates = false;
         let attempts = self.calls.abandon(&|attempt| attempt.broken.is_some(), outputs);
@@ -202,7 +206,7 @@ impl SupervisedProcess {
         let Attempt { pending, is_fair, .. } = attempt;
         let is_silent = self.is_silent(now, &pending);
         let was_alone = self.calls.isolates || self.calls.attempts().next().is_none();
-        // In a process that answers others, no other call can have blocked this one.
+        // If the process still answers other calls, no other call can have blocked this one.
         let is_cause = pending.call.kind == CallKind::Suspect && is_fair && (was_alone || !is_silent);
         // The caller does not know that a failure of the process has made its ordinary call a suspect.
         let was_interrupted = pending.call.kind == CallKind::Ordinary && pending.is_suspect;
@@ -215,7 +219,7 @@ impl SupervisedProcess {
         pending.fail(if is_cause { CallFailure::Hung } else { CallFailure::TimedOut }, text, outputs);
     }
 
-    /// The process has just ended, or its backlog of connections is full.
+    /// Handles a refused connection: the process has just exited, or its backlog of connections is full.
     fn on_refusal(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
         let text = "the program accepts no connection";
         let hangs = now >= *self.refused.get_or_insert(now) + pending.timeout();

@@ -1,7 +1,7 @@
 //! Probes the replicas, chooses one for each call, and decides whether a failure is the replica's own.
 //!
-//! A call goes to the replica with the fewest calls in flight, so a slow board gets fewer. Each replica has a
-//! supervisor of its own, which applies the endpoint's timeouts and finds the call that ends a process.
+//! A call goes to the replica with the fewest calls in flight, so a slow board gets fewer. Each replica has
+//! its own supervisor, which applies the endpoint's timeouts and finds the call that crashes a process.
 
 use std::sync::Arc;
 
@@ -32,10 +32,12 @@ struct Replica {
     peer: Arc<Peer>,
     availability: Availability,
     probe: Probe,
-    /// Whether its host's name no longer has its address. It then only finishes its calls.
+    /// Whether the host name no longer resolves to this replica's address. The replica then finishes its
+    /// calls and gets no new ones.
     is_retired: bool,
     calls: u64,
-    /// Idle replicas take turns by this number.
+    /// The number of the last attempt sent here. Among equally busy replicas, the lowest number is chosen, so
+    /// they take turns.
     latest_attempt: Option<AttemptNumber>,
     answered: Option<Instant>,
     strikes: Option<Strikes>,
@@ -76,7 +78,8 @@ impl Replicas {
         } else if !self.all.is_empty()
             && !self.all.iter().any(|it| matches!(it.availability, Availability::Unprobed))
         {
-            // The callers would send the broken calls side by side again, and end the next replica too.
+            // Keep the calls whose connection has broken. If they failed, their callers would resend them
+            // concurrently, and crash the next replica too.
             for pending in self.calls.withdraw(&|pending| pending.breaks == 0) {
                 self.give_up(pending, outputs);
             }
@@ -155,7 +158,8 @@ impl Replicas {
         }
     }
 
-    /// The whole replica may have ended, as a container does that runs out of memory.
+    /// Handles a broken connection. The whole replica may have exited, for example a container that ran out
+    /// of memory.
     pub(crate) fn on_break(
         &mut self,
         now: Instant,
@@ -174,7 +178,8 @@ impl Replicas {
             );
         }
         attempt.pending.breaks += 1;
-        // Most ends are not the work of a call, and suspects would slow all replicas down.
+        // Repeat normally after the first break: most exits are not caused by a call, and suspects would slow
+        // down all replicas.
         if attempt.pending.breaks == 1 {
             self.calls.repeat(now, attempt.pending);
         } else {
@@ -188,7 +193,7 @@ impl Replicas {
             replica.probe = Probe::Began(now);
             outputs.push(Output::Probe(Arc::clone(&replica.peer)));
         }
-        // Something between the node and a replica that passes its probes has swallowed these calls.
+        // These calls were lost between the node and a replica that still passes its probes.
         for attempt in self.calls.abandon(&|attempt| attempt.deadline <= now, outputs) {
             let text = format!("no answer within {}s", (attempt.deadline - attempt.began).as_secs());
             self.judge(now, attempt, CallOutcome::Failed { failure: CallFailure::TimedOut, text }, outputs);
@@ -218,7 +223,7 @@ impl Replicas {
 
     fn send(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
         let may_take = |replica: &&mut Replica| {
-            // The failure of a sick replica would confirm nothing.
+            // A sick replica cannot confirm another replica's failure, because it also fails good calls.
             let may_judge = pending.failure.is_none() || replica.sickness().is_none();
             replica.is_usable(now) && may_judge && !pending.tried.contains(&replica.peer)
         };
@@ -381,7 +386,7 @@ impl Replica {
     }
 }
 
-/// Returns the error of an outcome that another replica might not have.
+/// Returns the error in an outcome, if the call might succeed on another replica.
 fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
     match judge(outcome, retry) {
         Ok(reply) => {
@@ -393,11 +398,13 @@ fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
     }
 }
 
-/// With the second that a probe may take, this bounds how long the calls of a machine without power wait.
+/// This interval, plus the second that a probe may take, bounds how long calls wait on a machine that lost
+/// power.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How many timeouts a call may take at a replica: it waits for a suspect, is interrupted, and is repeated.
 const TIMEOUTS_MAX: u32 = 3;
 /// Chosen: a function that fails by chance, or one crash, does not take a replica out.
 const STRIKES_MAX: u32 = 3;
-/// Chosen: a sick replica then costs few repeated calls, and is back soon after its repair.
+/// How long a sick replica gets no calls. Chosen: it then causes few repeated calls, and is back in use soon
+/// after it is repaired.
 const REST: Duration = Duration::from_secs(30);

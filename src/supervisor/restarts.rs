@@ -1,19 +1,19 @@
-//! Decides how long to pause before a program's restart, and whether the program keeps ending.
+//! Decides how long to pause before a program's restart, and whether the program keeps exiting.
 
 use embassy_time::Duration;
 use fogfun_core::backoff::Backoff;
 
-/// The ends of a program since it last served for [`PAUSE_MAX`].
+/// Counts a program's exits since it last served for [`PAUSE_MAX`].
 #[derive(Default)]
 pub(crate) struct Restarts {
-    /// The ends that lengthen the pause.
+    /// The exits that lengthen the pause.
     failures: u32,
-    /// The ends of processes that had begun to serve.
+    /// The exits of processes that had begun to serve.
     ends: u32,
     last_cause: String,
     /// Whether the current process has been sent messages.
     had_messages: bool,
-    /// The ends of processes that were sent messages, since the program last answered one.
+    /// The exits of processes that were sent messages, since the program last answered a message.
     ends_without_answer: u32,
 }
 
@@ -34,7 +34,8 @@ impl Restarts {
         self.ends_without_answer
     }
 
-    /// Notes the end of a process that has served this long, or not at all. Returns the pause after it.
+    /// Records the exit of a process that served for the time `served`, or never served. Returns the pause
+    /// before the restart.
     pub(crate) fn on_end(&mut self, served: Option<Duration>, cause: &str) -> Duration {
         let has_served_long = served.is_some_and(|time| time > PAUSE_MAX);
         if has_served_long {
@@ -47,7 +48,8 @@ impl Restarts {
             self.failures = self.failures.min(FAILURES_AFTER_MESSAGES_MAX);
             self.ends_without_answer = self.ends_without_answer.saturating_add(1);
         }
-        // A program that does not start has another fault, and one that has served for long a new one.
+        // Reset the count, because this exit has a different cause: the program did not start at all, or it
+        // had served for a long time.
         if served.is_none() || has_served_long {
             self.ends_without_answer = 0;
         }
@@ -55,7 +57,8 @@ impl Restarts {
         PAUSES.nth(self.failures)
     }
 
-    /// The cause of the last end, if the program keeps ending. Its current process has `served` this long.
+    /// The cause of the last exit, if the program keeps exiting. `served` is how long its current process has
+    /// served.
     pub(crate) fn keeps_ending(&self, served: Duration) -> Option<&str> {
         (self.ends >= ENDS_IN_A_ROW_MIN && served <= PAUSE_MAX).then_some(&self.last_cause)
     }
@@ -63,10 +66,11 @@ impl Restarts {
 
 const PAUSES: Backoff = Backoff::millis(100, 30_000);
 pub(crate) const PAUSE_MAX: Duration = PAUSES.max;
-/// Limits the pause to 0.4 s if the process was sent messages. One of them may have ended it, and all other
-/// ids wait for the restart.
+/// Limits the pause to 0.4 s if the process was sent messages. One of the messages may have crashed it, and
+/// all other ids wait for the restart.
 const FAILURES_AFTER_MESSAGES_MAX: u32 = 3;
-/// The ends after which a program keeps ending. Chosen: more than the default of `attempts`.
+/// After this many exits in a row, a program is reported as one that keeps exiting. Chosen: more than the
+/// default of `attempts`.
 const ENDS_IN_A_ROW_MIN: u32 = 6;
 
 #[cfg(test)]

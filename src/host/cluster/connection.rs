@@ -207,7 +207,7 @@ impl AsFd for Connection {
     }
 }
 
-/// Says why a connection to `address` that has ended with `error` did not become a link.
+/// Converts the `error` of a connection to `address` into the reason why no link was established.
 pub(super) fn link_failure(address: SocketAddr, error: &io::Error) -> LinkFailure {
     if error.get_ref().is_some_and(|inner| inner.is::<OtherKey>()) {
         LinkFailure::OtherKey { address: address.to_string() }

@@ -1,4 +1,4 @@
-//! Copies a base to a board that lags further than the other boards' logs reach back.
+//! Copies a base to a board that needs entries which the other boards no longer have in their logs.
 //!
 //! ```text
 //!  receiver                                             sender
@@ -9,7 +9,7 @@
 //! After the last part, `base.part` is renamed to `base.new` and the process restarts. [`settle`] then swaps
 //! the bases. The old base stays until then, so a board never has a partial one.
 //!
-//! - One part is in flight at a time, so no vote queues for long.
+//! - One part is in flight at a time, so Raft's votes never wait long behind a part.
 //! - The sender keeps folding, so a part may have values that are newer than the first part's mark. Replaying
 //!   the log after that mark writes them again. The copy's mark records how new its values may be; the copy
 //!   is comparable with other bases only from that entry on.
@@ -129,7 +129,8 @@ impl Copier {
                 let (Some(copy), Some(part)) = (&mut now.copy, Part::decode(&part)) else { return Ok(()) };
                 let is_first = copy.wanted().is_some_and(<[u8]>::is_empty);
                 if is_first && entry_of(&mark) < entry_of(&self.reader.encoded_mark()?) {
-                    // The local base is newer, so the entries after the copy are gone. Ask again later.
+                    // The local base is newer than the copy, so the log no longer has the entries that follow
+                    // the copy. Ask again later.
                     return Ok(());
                 }
                 if !copy.take(&from_key, decode_mark(&mark), part)? {
@@ -154,7 +155,7 @@ impl Copier {
         let (mark, read) = loop {
             let mark = self.reader.encoded_mark()?;
             let part = Part::read(&self.reader, &from_key, PART_BYTES)?;
-            // If a fold ended meanwhile, the mark does not describe the values.
+            // If a fold finished during the read, the mark does not describe the values.
             if self.reader.encoded_mark()? == mark {
                 break (mark, part);
             }
@@ -263,7 +264,8 @@ fn failed(error: io::Error) -> BaseError {
 
 /// The file that records when this board's base was last replaced because it was damaged.
 pub const REPAIRED: &str = "log/healed";
-/// A file in the directory of a copy. It stays until the store has forgotten the previous base's damage.
+/// A marker file in the directory of a copy. It is removed once the store has cleared its record of the
+/// previous base's damage.
 const FRESH: &str = "fresh";
 /// The directory of a copy in progress.
 const PART: &str = "base.part";

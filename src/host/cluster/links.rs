@@ -1,4 +1,4 @@
-//! A board's links: one to each other board with the cluster key, whichever names the other in `--peers`.
+//! This board's links: one to each board with the cluster key, if either lists the other in `--peers`.
 //!
 //! ```text
 //!  dials                                        accepts
@@ -97,15 +97,15 @@ struct OwnIdentity {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// A link to this board has opened. If it replaces another link, frames may have been lost.
+    /// A link to `board` has opened. If it replaces another link, frames may have been lost.
     Opened {
         board: u64,
     },
-    /// The link to this board has closed.
+    /// The link to `board` has closed.
     Closed {
         board: u64,
     },
-    /// Bytes have arrived from this board, possibly less than a whole frame.
+    /// Bytes arrived from `board`, possibly less than a complete frame.
     Heard {
         board: u64,
     },
@@ -113,7 +113,8 @@ pub enum LinkEvent {
         board: u64,
         frame: Bytes,
     },
-    /// Another board runs with this board's identity, and this one has to yield. It gets no more links.
+    /// Another board runs with this board's identity, and this board must leave the cluster. It gets no more
+    /// links.
     ShutOut {
         why: String,
     },
@@ -146,7 +147,8 @@ enum Origin {
 enum Stage {
     /// Waiting for the peer's handshake, until this deadline.
     Handshake(Instant),
-    /// The peer is to close the connection: it has the lower id and dials back, or it is shut out.
+    /// Waiting for the peer to close the connection: either the peer has the lower id and dials back, or it
+    /// is shut out.
     AwaitsClose(Instant),
     Linked(u64),
 }

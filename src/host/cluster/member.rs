@@ -62,7 +62,7 @@ pub enum Order {
         watch: Option<LifeWatch>,
         answer: SyncSender<Result<LifeWatch, String>>,
     },
-    /// The node is stopping. If it loses the leadership meanwhile, the process must not restart.
+    /// The node is stopping. If it loses the leadership during the stop, the process must not restart.
     Stop,
 }
 
@@ -95,7 +95,8 @@ pub enum Report {
     Summary(String),
     /// Sent whenever the routes change, if the module has the listener or an HTTP port.
     Routes(Routes),
-    /// What all members support. Sent when that changes, and before this board leads.
+    /// The features and size limits that all members support. Sent when they change, and before this board
+    /// becomes the leader.
     Support(Support),
 }
 

@@ -1,4 +1,4 @@
-//! Re-executes the process, which ends all its sockets, calls, operations and clients at once.
+//! Re-executes the process, which drops all its sockets, calls, operations and clients at once.
 //!
 //! The process id stays, so this works under systemd and as process 1 of a container. [`hold_signals`] blocks
 //! the stop signals in every thread except the one that calls [`replace_process`], which blocks them just
@@ -47,7 +47,7 @@ pub fn failure() -> Option<String> {
     std::env::var(FAILURE_VARIABLE).ok().filter(|text| !text.is_empty())
 }
 
-/// Saves for the re-executed process how many leaders have followed each other within seconds.
+/// Saves the number of takeovers that followed each other within seconds, for the re-executed process.
 pub fn keep_takeovers(count: u64) {
     *TAKEOVERS.lock().unwrap_or_else(PoisonError::into_inner) = count.to_string();
 }
@@ -57,7 +57,8 @@ pub fn takeovers() -> u64 {
     std::env::var(TAKEOVERS_VARIABLE).ok().and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
-/// Collects the exit status of the previous program's child processes, which ended when it was re-executed.
+/// Collects the exit status of the previous program's child processes, which exited when the process was
+/// re-executed.
 pub fn reap_children() {
     if std::env::var_os(VARIABLE).is_some() {
         while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
@@ -99,7 +100,7 @@ pub fn replace_process(why: &str) {
         return take_signals();
     }
     log::warn!("{why}; restarting");
-    // Other threads would report the errors of their sockets, which mean nothing.
+    // Turn logging off: other threads would log socket errors that only this shutdown causes.
     log::set_max_level(log::LevelFilter::Off);
     shut_down_sockets();
     let arguments: Result<Vec<CString>, _> =

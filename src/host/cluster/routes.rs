@@ -1,4 +1,4 @@
-//! The addresses by which a follower passes clients on to the leader's listener and HTTP ports.
+//! The addresses that a follower uses to forward clients to the leader's listener and HTTP ports.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -22,7 +22,8 @@ pub struct ListenerRoutes {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Route {
     pub term: u64,
-    /// This board's end of its link to the leader, which trusts only that address.
+    /// The local address of this board's link to the leader. The leader trusts forwarded connections only
+    /// from that address.
     pub from: IpAddr,
     pub to: SocketAddr,
 }
@@ -31,7 +32,7 @@ pub struct Route {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HttpRoute {
     To(Route),
-    /// This board knows no leader that it has a link to.
+    /// No leader is known, or this board has no link to the leader.
     NoLeader,
     /// The follower must leave the port closed, for this reason.
     Closed(&'static str),
@@ -48,7 +49,8 @@ pub(super) struct LinkedBoard<'a> {
 }
 
 impl HttpRoute {
-    /// Chooses the route of the port `name`, which this board has at `own`. `leader` comes with its term.
+    /// Chooses the route of the port `name`, whose address on this board is `own`. `leader` is the term and
+    /// the leader's link.
     pub(super) fn choose(
         name: &str,
         own: SocketAddr,

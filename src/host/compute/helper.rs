@@ -1,7 +1,7 @@
 //! The helper process: this program, started by its node to invoke embedded functions.
 //!
-//! A function that aborts, hangs or exhausts the memory ends only its helper. Standard input is a socket to
-//! the node, which carries frames: a length of four bytes, little-endian, and that many bytes.
+//! A function that aborts, hangs or exhausts the memory brings down only its helper process. Standard input
+//! is a socket to the node, which carries frames: a length of four bytes, little-endian, and that many bytes.
 //!
 //! ```text
 //! once:      node ── module.yaml ──▶ helper ── an empty frame ──▶ node
@@ -23,7 +23,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 pub const HELPER_COMMAND: &str = "compute-helper";
 /// A call carries at most [`EFFECTS_BYTES_DEFAULT`], and a response may add the text of an error.
 pub(super) const FRAME_BYTES_MAX: usize = 2 * EFFECTS_BYTES_DEFAULT;
-/// Makes the OOM killer end a helper before it ends the node.
+/// Makes the OOM killer kill a helper before the node.
 const OOM_SCORE: &str = "500";
 
 /// Responds to requests until the node ends.

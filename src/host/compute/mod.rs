@@ -123,7 +123,8 @@ pub(crate) fn status_of(info: &ComputeInfo) -> ComputeStatus {
     }
 }
 
-/// Hashes module.yaml and this program. During an upgrade, old and new code must not take turns on one state.
+/// Hashes module.yaml and this program. During an upgrade, old and new code must not both be invoked on the
+/// same state.
 fn fingerprint(module_text: &str) -> io::Result<u64> {
     files::hash(Path::new("/proc/self/exe"), xxhash_rust::xxh3::xxh3_64(module_text.as_bytes()))
 }
@@ -154,7 +155,8 @@ impl Thread {
             if !self.messages.is_empty() {
                 (self.report)(Report::Send(std::mem::take(&mut self.messages)));
             }
-            // Responses come before timeouts, so a suspension of this thread alone blames no message.
+            // Read responses before handling timeouts. Otherwise, if only this thread was suspended, a
+            // message would be blamed for a timeout although its response has arrived.
             for helper in self.wait(&waker) {
                 self.exchange(helper);
                 self.drain();
@@ -243,5 +245,5 @@ impl Thread {
     }
 }
 
-/// More cores would not fill: a worker has at most 256 calls.
+/// More cores could not be kept busy, because a worker has at most 256 calls in flight.
 const CORES_MAX: u16 = 64;

@@ -15,9 +15,10 @@ pub(super) struct Process {
     socket: UnixStream,
     outgoing: Vec<u8>,
     incoming: Vec<u8>,
-    /// Whether the helper has linked the application. Before that, no message can be to blame for its end.
+    /// Whether the helper has linked the application. Before that, no message can be the cause if the helper
+    /// exits.
     pub(super) has_started: bool,
-    /// Whether the helper owes a response.
+    /// Whether the helper has a request that it has not answered yet.
     pub(super) is_busy: bool,
 }
 
@@ -26,7 +27,8 @@ impl Process {
         let (socket, of_helper) = UnixStream::pair()?;
         socket.set_nonblocking(true)?;
         let mut command = Command::new("/proc/self/exe");
-        // The process group keeps Ctrl-C from the helper, which ends with the node.
+        // A separate process group keeps Ctrl-C from reaching the helper. The helper exits when the node
+        // does.
         command.arg0("fogfun").arg(HELPER_COMMAND).stdin(OwnedFd::from(of_helper)).process_group(0);
         let child = command.env_remove("NOTIFY_SOCKET").spawn()?;
         let mut outgoing = Vec::new();
@@ -49,7 +51,8 @@ impl Process {
     /// Writes and reads what the socket allows. Returns the response once it is complete, and an error once
     /// the helper has ended.
     pub(super) fn exchange(&mut self) -> io::Result<Option<Vec<u8>>> {
-        // A helper that has ended may still have left its handshake, which the read must see.
+        // Ignore a write error: a helper may have sent its handshake before it exited, and the read must see
+        // it.
         let _broken = self.write();
         let mut buffer = [0; READ_BYTES];
         match self.socket.read(&mut buffer) {

@@ -1,7 +1,8 @@
-//! When a TCP connection was established, and when its last bytes arrived. The kernel takes both while the
-//! process is frozen, so the times of `accept` and `read` say nothing about that.
+//! When a TCP connection was established, and when its last bytes arrived. The kernel accepts connections and
+//! receives bytes even while the process is frozen, so the times of `accept` and `read` can be much later.
 //!
-//! Linux reports how long ago a socket last sent data. Until it first does, that counts from the handshake.
+//! Linux reports how long ago a socket last sent data. For a socket that has sent nothing yet, that time
+//! counts from the handshake.
 
 use std::net::TcpStream;
 use std::os::fd::{AsFd, AsRawFd};
@@ -38,7 +39,7 @@ pub(super) fn has_nothing_in_flight(socket: &impl AsFd) -> bool {
     tcp_info(socket)[UNACKED] == 0
 }
 
-/// The beginning of `struct tcp_info`. Returns zeros if the kernel does not tell.
+/// The beginning of `struct tcp_info`. Returns zeros if the kernel does not provide it.
 #[expect(unsafe_code, reason = "rustix has no TCP_INFO")]
 fn tcp_info(socket: &impl AsFd) -> [u32; INFO_WORDS] {
     let mut info = [0_u32; INFO_WORDS];

@@ -3,8 +3,9 @@
 //! `doctor` connects as the session would, to see what the broker grants, and reads `$SYS` if allowed. For an
 //! ingress it sends itself two records. Finally it connects with a clean start, which removes its session.
 //!
-//! The client id is new, so the broker has no session for it. If there is one nevertheless, the broker has
-//! replaced the id by the user name, and the session is the node's. Then `doctor` leaves it at once.
+//! The client id is new, so the broker has no session for it. If the broker reports a session anyway, it has
+//! replaced the client id with the user name, and the session belongs to the node. `doctor` then disconnects
+//! at once.
 
 use std::time::{Duration, Instant};
 

@@ -3,7 +3,8 @@
 //! The active board uses the cluster's client ids, and a broker gives an id to the client that connected
 //! last. So the watch connects with each id, neither publishes nor acknowledges anything, and waits. An
 //! active session takes its id back as soon as its board runs. The broker's session is unchanged, but records
-//! with QoS 0 that arrive meanwhile are lost. A hub refuses the watch instead, while its site is alive.
+//! with QoS 0 that arrive during the watch are lost. A hub instead refuses the watch's connection while its
+//! site is alive.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,8 @@ use smol::channel::{Receiver, Sender, TryRecvError};
 
 use super::mqtt_client::{ClientError, Dialer};
 
-/// Holds each of the cluster's client ids on a thread of its own. Once this is dropped, none connects again.
+/// Connects with each of the cluster's client ids, on one thread per id. After this is dropped, the threads
+/// stop reconnecting.
 pub(crate) struct BrokerWatch {
     /// The client ids that another client has taken back. Closed when all threads have ended.
     in_use: Receiver<String>,
@@ -99,7 +101,8 @@ async fn is_taken_back(
     Ok(client.wait_for_takeover(left.max(HOLD_MIN)).await)
 }
 
-/// A disconnected session reconnects within 300 ms, and its handshake takes a small board as long (chosen).
+/// The minimum time to hold a client id (chosen). A disconnected session reconnects within 300 ms, and its
+/// handshake takes as long again on a small board.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 /// The pause after a failed attempt to reach a broker.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

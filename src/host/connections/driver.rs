@@ -39,8 +39,8 @@ pub struct DriverStart<'a> {
 /// The sockets of all connectors of one kind.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait ConnectorDriver {
-    /// Opens the sockets and spawns the tasks, also those of a client. An error ends the start. An offline
-    /// command does not call this.
+    /// Opens the sockets and spawns the tasks, also those of a client. An error aborts the node's start. An
+    /// offline command does not call this.
     fn start(&mut self) -> Result<(), String>;
 
     /// Handles a parcel of `connector`. Each driver sees all parcels, and ignores those of other
@@ -64,7 +64,7 @@ pub trait ConnectorDriver {
     /// Writes to the sockets, at the end of a turn.
     fn flush(&mut self) {}
 
-    /// Stops taking records. Parcels still arrive afterwards.
+    /// Stops accepting records. Parcels still arrive afterwards.
     fn handle_stop(&mut self) {}
 
     /// Whether a stopping node must still wait for the driver. [`Event::Served`] signals a change.

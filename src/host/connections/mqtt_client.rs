@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - Every login reads the password file again, so a corrected password needs no restart.
-//! - Every wait ends: for an answer after the dialer's timeout, and otherwise after the keep alive.
+//! - Every wait has a timeout: the dialer's timeout for an answer, and otherwise the keep alive.
 //! - Memory is bounded: a packet above the maximum size is skipped.
 
 use std::collections::VecDeque;
@@ -49,7 +49,7 @@ pub enum ClientError {
     /// CONNACK refuses the login.
     #[error("{}", describe_connack(*.0, .1.reason))]
     Refused(Protocol, ConnAck),
-    /// A DISCONNECT, or an acknowledgement that refuses, has this reason code.
+    /// The reason code of a DISCONNECT, or of a negative acknowledgement.
     #[error("{}", describe_reason(*.0))]
     Reason(u8),
     #[error("expected CONNACK, got {0}")]
@@ -172,7 +172,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Returns once the socket has taken all of `packets`.
+    /// Returns once the socket has accepted all of `packets`.
     pub async fn send(&mut self, packets: &[Packet]) -> Result<(), ClientError> {
         let mut bytes = BytesMut::new();
         packets.iter().for_each(|packet| codec::write(packet, self.protocol, &mut bytes));

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use fogfun_process::bell::Bell;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// How long a busy thread may go without a look at its sockets. Chosen: about one turn of the shell.
+/// How long a busy thread may go without polling its sockets. Chosen: about one turn of the shell.
 const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
 
 pub struct Reactor {

@@ -1,8 +1,8 @@
-//! Finds out whether a follower reaches the leader's listener and HTTP ports, so that `status` can name a
-//! board that turns clients away, and that board is not ready.
+//! Finds out whether a follower reaches the leader's listener and HTTP ports, so that a follower that cannot
+//! forward clients appears in `status` and is reported as not ready.
 //!
-//! A probe opens a connection and sends nothing, which the leader does not log. It runs without any client
-//! too: the operator learns of a closed port before a device depends on this board.
+//! A probe opens a connection and sends nothing, which the leader does not log. Probes also run when there
+//! are no clients, so the operator learns of a closed port before a device depends on this board.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -57,7 +57,8 @@ async fn first_failure(routes: &[Route]) -> Option<(Route, String)> {
 struct Outage(Option<(Route, Instant)>);
 
 impl Outage {
-    /// Notes a probe. `failed` is its route, unless it succeeded. Returns whether the outage counts.
+    /// Records a probe. `failed` is the route of a failed probe, or `None` after a success. Returns whether
+    /// the outage has lasted long enough to report.
     fn note(&mut self, failed: Option<Route>, began: Instant, now: Instant) -> bool {
         let Some(failed) = failed else {
             self.0 = None;
@@ -76,9 +77,10 @@ impl Outage {
 
 /// The interval between probes that succeed, as for brokers.
 const PROBE_EVERY: Duration = Duration::from_secs(20);
-/// The interval between probes that fail, and between looks at the route.
+/// The interval between probes that fail, and between checks of the route.
 const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// Probes must fail for this long to count. Chosen: a leader that dies or stops is replaced sooner.
+/// Probes must fail for this long before an outage is reported. Chosen: a leader that dies or stops is
+/// replaced sooner.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use crate::cluster::routes::Route;
 pub(crate) struct Waits {
     /// How long the client's bytes may lie unread while the leader has room, as in a frozen process.
     pub(crate) read_max: Option<Duration>,
-    /// How long the client may take to make room for a chunk of the leader.
+    /// How long the relay waits for the client to accept a chunk from the leader.
     pub(crate) write_max: Option<Duration>,
 }
 
@@ -67,7 +67,8 @@ async fn connect(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> 
     let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;
     sockopt::set_tcp_nodelay(&socket, true)?;
     sockopt::set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES)?;
-    // Closing the socket resets the connection, until `copy` has passed on the client's end.
+    // With a linger time of zero, closing the socket resets the connection. `copy` clears the option once the
+    // client has closed its side.
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
     // If this fails, the kernel chooses the address, which is mostly the same.
     let _unbound = rustix::net::bind(&socket, &SocketAddr::new(from, 0));
@@ -80,8 +81,9 @@ async fn connect(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> 
     stream.get_ref().take_error()?.map_or(Ok(stream), Err)
 }
 
-/// Writes `chunk`, then all that `from` sends. The direction that ends first leaves the other some time: a
-/// client may close behind its last record, and the leader behind its reason.
+/// Writes `chunk`, then everything that `from` sends. When one direction ends, the other stays open for a
+/// while: a client may close right after its last record, and the leader right after sending its reason to
+/// disconnect.
 async fn copy(
     mut chunk: Vec<u8>,
     from: &Async<TcpStream>,
@@ -90,7 +92,7 @@ async fn copy(
     has_ended: &Cell<bool>,
 ) -> io::Result<()> {
     while write(to, chunk, waits.write_max).await? {
-        // Bytes that have waited for room at the other side are not late.
+        // Time spent waiting for the receiver to accept bytes does not count towards `read_max`.
         let ready_since = Instant::now();
         yield_now().await;
         let Some(next) = read(from).await else { break };
@@ -111,7 +113,7 @@ async fn copy(
     Ok(())
 }
 
-/// Returns whether the stream has taken the chunk. Fails only if that takes longer than `time_max`.
+/// Returns whether the stream accepted the chunk. Fails only if that takes longer than `time_max`.
 async fn write(mut to: &Async<TcpStream>, chunk: Vec<u8>, time_max: Option<Duration>) -> io::Result<bool> {
     let written = async { Ok(to.write_all(&chunk).await.is_ok()) };
     let late = async {
@@ -121,7 +123,8 @@ async fn write(mut to: &Async<TcpStream>, chunk: Vec<u8>, time_max: Option<Durat
     or(written, late).await
 }
 
-/// How long connections stay while this board hears no leader: the time of several elections (chosen).
+/// How long forwarded connections stay open while this board knows no leader: the time of several elections
+/// (chosen).
 pub(crate) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 /// The kernel's buffer for each socket of the listener and of a relay. Containers count it as memory.
 pub(crate) const SEND_BUFFER_BYTES: usize = 64 * 1024;

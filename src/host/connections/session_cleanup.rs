@@ -31,7 +31,8 @@ use super::listener::relay::Relay;
 use super::mqtt_client::{ClientError, Dialer};
 use crate::event::Event;
 
-/// Names a host whose broker is gone with its sessions. `fogfun deploy` sets it when a stack loses Mosquitto.
+/// The environment variable for a host whose broker was removed, together with its sessions. `fogfun deploy`
+/// sets it when it removes Mosquitto from a stack.
 const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
 /// The timeout from opening the socket to CONNACK.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -174,9 +175,10 @@ async fn is_listener(broker: &Broker, listener: &ListenerConfig, relay: Option<&
     dial::resolve(&broker.host, broker.port).await.is_ok_and(|all| all.iter().any(listens))
 }
 
-/// Only an own address can be reached from itself. Connecting a UDP socket sends nothing.
+/// Whether `at` is an address of this board. Only a local address can be both the source and the destination
+/// of a socket. Connecting a UDP socket sends nothing.
 ///
-/// Binding alone proves nothing with `ip_nonlocal_bind`, which is usual beside keepalived. With IPv6 the
+/// Binding alone proves nothing with `ip_nonlocal_bind`, which is common with keepalived. With IPv6 the
 /// kernel chooses that source by itself; with IPv4 it would choose the first address of the subnet.
 fn is_of_this_board(at: SocketAddr) -> bool {
     let from: IpAddr = if at.is_ipv4() { at.ip() } else { [0_u8; 16].into() };

@@ -25,7 +25,8 @@ use super::web_socket::{WebSocket, random};
 const SLICES_MAX: usize = 64;
 /// Enough for the usual answer to a request for WebSocket.
 const ANSWER_READ_BYTES: usize = 1_024;
-/// The longest MQTT keep-alive beside which TCP probes an idle connection: the default of `keepAlive`.
+/// TCP keepalive stays enabled only if the MQTT keep-alive is at most this long, which is the default of
+/// `keepAlive`.
 const PROBED_KEEP_ALIVE_MAX: Duration = Duration::from_secs(30);
 /// An unanswered probe is repeated this soon, so that one lost packet does not end the connection.
 const PROBE_REPEAT: Duration = Duration::from_secs(2);
@@ -249,8 +250,9 @@ impl Stream {
         let _unsupported = rustix::net::sockopt::set_tcp_user_timeout(self.socket.get_ref(), millis);
     }
 
-    /// Ends the probes of TCP if the connection has a long MQTT keep-alive, which asks for a silent link.
-    /// With a short one they stay, because they find a dead broker in less than half the time.
+    /// Disables TCP keepalive if the connection has a long MQTT keep-alive, which means that the user wants
+    /// little traffic. With a short MQTT keep-alive, TCP keepalive stays on, because it detects a dead broker
+    /// in less than half the time.
     pub(crate) fn follow_keep_alive(&self, keep_alive: Duration) {
         let socket = self.socket.get_ref();
         // After a failure, the probes stay as they are.

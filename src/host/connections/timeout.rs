@@ -9,7 +9,8 @@ use smol::Timer;
 
 /// Runs `future` for at most `time_max`. Returns `None` if it has not finished by then.
 pub async fn timeout<T>(time_max: Duration, future: impl Future<Output = T>) -> Option<T> {
-    // Without the pin, each block that the future moves through would reserve room for it.
+    // Without the pin, every async block that the future is moved into would reserve memory for another copy
+    // of it.
     let future = pin!(future);
     let late = async {
         Timer::after(time_max).await;

@@ -86,7 +86,7 @@ pub(crate) fn with_late_refusal(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), TlsError::Handshake(format!("the server refuses, because {why}")))
 }
 
-/// The error of rustls for which a stream has failed, if any.
+/// Returns the rustls error inside a stream's I/O error, if any.
 pub(crate) fn of_rustls(error: &io::Error) -> Option<&rustls::Error> {
     match error.get_ref()?.downcast_ref()? {
         TlsError::Rustls(error) => Some(error),
@@ -94,7 +94,7 @@ pub(crate) fn of_rustls(error: &io::Error) -> Option<&rustls::Error> {
     }
 }
 
-/// Puts an error into words. The library's own texts have the names and fields of Rust's types.
+/// Describes an error for users. rustls's own messages contain the names and fields of Rust types.
 pub(super) fn describe(error: &rustls::Error) -> String {
     let text = error.to_string().replace("Other(OtherError(", "");
     let text = text.split(['(', ')', '{']).next().unwrap_or_default();
@@ -188,7 +188,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     certificates.collect::<Result<_, _>>().map_err(|error| wrong(describe_pem(&error)))
 }
 
-/// The library's own texts for these errors have lists of bytes.
+/// Describes a PEM error for users. The library's own messages contain lists of bytes.
 fn describe_pem(error: &pem::Error) -> String {
     match error {
         pem::Error::MissingSectionEnd { .. } => {

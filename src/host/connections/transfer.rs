@@ -1,10 +1,10 @@
-//! Tells a slow link from a dead one, by the bytes that the other side's kernel acknowledges.
+//! Distinguishes a slow link from a dead one, by the bytes that the other side's kernel acknowledges.
 //!
-//! A write says nothing about the link, because the socket's buffer takes minutes of a slow link's traffic.
-//! So the owner of a socket samples it, from a large write until all is acknowledged.
+//! A successful write does not show that the link works, because the socket's buffer holds minutes of a slow
+//! link's traffic. So the owner of a socket samples it, from a large write until all is acknowledged.
 //!
 //! Only bytes that have waited for a whole interval count. The kernel of a frozen peer acknowledges new bytes
-//! at once, and that must not pass for progress.
+//! at once, and that must not count as progress.
 
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(super) fn is_window_closed(socket: &impl AsFd) -> bool {
     has_nothing_in_flight(socket) && unacknowledged_bytes(socket) > 0
 }
 
-/// The bytes in the socket's send buffer. Returns zero if the kernel does not tell.
+/// The bytes in the socket's send buffer. Returns zero if the kernel does not report them.
 #[expect(unsafe_code, reason = "rustix has no SIOCOUTQ")]
 fn unacknowledged_bytes(socket: &impl AsFd) -> u64 {
     let mut bytes: libc::c_int = 0;

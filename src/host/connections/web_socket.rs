@@ -11,7 +11,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 pub(super) struct WebSocket {
     decoder: Decoder,
-    /// What the socket has not taken of one frame.
+    /// The part of the current frame that is not written to the socket yet.
     unwritten: VecDeque<Bytes>,
 }
 
@@ -19,7 +19,7 @@ pub(super) struct WebSocket {
 type Write<'a> = &'a dyn Fn(&mut VecDeque<Bytes>) -> io::Result<bool>;
 
 impl WebSocket {
-    /// `behind_answer` has arrived together with the answer to the request.
+    /// `behind_answer` holds the bytes that arrived directly after the response to the upgrade request.
     pub(super) fn new(behind_answer: &mut [u8]) -> io::Result<Self> {
         let mut decoder = Decoder::new(Side::Server);
         if decoder.decode(behind_answer) > 0 {
@@ -28,7 +28,7 @@ impl WebSocket {
         Ok(Self { decoder, unwritten: VecDeque::new() })
     }
 
-    /// Reads once. Fails with `Interrupted` if that has brought bytes, but no MQTT.
+    /// Reads once. Fails with `Interrupted` if bytes arrived but contained no MQTT data.
     pub(super) fn read(
         &mut self,
         buffer: &mut [u8],

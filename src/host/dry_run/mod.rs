@@ -1,11 +1,11 @@
-//! The node of `fogfun dev --dry-run`, which hears real records and sends nothing.
+//! The node of `fogfun dev --dry-run`, which receives real records and sends nothing.
 //!
 //! | the module has | the dry run has |
 //! |---|---|
 //! | an MQTT ingress | a stand-in, which gets records from a clean session and from the keyboard |
 //! | an MQTT or Kafka egress | a stand-in, which prints its records |
 //! | a Kafka ingress | a consumer without a group, which begins at the end of its topics |
-//! | an HTTP ingress | a free port on the loopback interface, because the service may have the module's |
+//! | an HTTP ingress | a free port on the loopback interface, since the service may use the module's port |
 //! | an HTTP egress | the egress, whose server prints each request instead of performing it |
 //! | a listener, metrics, a gateway to Flink | nothing |
 //!

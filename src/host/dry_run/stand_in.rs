@@ -48,7 +48,7 @@ pub fn typed_record(topic: &str, payload: &str) -> String {
     format!("{topic}{END_OF_TOPIC}{payload}")
 }
 
-/// Returns a topic as `dev` prints it: behind the name of its broker, if that has one.
+/// Returns a topic as `dev` prints it: prefixed with the name of its broker, if the broker has a name.
 pub fn shown_topic(broker: Option<&str>, topic: &str) -> String {
     broker.map_or_else(|| topic.to_owned(), |name| format!("{name}: {topic}"))
 }

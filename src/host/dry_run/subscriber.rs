@@ -1,7 +1,7 @@
-//! The MQTT client through which an ingress of a dry run hears real records.
+//! The MQTT client through which an ingress of a dry run receives real records.
 //!
-//! It has the login of the ingress, but a client id and a clean session of its own. It subscribes with QoS 0,
-//! so the broker never queues a record for it. It publishes nothing, and has no will.
+//! It uses the ingress's login, but a separate client id and a clean session. It subscribes with QoS 0, so
+//! the broker never queues a record for it. It publishes nothing, and has no will.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl Subscriber {
     }
 }
 
-/// Each filter has a SUBSCRIBE of its own, because a subscription identifier holds for a whole packet.
+/// Each filter needs a separate SUBSCRIBE, because a subscription identifier applies to a whole packet.
 fn subscribe(widest: &WidestFilter<'_>, id: u16, ack: &ConnAck) -> Packet {
     let filters = vec![Filter {
         filter: widest.pattern.unshared_filter().to_owned(),

@@ -231,7 +231,8 @@ impl Egress {
         }
     }
 
-    /// Sends a request, and follows its redirects. `has_left` says whether the last one awaits its response.
+    /// Sends a request, and follows its redirects. `has_left` is set while the latest request has been sent
+    /// and awaits its response.
     async fn follow(
         &self,
         request: &Request,
@@ -279,7 +280,7 @@ impl Egress {
         Ok(secrets)
     }
 
-    /// Tells a request as `dev` prints a record: a label, the place, and the payload.
+    /// Formats a request the way `dev` prints a record: a label, the URL, and the payload.
     fn line(&self, request: &Request, Filled { url, method, .. }: &Filled, mask: &Mask) -> String {
         let place = format!("{}{}", self.config.url.origin(), mask.quote(&url.path));
         format!("http {method} {place} {}", mask.quote(&shown_body(method, request)))
@@ -290,7 +291,8 @@ fn show(line: &str, status: &str) {
     let _terminal_closed = writeln!(std::io::stdout(), "{line} -> {status}");
 }
 
-/// Drops `work` at the timeout of a question, and does not poll it afterwards. A result has no such time.
+/// Drops `work` at the timeout of a question, and does not poll it afterwards. A request that is not a
+/// question has no such timeout.
 async fn before_timeout<T>(request: &Request, work: impl Future<Output = T>) -> Option<T> {
     let Some(ends) = request.question_ends else { return Some(work.await) };
     let left = ends.saturating_duration_since(embassy_time::Instant::now());
@@ -301,7 +303,8 @@ async fn before_timeout<T>(request: &Request, work: impl Future<Output = T>) -> 
     smol::future::or(timeout, async { Some(work.await) }).await
 }
 
-/// Whether a repeat may bring the rest of a success. It would not help if the body is too long.
+/// Whether a successful response has an incomplete body that a retry could complete. A retry would not help
+/// if the body is too long.
 fn is_cut_short(response: &Response<Bytes>) -> bool {
     response.status().is_success()
         && response.extensions().get::<WholeBody>().is_none()
@@ -330,7 +333,7 @@ fn read_secrets(paths: &[PathBuf]) -> Result<Vec<Secret>, String> {
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long an idle connection is kept. Chosen: routers forget a silent connection after about a minute.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Of a longer answer only this much is read, and its connection is closed.
+/// Only this much of a longer response is read, and its connection is then closed.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
 /// How long a request waits for a body that only explains the status.
 const BODY_TIME_MAX: Duration = Duration::from_secs(2);

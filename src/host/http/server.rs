@@ -5,7 +5,7 @@
 //!    └─ too many connections: 503
 //! ```
 //! Invariants:
-//! - Connections, heads and the bytes of bodies are bounded. Each server has its own account of them.
+//! - Connections, heads and the bytes of bodies are bounded. Each server counts them separately.
 //! - A slow client cannot hold a connection: sending the head, sending the body and reading the response each
 //!   have a timeout.
 //! - Idle clients cannot take all connections: a nearly full server closes each after its response.
@@ -119,7 +119,7 @@ impl HttpServer {
         })
     }
 
-    /// Has `report` told of the clients that the server refuses before a handler sees their request.
+    /// Sets the callback for clients that the server refuses before a handler sees their request.
     pub(super) fn report_refusals_to(&self, report: Box<ReportRefusal>) {
         assert!(self.report_refusal.set(report).is_ok(), "a server has one owner");
     }
@@ -301,7 +301,7 @@ impl HttpServer {
 
 pub enum ResponseBody {
     Whole(FullBody),
-    /// The next chunk is requested only after the socket has taken the previous one.
+    /// The next chunk is requested only after the socket has accepted the previous one.
     Chunks(smol::stream::BoxedLocal<Bytes>),
 }
 

@@ -1,9 +1,10 @@
-//! Keeps aside the data that a member cannot use any more, before its store opens. Nothing is deleted.
+//! Moves aside the data that a member can no longer use, before its store opens. Nothing is deleted.
 //!
-//! A member whose leader lacks committed entries has the only copy of them. It leaves a marker and restarts.
-//! The next start moves base and segments to `given-up-TIME/`, which is then an ordinary data directory that
-//! never serves. The member keeps its manifest, and with it its identity. It continues as one that has lost
-//! its log, and reports the loss until the operator accepts it.
+//! If the leader is missing committed entries that a member has, that member has the only copy of them. The
+//! member writes a marker file and restarts. The next start moves base and segments to `given-up-TIME/`,
+//! which is then an ordinary data directory that never serves. The member keeps its manifest, and with it its
+//! identity. It continues like a member that has lost its log, and reports the loss until the operator
+//! accepts it.
 //!
 //! ```text
 //! log/gives-up ─▶ copy the manifest ─▶ move base and segments ─▶ loss on record ─▶ remove the marker
@@ -87,7 +88,8 @@ pub(super) fn begin_anew(data: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A name with the time, and with a number behind it if needed: a board without a battery repeats times.
+/// Returns a name with the current time, and with a numeric suffix if that name exists. A board without a
+/// clock battery can show the same time after each boot.
 fn unused_name(data: &Path, prefix: &str) -> String {
     let name = format!("{prefix}-{}", utc(wall_ms()));
     let numbered = (2_u32..).map(|number| format!("{name}-{number}"));

@@ -25,7 +25,7 @@ fn wait(is_closed: impl Fn() -> bool, usual: Duration, extra: Duration) -> Resul
     if is_closed() { Ok(()) } else { Err(RunError::DiskHangs) }
 }
 
-/// A sound disk needs less for the two syncs of a close (chosen).
+/// A healthy disk needs less time for the two syncs of a close (chosen).
 const USUAL_TIME_MAX: Duration = Duration::from_secs(3);
 /// How much longer a stop waits for a slow disk: less than the extension that the service manager grants.
 const EXTRA_TIME_MAX: Duration = Duration::from_secs(30);

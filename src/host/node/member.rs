@@ -68,7 +68,7 @@ pub struct ClusterOptions {
     pub shares_machine: bool,
     /// The port on which this board listens for the others.
     pub port: u16,
-    /// The number of boards that found the cluster.
+    /// The number of boards that form the initial cluster.
     pub boards: usize,
     /// A fingerprint of the module. `status` reports boards whose fingerprints differ.
     pub module: u64,
@@ -76,7 +76,8 @@ pub struct ClusterOptions {
     pub replace_after: Duration,
     /// Interval between checkpoints.
     pub compare_every: Duration,
-    /// Silences and ends the program when this board loses the leadership, unless it is already stopping.
+    /// Closes all sockets and then re-executes or exits the process when this board loses the leadership,
+    /// unless the process is already stopping.
     pub replace: fn(why: &str),
     /// Whether a data directory that does not open belongs to a member, and has a damaged base.
     pub needs_copy: fn(data: &Path) -> bool,
@@ -117,7 +118,7 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
     let elected = smol::block_on(board.executor.run(following));
     let served = match elected {
         Ok(Some(lead)) => {
-            // The clients that wait at the ports become this board's own.
+            // This board's listener now accepts the clients that wait in the ports' backlogs.
             services.ports = ports;
             board.take_over(services, lead)
         }
@@ -338,7 +339,8 @@ impl Board {
         match probe(look, report).await {}
     }
 
-    /// Passes HTTP clients on to the active board, and names that board at the page's address. Never returns.
+    /// Passes HTTP clients on to the active board, and serves a notice with that board's name at the page's
+    /// address. Never returns.
     #[cfg_attr(not(feature = "page"), expect(unused_variables, reason = "only the page needs them"))]
     async fn serve_http(
         &self,

@@ -18,7 +18,7 @@ use crate::event::Event;
 use crate::programs::Programs;
 use crate::programs::declaration::check_name;
 
-/// The handle of the task that asks the programs, which ends with it.
+/// The handle of the task that asks the programs. Dropping it stops the task.
 pub(super) struct NameChecks {
     wake: Sender<()>,
     _task: Task<()>,
@@ -36,7 +36,7 @@ impl NameChecks {
         Self { wake, _task: executor.spawn(task) }
     }
 
-    /// A program that begins to serve may run a changed file.
+    /// Checks again when a program starts serving, because its code may have changed.
     pub(super) fn on_broadcast(&self, broadcast: Broadcast) {
         if matches!(broadcast, Broadcast::Serving(..)) {
             let _already_pending = self.wake.try_send(());
@@ -71,5 +71,5 @@ async fn repeat(
     }
 }
 
-/// The pause before a program is asked again, because its error may pass (chosen).
+/// The pause before a program is asked again, because its error may be temporary (chosen).
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

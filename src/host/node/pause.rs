@@ -2,7 +2,7 @@
 //!
 //! LMDB's file cannot be replaced under the workers that read it. So the node stops as after SIGTERM, waits
 //! until the command has locked the directory, and re-executes itself. The new start waits for the command.
-//! The process id stays, so the service manager and a container see no end.
+//! The process id stays, so the service manager and a container do not see the process exit.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -58,14 +58,16 @@ impl DamagedBaseReply {
 pub struct Pause(Arc<AtomicBool>);
 
 impl Pause {
-    /// Tidies up after the previous program, if that has paused: it has blocked the stop signals.
+    /// Cleans up in case this process was re-executed after a pause: unblocks the stop signals, and reaps the
+    /// old child processes.
     pub(super) fn new() -> Self {
         replace::take_signals();
         replace::reap_children();
         Self::default()
     }
 
-    /// The caller stops the node. A stop signal from now on cancels the new start.
+    /// Begins a pause. The caller must then stop the node. A stop signal that arrives from now on cancels the
+    /// restart.
     pub(super) fn begin(&self) {
         replace::hold_signals();
         self.0.store(true, Ordering::SeqCst);
@@ -87,5 +89,6 @@ pub(super) fn wait_at_most(time: Duration, is_done: impl Fn() -> bool) {
     }
 }
 
-/// If the command has ended meanwhile, the node starts again after this long, with its damaged base.
+/// How long the node waits for `doctor --accept` to lock the directory. If the command has exited, the node
+/// restarts after this time, with its base still damaged.
 const COMMAND_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,9 +1,9 @@
 //! Probes whether a board of a cluster can use the module's brokers and endpoints.
 //!
 //! A broker may replace every client id by the user name, as Mosquitto does with `use_username_as_clientid`.
-//! A probe's login then takes over the leader's session, and a clean start would destroy it. Such a broker
-//! gives itself away: it has a session for a client id that was never used. The leader takes its session
-//! back, and from then on this board only opens a socket to that broker.
+//! A probe's login then takes over the leader's session, and a clean start would destroy it. The probe
+//! detects such a broker, because the broker reports a session for a client id that was never used. The
+//! leader takes its session back, and from then on this board only opens a socket to that broker.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -71,7 +71,8 @@ impl Prober {
         detach(count);
     }
 
-    /// Probes one of the logins, or after those another connector. Returns its number of sessions.
+    /// Probes the login at `index`, or one of the other connectors if `index` is past the logins. Returns its
+    /// number of sessions, or `None` if the probe fails.
     fn served(&self, index: usize) -> Option<usize> {
         match self.logins.get(index) {
             Some(login) => smol::block_on(login.probe("trial")).ok().map(|()| login.sessions),
@@ -95,7 +96,8 @@ impl Prober {
         detach(find);
     }
 
-    /// Probes like [`served`](Self::served), but each other login only for its first connector.
+    /// Probes like [`served`](Self::served), but if several of the other connectors share a login, probes
+    /// only the first of them.
     fn broker_obstacle(&self, index: usize) -> Option<Fault> {
         let Some(index) = index.checked_sub(self.logins.len()) else { return self.logins[index].obstacle() };
         let config = &self.others[index];
@@ -179,7 +181,8 @@ fn obstacle(kind: FaultKind, what: &str, error: &dyn std::error::Error) -> Fault
     Fault::new(kind, &format!("{what}: {cause}"))
 }
 
-/// Shorter than a leader waits before it hands over, so that a standby knows by then of an outage they share.
+/// Shorter than the time that a leader waits before it hands over. So if an outage affects both boards, the
+/// standby has detected it by then.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);
 
 #[cfg(test)]

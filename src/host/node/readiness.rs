@@ -89,7 +89,8 @@ pub(super) fn watch_versions(
     let main = Arc::clone(main);
     let orders = Arc::clone(orders);
     let task = async move {
-        // The listener asks only until it has begun. A move may begin at any time.
+        // The listener needs this report only until it has started. The gateway always needs it, because a
+        // move may begin at any time.
         let is_done = Arc::new(AtomicBool::new(listener.is_none()));
         while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
@@ -140,7 +141,8 @@ pub(super) fn watch_modules(
     executor.spawn(task).detach();
 }
 
-/// A version without a gateway cannot load the module, so a board with this module understands a move.
+/// Lists the boards that may not support a move to Flink. A version without a gateway cannot load this
+/// module, so a board that runs the same module supports a move.
 fn lagging_boards(cluster: &ClusterStatus) -> LaggingBoards {
     let silent = cluster.boards.iter().filter(|board| board.away_ms.is_some() || board.version.is_none());
     let away = silent.map(|board| format!("the board {} is unreachable", board.name));
@@ -151,5 +153,5 @@ fn lagging_boards(cluster: &ClusterStatus) -> LaggingBoards {
     LaggingBoards(away.chain(other).collect())
 }
 
-/// Interval between looks at the board's own status, which visits every address in memory.
+/// The interval between requests for the board's own status. Each request visits every address in memory.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Carries out `cluster recover`: watches the other boards and the brokers, and recovers if all stay silent.
 //!
-//! The watch has a thread of its own, so the board answers `status` and its peers meanwhile. It ends without
-//! a change if the operator interrupts the command.
+//! The watch runs on a separate thread, so the board keeps answering `status` and its peers. If the operator
+//! interrupts the command, the watch stops and changes nothing.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;

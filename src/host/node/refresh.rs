@@ -1,14 +1,14 @@
-//! Makes Home Assistant show what the fields hold, after the broker may have lost retained values.
+//! Republishes the fields that Home Assistant shows, after the broker may have lost retained values.
 //!
 //! A field is published only when it changes. So after each connect, a task reads the retained values of the
-//! fields that are entities, through a connection of its own. It then asks each object whose value is missing
+//! fields that are entities, through a separate connection. It then asks each object whose value is missing
 //! or differs to publish that field again.
 //!
 //! Invariants:
-//! - A repeat can act as a command. So it never concerns an `Output`, a field at a named broker, or a topic
-//!   that the module subscribes to.
-//! - The object publishes what it holds when its turn comes, so a repeat overtakes no change. A wrong
-//!   comparison costs only a repeat.
+//! - A republished value can act as a command. So the task never republishes an `Output`, a field at a named
+//!   broker, or a topic that the module subscribes to.
+//! - The object publishes its current value when it handles the request, so an old value never overwrites a
+//!   newer one. A wrong comparison only causes an unnecessary publish.
 //! - The task takes at most a fifth of the time.
 
 use std::collections::HashMap;
@@ -34,7 +34,7 @@ use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
 use crate::event::Event;
 use crate::operator::{admin, declarations};
 
-/// The shell's handle of the task, which ends with it.
+/// The shell's handle of the task. Dropping it stops the task.
 pub(super) struct Refresh {
     application: Arc<Application>,
     wake: Sender<()>,
@@ -77,7 +77,8 @@ impl Refresh {
     }
 }
 
-/// A broker with `oneSession` may end the node's connection for a second one.
+/// Returns the session's egress if its entities can be refreshed. Excludes a broker with `oneSession`, which
+/// may close the node's connection when a second connection opens.
 fn egress_of_entities(session: &Declared<SessionConfig>) -> Option<&EgressConfig> {
     let Role::Egress(egress) = &session.role else { return None };
     let is_usual = session.broker_name().is_none() && session.shared.is_none();

@@ -176,7 +176,7 @@ struct Question {
     answer: Sender<AdminAnswer>,
     /// The cluster's part of `status`.
     cluster: Option<ClusterStatus>,
-    /// Why commits fail, once the workers have been told to answer without one.
+    /// Why commits fail. Set once the workers have been told to answer without waiting for a commit.
     commit_failure: Option<String>,
 }
 
@@ -337,7 +337,8 @@ impl Shell {
         committed
     }
 
-    /// Every start asks for the page unless it says `--page off`, so this is no warning.
+    /// Logs at level `info` and not as a warning, because every start requests the page unless it has
+    /// `--page off`.
     #[cfg(not(feature = "page"))]
     fn serve_page(&self, _: std::net::SocketAddr, _: &Path) -> Sender<()> {
         log::info!("cannot serve the live page: {}", fogfun_core::admin::wording::lacks_feature("page"));
@@ -363,7 +364,7 @@ impl Shell {
         }
     }
 
-    /// A program that takes no frames is called over HTTP, which is cheaper in smol's reactor.
+    /// A program that does not support frames is called over HTTP, which is cheaper in smol's reactor.
     fn usable_reactor(&self) -> Option<&Rc<Reactor>> {
         if self.programs.all_take_frames() { self.reactor.as_ref() } else { None }
     }
@@ -428,7 +429,8 @@ impl Shell {
         }
         if let Some(reader) = self.wall_clock.as_mut().filter(|reader| reader.due <= now) {
             let reading = reader.read(&self.clock);
-            // Timers and ticks of a downtime keep their order only if both learn of the new time together.
+            // Timers and ticks that came due during a downtime stay in order only if both get the new time at
+            // once.
             if reading.source == ClockSource::Synchronised && !self.config.is_clock_synchronised {
                 self.prove_clock(now);
             }

@@ -8,8 +8,8 @@
 //! it keeps running. The client verifies the stream ([`Incoming`]) and writes [a
 //! file](crate::snapshots).
 //!
-//! A snapshot of damaged storage says what it lacks. The head repeats the losses that the node has on record.
-//! The writer compares each key group with its sum, and names in `Gaps` those that differ.
+//! A snapshot of damaged storage says what is missing from it. The head repeats the losses that the node has
+//! recorded. The writer compares each key group with its sum, and lists the groups that differ in `Gaps`.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -221,8 +221,9 @@ impl<'r> Incoming<'r> {
         Ok(Self { input, block, head, mark })
     }
 
-    /// Reads the whole snapshot and passes each block to `take`, encoded and decoded. Returns what the
-    /// snapshot lacks of the committed state, if anything. Fails if the file is incomplete or damaged.
+    /// Reads the whole snapshot and passes each block to `take`, encoded and decoded. Returns a description
+    /// of the committed state that is missing from the snapshot, if any. Fails if the file is incomplete or
+    /// damaged.
     pub fn read(
         mut self,
         take: &mut dyn FnMut(&[u8], &Part) -> std::io::Result<()>,

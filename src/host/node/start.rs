@@ -144,7 +144,8 @@ pub fn ask_at_rest(
     Ok((line.ok_or(RunError::NoAnswer)?, is_degraded))
 }
 
-/// Like [`ask_at_rest`], for a `client` that sends several requests. None may change more than `question`.
+/// Like [`ask_at_rest`], for a `client` that sends several requests. `question` decides whether the directory
+/// is opened for writing, so no other request may need more access.
 pub fn with_offline_node<T: Send + 'static>(
     board: fogfun_module::BoardProfile,
     data: &Path,
@@ -175,7 +176,8 @@ pub fn with_offline_node<T: Send + 'static>(
     client.join().ok().map(|result| (result, is_degraded)).ok_or(RunError::NoAnswer)
 }
 
-/// Returns the reply. Continues a search that has no match yet: each new start would replay the log again.
+/// Returns the reply. Continues a search until it finds a match, because each further offline request would
+/// have to replay the log again.
 fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<String> {
     loop {
         let answer = smol::block_on(admin::request(main, question.clone()))?;
@@ -455,7 +457,7 @@ fn open_store(
             open_to_write(board, data, wait_max, |disk, base, limits, entropy| {
                 Store::open(disk, base, limits, entropy, replay)
             })?;
-        // A node waits for room, but a command must end.
+        // On a full disk, a node waits for free space, but an offline command must exit.
         if let Some(error) = &recovered.disk_full
             && purpose == Purpose::Change
         {
@@ -501,7 +503,8 @@ fn open_to_write(
 }
 
 pub fn store_limits(board: &fogfun_module::BoardProfile, base: &LmdbReader) -> StoreLimits {
-    // A fold may dirty one page per key, and LMDB never frees those. They get an eighth of the memory.
+    // A fold may dirty one page per key, and LMDB never frees those. Limit those pages to an eighth of the
+    // memory.
     let fold_keys = u64::from(board.fold_keys).min(board.memory_bytes / 8 / base.page_bytes());
     StoreLimits {
         segment_bytes: u32::try_from(board.segment_bytes).unwrap_or(u32::MAX),

@@ -278,7 +278,8 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
                         self.publish_status();
                     }
                     StoreJob::Committed { last } => self.store.note_committed(last),
-                    // After a failure the next start finds the record, and the repair ends it again.
+                    // If this fails, the next start finds the record of the lost entries again, and the
+                    // repair is repeated.
                     StoreJob::LogRepaired => drop(self.store.forget_lost_end()),
                     StoreJob::Lacks(text) => {
                         self.store.note_loss(text);
@@ -377,7 +378,8 @@ pub fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
 
 type Holds = VecDeque<(u64, LmdbReader, std::sync::mpsc::SyncSender<Result<View, BaseError>>)>;
 
-/// Answers the holds whose entry is folded, and requests another fold if any remain.
+/// Answers the waiting requests for a view of the base whose log entry has been folded. Requests another fold
+/// if any requests remain.
 fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<Event>) {
     while let Some((_, reader, answer)) = holds.pop_front_if(|(entry, ..)| store.is_folded(*entry)) {
         // The requester may have ended.

@@ -38,7 +38,7 @@ use crate::operator::admin;
 use crate::programs::Programs;
 use crate::programs::declaration::declaration_call;
 
-/// The shell's handle of the task, which ends with it.
+/// The shell's handle of the task. Dropping it stops the task.
 pub(super) struct Usage {
     result: Rc<SurveyResult>,
     wake: Sender<()>,
@@ -51,7 +51,8 @@ pub(super) struct Usage {
 struct SurveyResult {
     unused: RefCell<Vec<UnusedStates>>,
     is_current: Cell<bool>,
-    /// Whether a program that starts again may change the result: it has caused an entry, or was away.
+    /// Whether a program that starts again may change the result: its declarations caused an entry in
+    /// `unused`, or it was not serving.
     depends_on_program: Cell<bool>,
 }
 
@@ -62,7 +63,8 @@ struct Survey {
     result: Rc<SurveyResult>,
 }
 
-/// The number of ids by function type and state name. Without a name it is that of the whole type.
+/// The number of ids by function type and state name. The entry without a state name counts all ids of the
+/// type.
 type StoredIdCounts = BTreeMap<(String, Option<String>), u64>;
 
 impl Usage {
@@ -104,7 +106,7 @@ impl Usage {
         !self.result.is_current.get() || unused.iter().any(|unused| unused.function_type == function_type)
     }
 
-    /// A program that begins to serve may run a changed file.
+    /// Handles a program that starts serving, because its code may have changed.
     pub(super) fn on_broadcast(&self, broadcast: Broadcast) {
         self.name_checks.on_broadcast(broadcast);
         let is_outdated = match broadcast {
@@ -122,7 +124,7 @@ impl Usage {
         status.is_surveying_states = !self.result.is_current.get();
     }
 
-    /// Withdraws the entries that may have become wrong, and has the task look again.
+    /// Withdraws the entries that may have become wrong, and makes the task check again.
     fn outdate(&self, is_doubtful: impl Fn(&UnusedStates) -> bool) {
         self.result.unused.borrow_mut().retain(|unused| !is_doubtful(unused));
         self.result.is_current.set(false);
@@ -253,7 +255,7 @@ fn undeclared(stored: &StoredIdCounts, whole: &UnusedStates, declared: &[String]
 
 /// The function types and state names that are compared. An application has a few dozen.
 const KINDS_MAX: usize = 1_024;
-/// The pause after a page, which takes a Raspberry Pi about as long.
+/// The pause after each page of results. Listing one page takes a Raspberry Pi about as long.
 const PAGE_PAUSE: Duration = Duration::from_millis(10);
 const MIGRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Unused states may expire, so the result is renewed after this time.

@@ -1,4 +1,4 @@
-//! Reads the wall clock for connectors, and finds out why it may be right.
+//! Reads the wall clock for connectors, and determines how far it can be trusted.
 //!
 //! Many machines never report a synchronised clock although theirs is right, and a board without a battery
 //! boots with a time that is only a guess. The first row that holds decides:
@@ -61,7 +61,8 @@ impl WallClockReader {
     }
 
     pub(super) fn read(&mut self, clock: &Clock) -> WallClock {
-        // In this order, a pause between the two makes a tick late, and not early.
+        // Read the wall clock first. If the thread is suspended between the two readings, a tick then fires
+        // late instead of early.
         let (source, unix_ms) = self.judge();
         let at = clock.now();
         self.due = at + INTERVAL;
@@ -80,7 +81,8 @@ impl WallClockReader {
             known.expects_synchronisation = true;
             let file = self.file.clone();
             let text = format!("{}{boot_ms}", self.boot);
-            // The disk may hang. Without the file, only a restart knows less.
+            // Write on another thread, because the disk may hang. If the write fails, the node only forgets
+            // this synchronisation at its next restart.
             let _detached = spawn_thread("clock", move || drop(file.map(|file| std::fs::write(file, text))));
         }
         (if is_synchronised { ClockSource::Synchronised } else { source }, unix_ms)
@@ -107,7 +109,7 @@ fn boot_time(unix_ms: u64) -> u64 {
 const NAME: &str = "clock-set";
 /// How soon a clock that was set takes effect.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How far two clocks that agree may be apart. Chosen: two quartzes drift so far apart in some months.
+/// How far two clocks that agree may be apart. Chosen: two quartz clocks drift this far apart in some months.
 const AGREES_MS: u64 = 5 * 60_000;
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::event::Event;
 
 /// The longest request in bytes: twice the largest value in base64. A longer one is refused.
 pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
-/// How long a command waits before it repeats such a request.
+/// How long a command waits before it repeats a request that a busy node refused.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The field of a reply that says why it has not waited for its commit.
 const UNCOMMITTED: &str = "uncommitted";
@@ -90,7 +90,8 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
                 return Ok(());
             }
             Ok(AdminRequest::Recover) => {
-                // The watch before a recovery is long, and ends without a change if the operator hangs up.
+                // The watch before `cluster recover` takes long. If the operator disconnects, it stops and
+                // changes nothing.
                 let hang_up = async {
                     if lines.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()) {
                         std::future::pending::<()>().await;
@@ -192,7 +193,8 @@ pub fn open(
     let mut line = serde_json::to_vec(question)?;
     line.push(b'\n');
     match stream.write_all(&line) {
-        // A busy node has answered already, and one that has ended leaves nothing to read.
+        // Ignore a broken pipe. A busy node has already sent its answer, and if the node exited, the read
+        // finds no data.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(Some(stream)),
     }

@@ -13,8 +13,8 @@ use fogfun_core::admin::{AlarmKind, EventText, Fingerprint};
 pub struct Alarms {
     counts: BTreeMap<AlarmKind, u64>,
     logged: Vec<LoggedAlarm>,
-    /// Set from a takeover until a broker fails. The last leader's unfinished releases are then expected, and
-    /// a broker that stayed up has their records.
+    /// Set from a takeover until a broker fails. In that time, QoS 2 releases that the previous leader left
+    /// unfinished are expected and harmless, because a broker that kept running has their records.
     expects_releases: bool,
 }
 
@@ -84,8 +84,8 @@ impl Alarms {
         true
     }
 
-    /// A program serves again, so a summary of its exits would warn of a fixed mistake. If an outage goes
-    /// on, its next repeat brings the summary back.
+    /// Called when a program is serving again. Drops the pending summary of its exits, which would warn about
+    /// a problem that is already fixed. If the outage continues, the next repeat starts a new summary.
     pub(crate) fn on_serving(&mut self) {
         self.forget_repeats(&[AlarmKind::ProgramEnded, AlarmKind::EndpointDown]);
     }
@@ -95,7 +95,8 @@ impl Alarms {
         self.logged.iter_mut().filter(of_outage).for_each(|logged| logged.repeats = 0);
     }
 
-    /// The programs have new code. A fixed mistake gets no summary, and one that remains is logged at once.
+    /// Called when the programs have new code. A fixed error then gets no summary, and an error that remains
+    /// is logged again at once.
     pub(crate) fn on_reload(&mut self) {
         self.logged.retain(|logged| !OF_FAILED_FUNCTION.contains(&logged.kind));
     }
@@ -147,7 +148,8 @@ const OF_FAILED_FUNCTION: [AlarmKind; 8] = [
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Distinct problems per kind. Each costs about 200 bytes, and at most one log line a minute.
 const TROUBLES_MAX: usize = 32;
-/// Distinct reasons per function type or session, so that one with ever new reasons cannot hide the others.
+/// Distinct reasons per function type or session, so that one that keeps producing new reasons cannot hide
+/// the others.
 const REASONS_MAX: usize = 4;
 
 #[cfg(test)]

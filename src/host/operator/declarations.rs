@@ -1,4 +1,4 @@
-//! Reads the declarations of the application that last ran on a data directory. Its start keeps them there.
+//! Reads the declarations of the application that last ran on a data directory. Each start saves them there.
 
 use std::path::{Path, PathBuf};
 

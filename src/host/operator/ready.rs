@@ -10,7 +10,7 @@ use fogfun_mqtt::client::session::ConnectorInput;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Attempt {
     UnderWay,
-    /// The socket is open. The line waits until then for the broker's answer.
+    /// The socket is open. The `ready` line waits for the broker's answer until the time `until`.
     Unanswered {
         until: Instant,
     },
@@ -48,7 +48,7 @@ impl Attempt {
     }
 }
 
-/// How long a broker that has taken the connection and does not answer delays the line (chosen).
+/// How long the `ready` line waits for a broker that accepted the connection but does not answer (chosen).
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// `attempts` has one entry per session of the application, in order.

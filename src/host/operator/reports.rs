@@ -52,8 +52,8 @@ pub(crate) fn start(
     executor.spawn(task).detach();
 }
 
-/// Returns `None` while the node starts or stops without an alarm, since most rules judge only one that
-/// serves.
+/// Returns `None` while the node starts or stops without an alarm, because most of the status rules apply
+/// only to a node that is serving.
 fn report_of(status: &Status, application_version: &str, data: &Path) -> Option<SiteReport> {
     let judgement = judge(status, wall_ms());
     if !status.node.serving && judgement.problems.is_empty() {
@@ -86,6 +86,7 @@ fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<Event>) {
     }
 }
 
-/// The time between two looks at the status, which visits every address in memory (chosen: the live page's).
+/// The interval between status requests, each of which visits every address in memory (chosen: as on the live
+/// page).
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_OF_START: Duration = Duration::from_secs(1);

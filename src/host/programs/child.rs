@@ -38,7 +38,7 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 pub(super) struct Child {
     pub(super) process: Process,
-    /// `None` unless the current process takes frames.
+    /// `None` unless the current process accepts calls in frames.
     pub(super) link: RefCell<Option<Link>>,
     /// Whether this version of the program has ever [served](super::proven_programs) on the data directory.
     pub(super) is_proven: Cell<bool>,
@@ -50,7 +50,7 @@ pub(super) struct Child {
     has_listened: Cell<bool>,
     load: RefCell<Load>,
     output: RefCell<Output>,
-    /// The advice with which the description of the last exit ends.
+    /// The advice that is appended to the description of the last exit.
     remedy: Cell<&'static str>,
 }
 
@@ -70,7 +70,8 @@ impl Child {
         }
     }
 
-    /// Returns the two ends of the socket for [`run`](Self::run). From now on [`end`](Self::end) is heard.
+    /// Returns the two ends of the socket for [`run`](Self::run). From now on, a call of [`end`](Self::end)
+    /// stops that run.
     pub(super) fn prepare(&self) -> io::Result<(UnixStream, UnixStream)> {
         self.output.borrow_mut().begin();
         self.has_listened.set(false);
@@ -191,7 +192,8 @@ impl Child {
         Ok(end)
     }
 
-    /// Returns whether the program listens, and opens the link if so. It listens for frames first, if at all.
+    /// Returns whether the program listens, and opens the link if so. A program that supports frames opens
+    /// that socket before its HTTP socket.
     async fn try_connect(&self) -> bool {
         let Ok(socket) = Async::<UnixStream>::connect(&self.socket).await else { return false };
         self.load.replace(Load::of_peer(socket.get_ref()));
@@ -242,7 +244,8 @@ fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(S
         .stdin(OwnedFd::from(of_shim))
         .stdout(written.try_clone()?)
         .stderr(written)
-        // Keeps Ctrl-C from the program: the node stops it.
+        // A separate process group keeps Ctrl-C from reaching the program, because the node stops the program
+        // itself.
         .process_group(0);
     command.envs(interpreter::search_path().map(|path| ("PATH", path)));
     command.envs(fogfun_process::cores::threads_variable(program.processes));

@@ -1,8 +1,8 @@
 //! Fingerprints of the code that a node runs.
 //!
-//! Boards compare the narrow ones of `of_programs`, because their folders may differ in other files. A node
-//! compares the wide one of `of_application` with those of its own earlier starts. A replica compares that
-//! of [`of_code`] with the node's.
+//! Boards compare the narrow fingerprints from `of_programs`, because their folders may differ in other
+//! files. A node compares the wide fingerprint from `of_application` with those of its own earlier starts. A
+//! replica compares its fingerprint from [`of_code`] with the node's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
@@ -142,8 +142,8 @@ fn of_program(program: &Program) -> Vec<(String, u64)> {
     names.into_iter().filter_map(of_file).collect()
 }
 
-/// A file, and those of its kind in its directory that it may import: it mentions their names, or they
-/// mention each other's.
+/// Returns `path` and the files that it may import: files with the same extension in the same directory,
+/// whose names are mentioned in `path` or in another of the returned files.
 fn with_imports(path: &Path) -> BTreeSet<PathBuf> {
     let entries =
         path.parent().and_then(|directory| directory.read_dir().ok()).into_iter().flatten().flatten();

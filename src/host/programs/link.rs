@@ -1,4 +1,4 @@
-//! The connection on which a process takes its calls in [frames](fogfun_core::remote::frames).
+//! The connection on which a process receives its calls in [frames](fogfun_core::remote::frames).
 //!
 //! The calls that were pushed since the last write share a frame. A process that stops reading holds one
 //! frame here, and the supervisor abandons its calls when they time out.
@@ -80,7 +80,8 @@ impl Link {
             }
             match Pin::new(&mut &*self.socket).poll_write(context, &self.unwritten) {
                 Poll::Ready(Ok(count)) => self.unwritten.advance(count),
-                // A read reports the program's end too, but only after the replies that came before it.
+                // Ignore the error: the read also detects the program's exit, but first delivers the earlier
+                // replies.
                 Poll::Ready(Err(_)) | Poll::Pending => return,
             }
         }
@@ -145,7 +146,7 @@ impl Link {
     }
 }
 
-/// Returns `None` unless the program owes this call a reply.
+/// Returns the index of the call, or `None` if the call is not waiting for a reply.
 fn position(calls: &VecDeque<UnansweredCall>, number: u64) -> Option<usize> {
     let at = calls.binary_search_by_key(&number, |call| call.number).ok()?;
     calls[at].unix_us.is_some().then_some(at)

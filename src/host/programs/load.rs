@@ -1,6 +1,7 @@
 //! Measures the share of a core that a process uses.
 //!
-//! Answers and requests for the status take the samples, so an idle node does not wake up for them.
+//! Samples are taken only when the process answers or the status is requested, so an idle node does not wake
+//! up for them.
 
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
@@ -46,7 +47,7 @@ impl Load {
     pub(super) fn percent(&mut self, now: Instant) -> Option<u64> {
         self.sample(now);
         let Samples { pid, earlier, latest } = self.0.as_ref()?;
-        // After a rest, the earlier sample would dilute the load that has begun since.
+        // After an idle period, the earlier sample would average the idle time into the current load.
         let since = if now >= latest.at + SPAN_MIN { latest } else { earlier };
         let span_ms = u64::try_from((now - since.at).max(SPAN_MIN).as_millis()).ok()?;
         Some(Sample::read(*pid, now)?.cpu_ms.saturating_sub(since.cpu_ms) * 100 / span_ms)

@@ -69,7 +69,7 @@ pub fn role_of(application: &Application) -> Role {
     }
 }
 
-/// The way to a module's functions in other processes.
+/// Calls a module's functions in other processes.
 pub struct Programs {
     pub(crate) client: HttpClient,
     supervisor: RefCell<Supervisor>,
@@ -192,7 +192,8 @@ impl Programs {
         }
     }
 
-    /// With a reactor, the caller must call [`read_replies`](Self::read_replies) whenever that polls it.
+    /// With a reactor, the caller must call [`read_replies`](Self::read_replies) whenever the reactor polls
+    /// the caller.
     pub(crate) fn wait_in(&self, reactor: Option<&Rc<Reactor>>) {
         self.reactor.replace(reactor.cloned());
         self.waker.borrow().wake_by_ref();
@@ -216,7 +217,7 @@ impl Programs {
         self.children.iter().any(|child| child.link.borrow().as_ref().is_some_and(Link::has_calls))
     }
 
-    /// Tells the next calls in frames this time instead of the wall clock's.
+    /// Sets the time that the following frames carry, in place of the wall clock.
     pub fn set_clock(&self, unix_us: u64) {
         self.replayed_unix_us.set(Some(unix_us));
     }

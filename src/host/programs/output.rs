@@ -22,14 +22,15 @@ const READ_BYTES: usize = 64 * 1024;
 /// The pause after each read, in which the thread handles records. A program that writes more than
 /// [`READ_BYTES`] in this time (6 MB/s) has to wait.
 const READ_PAUSE: Duration = Duration::from_millis(10);
-/// How long a process may answer calls between its last words and its end (chosen).
+/// How long a process may keep answering calls after some output, for that output to still count as the cause
+/// of its exit (chosen).
 const DYING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The last lines of a program.
 pub(super) struct Output {
     name: String,
     kept: VecDeque<String>,
-    /// The number of kept lines that the current process wrote, and that may explain its end.
+    /// The number of kept lines that the current process wrote, and that may explain its exit.
     own: usize,
     written_at: Instant,
     /// The incomplete last line.
@@ -93,13 +94,14 @@ impl Output {
         self.forget_start();
     }
 
-    /// Has all output of the next start logged.
+    /// Forgets the last failed start, so that all output of the next start is logged.
     pub(super) fn forget_start(&mut self) {
         self.start = None;
         self.repeated = 0;
     }
 
-    /// Output that the process has outlived does not explain its end.
+    /// Called when the process answers. If it last wrote output a while ago, that output no longer counts as
+    /// the cause of a later exit.
     pub(super) fn on_answer(&mut self, now: Instant) {
         if now > self.written_at + DYING_TIME_MAX {
             self.own = 0;
@@ -117,8 +119,9 @@ impl Output {
         self.kept.iter().map(String::as_str)
     }
 
-    /// Returns why the current process has ended, by its output. That is the last line, as in Python's
-    /// tracebacks, with the user's line. Node.js ends with its version, after the error and the stack.
+    /// Returns why the current process exited, according to its output. That is the last line, as in a Python
+    /// traceback, plus the location in the user's code. Node.js prints its version last, after the error and
+    /// the stack.
     pub(super) fn cause(&self) -> Option<String> {
         let last = self.own_lines().find(|line| !line.is_empty())?;
         let is_error =

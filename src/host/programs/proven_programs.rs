@@ -1,8 +1,8 @@
 //! The file `served`, which has the fingerprints of the programs that have served on a data directory.
 //!
-//! A program is *unproven* until its fingerprint is there. Health checks fail meanwhile, which stops the
-//! rollout of a version that cannot start. The file tells that case from a later failure, also after a
-//! restart.
+//! A program is *unproven* until its fingerprint is there. Health checks fail until then, which stops the
+//! rollout of a version that cannot start. The file distinguishes that case from a later failure, even after
+//! a restart.
 //!
 //! | event | outcome |
 //! |---|---|

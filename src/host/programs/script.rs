@@ -49,7 +49,7 @@ impl Script {
     }
 
     /// Returns the command that runs the script. A shell script from Windows is refused, because a shell
-    /// takes each CR for part of a word.
+    /// treats each CR as part of a word.
     pub(super) fn command(&self, program: &str) -> Result<Command, String> {
         if !self.is_from_windows {
             return Ok(Command::new(program));

@@ -66,7 +66,7 @@ pub struct SnapshotTask {
     pub data: PathBuf,
     pub place: Destination,
     pub every: Duration,
-    /// The number of snapshots to keep. The newest whole one stays in addition.
+    /// The number of snapshots to keep. The newest complete snapshot is always kept too.
     pub keep: usize,
 }
 
@@ -111,7 +111,8 @@ impl SnapshotTask {
         Ok(())
     }
 
-    /// Sleeps for `pause`, whose last part `late` is the turn of other boards. Ends early if one drops out.
+    /// Sleeps for `pause`. Its last part, `late`, gives the boards before this one time to write. Returns
+    /// early if one of those boards drops out of the order.
     fn wait(&self, pause: Duration, late: Duration) {
         let begin = Instant::now();
         std::thread::sleep(pause.saturating_sub(late));
@@ -133,7 +134,8 @@ impl SnapshotTask {
         let mut own: Vec<String> = self.place.list()?.into_iter().map(|(name, _)| name).collect();
         own.retain(|name| name.ends_with(&end));
         let newest = match own.last().map(|newest| self.place.open(newest)).transpose() {
-            // Another board of the share has another user id. This board then keeps its own schedule.
+            // Another board wrote this snapshot to the shared folder under a different user id, so it is
+            // unreadable. This board then follows its own schedule.
             Err(PlaceError::Failed { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {
                 None
             }
@@ -173,8 +175,8 @@ impl SnapshotTask {
         Ok(self.every)
     }
 
-    /// Takes the newest whole snapshot of `own` out of `old`. Also spares the newer ones that cannot be read
-    /// now, since one of them may be whole.
+    /// Removes the newest complete snapshot in `own` from the deletion list `old`. Also keeps newer snapshots
+    /// that cannot be read now, since one of them may be complete.
     fn spare_last_whole(&self, own: &[String], old: &mut Vec<String>) {
         for name in own.iter().rev() {
             let lacks = self.place.lacks(name);
@@ -206,8 +208,8 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 /// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore,
 /// and the next restore replaces what that one has left. `file` names the input in errors.
 ///
-/// Until the operator accepts what the snapshot lacks, the directory is degraded, and the key groups that are
-/// not whole count as damaged, so their ids are not invoked.
+/// Until the operator accepts the loss of what is missing from the snapshot, the directory is degraded. Its
+/// incomplete key groups count as damaged, so their ids are not invoked.
 pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored, RestoreError> {
     let incoming =
         Incoming::open(input).map_err(|source| RestoreError::Read { file: file.to_owned(), source })?;
@@ -298,7 +300,7 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
     Ok(Restored { lacks, has_moved: Phase::decode(&phase).has_left(), setback })
 }
 
-/// The interval between looks at the order of the writers, while the boards before this one have their turn.
+/// How often a board checks the order of the writers while it waits for the boards before it.
 const ORDER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the next attempt while the node is starting.
 const START_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -22,8 +22,8 @@ use fogfun_core::admin::status::{BoardStatus, ClusterStatus};
 /// The time that each earlier board gets to write the next snapshot.
 const BOARD_STAGGER: Duration = Duration::from_secs(60);
 
-/// This board's extra delay in a cluster. Only the active board's identity settles the order of the writers,
-/// so a board that knows none writes nothing.
+/// This board's extra delay in a cluster. The order of the writers depends on which board is active, so a
+/// board that knows no active board writes nothing.
 pub(super) fn delay_in(cluster: &ClusterStatus) -> Result<Option<Duration>, String> {
     match (&cluster.serves, &cluster.outside) {
         (Some(_), None) if !has_vote(cluster) => Ok(None),
@@ -34,7 +34,8 @@ pub(super) fn delay_in(cluster: &ClusterStatus) -> Result<Option<Duration>, Stri
     }
 }
 
-/// This board's position in the order. It keeps that after a failure of its own, so that it tries again.
+/// This board's position in the order. The board keeps its position after its own write fails, so that it
+/// retries.
 fn boards_before(cluster: &ClusterStatus) -> u32 {
     let report = |board: &BoardStatus| cluster.backups.iter().find(|it| it.board == board.name);
     let is_gone =

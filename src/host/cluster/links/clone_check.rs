@@ -1,11 +1,12 @@
-//! Keeps a board out if another one is running with its state.
+//! Keeps a board out of the cluster if another board is running with a copy of its state.
 //!
 //! The data directory may be a clone of another board's, or restored from a snapshot of a live cluster.
-//! Brokers would take both for one node and split the records between them, and a duplicated member would
+//! Brokers would treat both as one node and split the records between them, and a duplicated member would
 //! vote twice. So the board that starts later stays out.
 //!
-//! A board checks that before it takes part: it says so in its handshakes, and gets no link yet. The check
-//! misses a board that does not answer, so every later handshake goes through [`Twins`] too.
+//! A board checks for such a clone before it joins. During the check it sets a flag in its handshakes, and
+//! gets no link. The check misses a board that does not answer, so [`Twins`] also examines every later
+//! handshake.
 //!
 //! [`Twins`]: fogfun_cluster::twins::Twins
 
@@ -31,13 +32,15 @@ pub enum StateConflict {
 
 /// The state of the check.
 pub(super) struct CloneCheck {
-    /// The identity at the brokers of a state that this board brings into a cluster.
+    /// If this board ran alone and now brings its state into a cluster: the identity that it used at the
+    /// brokers.
     brings: Option<u64>,
     conflict: Option<StateConflict>,
     undecided: Option<UndecidedTwin>,
 }
 
-/// A twin that is checking too, and should yield. It may have missed this board, so it is asked again.
+/// A twin that is running the same check, and is expected to yield. It may not have noticed this board, so
+/// this board contacts it again.
 struct UndecidedTwin {
     address: SocketAddr,
     until: Instant,
@@ -71,8 +74,8 @@ impl Links {
         self.clone_check.take()?.conflict
     }
 
-    /// The twins that this board keeps refusing, because their version cannot stay out by itself. Each comes
-    /// with the id that it uses, and its name.
+    /// Returns the id and the name of each twin that this board keeps refusing. These twins run an older
+    /// version, which cannot detect by itself that it is shut out.
     pub fn refused_twins(&self) -> impl Iterator<Item = (u64, String)> {
         let recent = self.refused.iter().filter(|(_, refused)| refused.at.elapsed() < REFUSED_TIME);
         recent.map(|(address, refused)| (refused.board, self.name_at(*address)))
@@ -142,16 +145,18 @@ impl Links {
         }
     }
 
-    /// Gives no link to a twin that is shut out, and lets it know that.
+    /// Refuses a link to a twin that is shut out, and informs the twin if its version supports that.
     fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr, other: &Handshake) {
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
         contact.stage = Stage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
         match (other.age_us, contact.origin) {
             (Some(_), Origin::Dialled(_)) => contact.connection.push(handshake),
-            // This board's handshake may have left before the verdict. The twin dials again.
+            // This board may have sent its handshake before it shut the twin out. After the close, the twin
+            // dials again and gets the current handshake.
             (Some(_), Origin::Accepted) => self.forget(number),
-            // The twin cannot read the verdict. The open connection keeps it from dialling again at once.
+            // This twin's version cannot read that it is shut out. Keeping the connection open stops it from
+            // dialling again at once.
             (None, _) => {
                 self.refused.retain(|_, refused| now < refused.at + REFUSED_TIME);
                 if self.refused.len() < KNOWN_MAX {
@@ -192,8 +197,9 @@ impl Links {
     }
 }
 
-/// How long the check waits for a twin that stalls before it has decided. If that twin goes on after all, a
-/// later handshake shuts one of the two out (chosen).
+/// How long the check waits for a twin that stalls before it has decided. If that twin resumes later, a later
+/// handshake shuts one of the two out (chosen).
 const DECISION_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long `status` names a refused twin after its last attempt. A running one tries twice in this time.
+/// How long `status` lists a refused twin after its last connection attempt. A running twin tries twice in
+/// this time.
 const REFUSED_TIME: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! What becomes of the boards that ask to join: the leader gossips its plan, and every board reports that.
+//! The status of boards that ask to join: the leader gossips its plan, and every board reports the plan.
 
 use fogfun_cluster::BoardId;
 use fogfun_cluster::peer_info::{Admission, ReplacementInfo};
@@ -29,7 +29,7 @@ impl View<'_> {
         Some(Replacement { lost, new: self.name_of(new), has_returned, in_seconds })
     }
 
-    /// The names of the connected boards that are no members and do not ask to join.
+    /// The names of the connected boards that are not members and do not ask to join.
     pub(super) fn outsiders(&self) -> Vec<String> {
         let membership = self.member.membership();
         let joining = membership.joining();

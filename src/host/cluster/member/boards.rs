@@ -1,4 +1,4 @@
-//! The operator's commands that change the members: finds boards by name, and words the refusals.
+//! The operator's commands that change the members: finds boards by name, and explains refusals.
 
 use std::collections::BTreeSet;
 
@@ -83,8 +83,9 @@ impl View<'_> {
         Ok(voters)
     }
 
-    /// Returns a waiting board, if `left` lacks one voter and that one is unreachable. The operator knows
-    /// that it is lost, so the cluster need not wait for `--replace-after`.
+    /// Returns a spare board that is waiting to join, if exactly one voter is missing from `left` and that
+    /// voter is unreachable. The operator has declared the voter lost, so the cluster need not wait for
+    /// `--replace-after`.
     fn spare_for(&self, left: &BTreeSet<BoardId>) -> Option<BoardId> {
         let membership = self.member.membership();
         let voters = &self.member.members_to_change().ok()?.voters;

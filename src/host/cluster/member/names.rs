@@ -1,4 +1,4 @@
-//! The last known names of the other boards, for the time in which this process has had no link to them.
+//! The last known names of the other boards, which are used until this process has a link to them.
 //!
 //! They are kept in a file, which is never synced. Each line has a board's id in hexadecimal, and its name.
 

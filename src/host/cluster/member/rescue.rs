@@ -1,10 +1,10 @@
-//! Fetches a base for a member whose own cannot even be opened, before the member starts.
+//! Fetches another board's base before a member starts, if the member's own base cannot be opened.
 //!
 //! The board connects under a random id and runs no Raft, so it neither votes nor counts as a copy. It keeps
-//! its log and its vote. The other boards report it as unreachable meanwhile.
+//! its log and its vote. The other boards report it as unreachable during the copy.
 //!
-//! The copy must reach the beginning of that log. The board gossips this entry as a damaged board does, so
-//! that the others fold that far.
+//! The copy must include all entries up to the beginning of the board's log. The board gossips the index that
+//! it needs, as a damaged board does, so that the other boards fold their logs up to that index.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -72,7 +72,7 @@ pub fn fetch_base(
     Err("the other board stopped sending its copy".to_owned())
 }
 
-/// Listens to member lists and gossip until a sound board has folded far enough.
+/// Listens to member lists and gossip until a board with intact data has folded far enough.
 pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> Result<u64, String> {
     let needed = about.folded;
     let row =

@@ -1,8 +1,9 @@
-//! Remembers what all members support.
+//! Remembers the features and size limits that all members support.
 //!
-//! A member that is away has not gossiped to a process that started later. So the last result is kept in
-//! files, and stands in for such a member. Otherwise a power cut that one board does not survive would lower
-//! the limits on sizes, and make all questions fail.
+//! A process learns what a member supports from gossip, so it knows nothing about a member that has been
+//! offline since the process started. The last result is therefore stored in files, and used for such a
+//! member. Otherwise, if one board did not come back after a power cut, the size limits would drop and all
+//! questions would fail.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +22,7 @@ impl LastSupport {
     pub fn read(data: &Path) -> Self {
         let read = |name| std::fs::read_to_string(data.join(name)).unwrap_or_default();
         let features = match read(FEATURES_FILE).as_str() {
-            // An earlier version has noted that no member lacks questions.
+            // An earlier version wrote `false` to record that all members support questions.
             "false" => Features::before(Feature::Parameters),
             count => count.parse().map_or(Features::NONE, Features),
         };
@@ -33,7 +34,8 @@ impl LastSupport {
         self.support
     }
 
-    /// Returns whether that is a change. Another thread saves a change, because the disk may hang.
+    /// Returns whether `support` differs from the previous value. Another thread saves a change, because the
+    /// disk may hang.
     pub(super) fn replace(&mut self, support: Support) -> bool {
         if support == self.support {
             return false;

@@ -202,7 +202,7 @@ impl<'m> View<'m> {
         if are_on { backups } else { Vec::new() }
     }
 
-    /// The ways to the leader's ports, and the boards that may pass connections on to this one.
+    /// The routes to the leader's ports, and the boards that may forward connections to this board.
     pub(super) fn routes(&self) -> Routes {
         let route = || {
             let (term, leader) = self.leader()?;
@@ -234,7 +234,8 @@ impl<'m> View<'m> {
         linked.chain(refused).take(MEMBERS_MAX).collect()
     }
 
-    /// The twins that this board or a connected one sees shut out. A board that is outside names none.
+    /// The twins that are shut out, as seen by this board or by a connected board. Empty if this board is
+    /// outside the cluster.
     fn twins(&self) -> Vec<TwinStatus> {
         if matches!(self.membership.stage(), Stage::Waiting(_) | Stage::LeftBehind { .. }) {
             return Vec::new();
@@ -302,8 +303,9 @@ impl<'m> View<'m> {
         others.filter_map(|board| Some((board, self.known_name(board)?))).collect()
     }
 
-    /// A voter that this board has never heard of has no name. It is taken for one of the peers that are
-    /// unreachable or run outside the cluster, if there are as many of those as voters without a name.
+    /// Guesses the name of a voter that this board has never heard of. The voter is assumed to be one of the
+    /// peers that are unreachable or run outside the cluster, if there are as many such peers as voters
+    /// without a name.
     fn inferred_name(&self, board: BoardId) -> Option<String> {
         let voters = self.membership.status()?.members.voters;
         let known: Vec<_> = voters.iter().filter_map(|voter| self.known_name(*voter)).collect();
@@ -334,8 +336,8 @@ impl<'m> View<'m> {
             .filter(|name| !name.is_empty())
     }
 
-    /// The connected board outside the voters that runs on the host of the unreachable voter `board`. Both
-    /// have one name, unless that host name says nothing because a further board has it too.
+    /// Returns the connected non-voter that has the same host name as the unreachable voter `board`. Returns
+    /// `None` if a third board has that host name too, because the name then identifies no machine.
     fn returned_as(&self, board: BoardId) -> Option<BoardId> {
         let voters = &self.membership.member()?.members().voters;
         if !voters.contains(&board) || self.is_here(board) {

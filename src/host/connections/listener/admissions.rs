@@ -1,15 +1,17 @@
-//! Watches from the sockets' side whether clients get in, for the first line of `status`.
+//! Monitors at the socket level whether clients can connect, for the first line of `status`.
 //!
 //! The watch reads the inputs and outputs that pass between sockets and listener. It does not ask the
 //! listener, which may be stuck or missing. Clients are *shut out* while
 //!
 //! - the listener has not asked for connections yet, or
-//! - complete CONNECTs wait or are given up, or the node turns connections away, and no CONNECT is answered.
+//! - no CONNECT is answered, and either complete CONNECTs wait or are abandoned by their clients, or the node
+//!   refuses connections.
 //!
 //! Invariants:
-//! - Any answer to a CONNECT ends a shut-out, the refusal of a wrong password too.
+//! - Any answer to a CONNECT ends a shut-out, even the refusal of a wrong password.
 //! - A connection without a complete CONNECT, such as a port scan, proves nothing.
-//! - A shut-out lasts from its first evidence to its last, so one unlucky client does not grow into an alarm.
+//! - A shut-out is measured from its first failure to its latest failure, so one client's failure does not
+//!   turn into an alarm as time passes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,7 +21,7 @@ use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_mqtt::listener::io::{Input, Output};
 
 pub(super) struct Admissions {
-    /// `None` once the listener takes connections.
+    /// `None` once the listener accepts connections.
     closed_since: Option<Instant>,
     /// The open connections that have had no answer. `connectionsMax` bounds them.
     unanswered: BTreeMap<ConnectionNumber, Stage>,
@@ -40,7 +42,7 @@ enum Stage {
 struct Failures {
     first: Instant,
     last: Instant,
-    /// Why the node turned the last one away; `None` if its client gave up.
+    /// Why the node refused the last of these connections; `None` if the client gave up.
     refusal: Option<String>,
 }
 
@@ -88,7 +90,7 @@ impl Admissions {
         }
     }
 
-    /// The node could not take a connection, by no fault of its client.
+    /// The node could not accept a connection, by no fault of its client.
     pub(super) fn on_refused(&mut self, now: Instant, why: String) {
         self.note_failure(now, now, Some(why));
     }
@@ -114,7 +116,8 @@ impl Admissions {
         Some(ShutOut { for_ms: milliseconds(lasted), is_closed: false, refusal })
     }
 
-    /// Since when a connection has waited while no other one was answered, if that is too long.
+    /// If a complete CONNECT has waited too long while no other CONNECT was answered, returns when that wait
+    /// began.
     fn overdue_since(&self, now: Instant, stage: &Stage) -> Option<Instant> {
         let Stage::Waits { since } = *stage else { return None };
         let since = since.max(self.answered_at);

@@ -1,7 +1,7 @@
 //! Reads the listener's users, access list and certificate, and again whenever their files change.
 //!
-//! A file that cannot be used ends the start. Later it leaves the earlier content in force, and `status` says
-//! so until the file is corrected.
+//! If a file is unusable at startup, the start fails. If it becomes unusable later, its previous content
+//! stays in force, and `status` reports the error until the file is corrected.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -1,11 +1,12 @@
 //! The thread that checks the passwords of the listener's clients, one at a time.
 //!
 //! After a power cut hundreds of devices connect at once, and each gives up after seconds. So the thread
-//! skips closed connections, and takes the quick checks first, then the newest. A login that was checked
+//! skips closed connections, and runs the quick checks first, then the newest ones. A login that was checked
 //! stays in memory as a keyed hash until the file changes.
 //!
-//! A new wrong password delays the next check of its address, whose checks then take turns, the oldest first.
-//! A repeated one is no guess, and is refused at once. So a device with an old password delays no other.
+//! A new wrong password delays the next check for the same IP address, and that address's checks then run in
+//! order, oldest first. A repeat of a known wrong password is not a new guess, and is refused at once without
+//! a delay. So a device with an outdated password does not slow down other devices.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -81,7 +82,8 @@ impl Logins {
         spawn_thread("logins", body).map(|_| logins).map_err(|error| NoThread(error).to_string())
     }
 
-    /// Returns a function that compares the admitted users with the file, and names the revoked ones.
+    /// Returns a function that compares the admitted users with the file, and returns the names of revoked
+    /// users.
     pub(super) fn revoker(&self) -> impl Fn(&Users) -> Vec<String> + use<> {
         let admitted = Arc::clone(&self.admitted);
         move |users| admitted.lock().unwrap_or_else(PoisonError::into_inner).take_revoked(users)
@@ -144,7 +146,8 @@ impl Checker {
         }
         self.wrong.retain(|(_, at)| now < *at + SUSPICION);
         let wrong_at = |check: &Check| self.wrong.iter().rfind(|it| it.0 == check.address).map(|it| it.1);
-        // Preferring the right password of a suspect address would test all its guesses at once.
+        // No check is preferred for an address that recently sent a wrong password. If a cached correct
+        // password could jump the queue, a client could test all its queued guesses at once.
         let is_quick = |check: &Check| {
             wrong_at(check).is_none()
                 && (self.correct.contains(&check.hash) || self.users.is_quick(&check.login.user))
@@ -177,7 +180,7 @@ impl Checker {
 
 /// A wrong password delays the next check of its address by this much.
 const DELAY: Duration = Duration::from_secs(1);
-/// How long the checks of that address then come strictly in their order.
+/// How long after a wrong password the checks for that address run strictly in order.
 const SUSPICION: Duration = Duration::from_secs(3);
 /// How often the thread looks at checks that are delayed.
 const POLL: Duration = Duration::from_millis(50);

@@ -1,12 +1,12 @@
-//! The listener's sockets, on thread 0. They have an epoll of their own and no task, so a turn costs the same
-//! with a thousand idle clients as with none.
+//! The listener's sockets, on thread 0. They have their own epoll and no task, so a turn costs the same with
+//! a thousand idle clients as with none.
 //!
 //! ```text
 //! accept, read, decrypt, unframe ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
 //! `Admit` ─▶ the thread that checks passwords ─▶ the leadership check ─▶ `Admitted`
 //! ```
 //! This module parses no MQTT and decides nothing about it. It bounds the number of connections, and the
-//! bytes that a turn reads. On a follower, the [`relay`] has the ports instead.
+//! bytes that a turn reads. On a follower, the [`relay`] owns the ports instead.
 
 mod admissions;
 mod files;
@@ -59,8 +59,8 @@ use super::driver::{ConnectorDriver, DriverStart};
 use super::reactor::Reactor;
 use crate::event::Event;
 
-/// Returns the server, if the module has the listener. `ports` are those that the start has bound already.
-/// Only a member of a cluster has a `relay`.
+/// Returns the driver, if the module has the listener. `ports` are the ports that were already bound during
+/// startup. Only a member of a cluster has a `relay`.
 pub fn start(
     node: &DriverStart<'_>,
     ports: Option<Ports>,
@@ -106,7 +106,7 @@ struct ListenerSockets {
     executor: Rc<LocalExecutor<'static>>,
     /// The tasks that read the users, the access list and the certificate again.
     watches: Vec<Task<()>>,
-    /// What new connections get at the TLS port.
+    /// The TLS configuration for new connections to the TLS port.
     tls: Option<Rc<RefCell<Arc<ServerConfig>>>>,
     /// The number of sockets with TLS.
     encrypted: usize,
@@ -261,7 +261,8 @@ impl ConnectorDriver for ListenerSockets {
 
 impl ListenerSockets {
     /// Starts the [`Logins`], which admit a new user at once and report the errors of the file. Logins and
-    /// sites end only when the file has settled, because a half-written one lacks users who are to stay.
+    /// sites are revoked only after the file has stopped changing, because valid users may be missing from a
+    /// half-written file.
     fn watch_users(&mut self) -> Result<(), String> {
         let Some(path) = self.config.users_file.clone() else { return Ok(()) };
         let files = WatchedFiles::new(vec![path.clone()]);
@@ -371,7 +372,8 @@ impl ListenerSockets {
         self.is_readable |= count == bytes_max;
         let mut start = 0;
         if std::mem::take(&mut socket.is_new) {
-            // A follower writes its line at once, and the line is shorter than any segment or read.
+            // A follower sends its PROXY line in one write, and the line is shorter than any TCP segment or
+            // read. So the first read contains the complete line.
             if let Some(relay) = &self.relay
                 && let Some(passed) = relay.client_of(socket.peer.ip(), &self.buffer[..count])
             {
@@ -395,7 +397,7 @@ impl ListenerSockets {
             Reached::At(reached_at.unwrap_or(embassy_time::Instant::MIN))
         });
         self.inputs.push(Input::Opened { connection, peer: passed.peer, reached });
-        // The port with TLS takes no plain client, even from a follower that still has a plain port.
+        // The TLS port accepts no unencrypted client, even from a follower that still has a plain port.
         if passed.transport == Transport::Tls || socket.transport == Transport::Tls {
             socket.transport = Transport::Tls;
             self.inputs.push(Input::Encrypted { connection });
@@ -431,7 +433,8 @@ impl ListenerSockets {
         }
     }
 
-    /// Closes the connection instead if there is no room for its TLS.
+    /// Starts TLS on a connection. Closes the connection instead if TLS is not configured or its memory limit
+    /// is reached.
     fn begin_tls(&mut self, connection: ConnectionNumber) {
         let connections_max = self.config.tls_connections_max();
         let has_room = self.encrypted < connections_max || self.make_room(|socket| socket.tls.is_some());
@@ -466,7 +469,8 @@ impl ListenerSockets {
         self.hang_up(connection);
     }
 
-    /// Ends a connection at once. The client hears why, if the socket has room for that.
+    /// Closes a connection at once. First sends the queued bytes, such as the reason, if they fit in the
+    /// socket's buffer.
     fn hang_up(&mut self, connection: ConnectionNumber) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         socket.write();
@@ -477,8 +481,8 @@ impl ListenerSockets {
         self.remove(connection);
     }
 
-    /// Closes the oldest connection without a complete CONNECT whose place a new one can use. Returns whether
-    /// there was one.
+    /// Closes the oldest connection without a complete CONNECT whose slot a new connection can use. Returns
+    /// whether there was one.
     fn make_room(&mut self, frees_place: fn(&Socket) -> bool) -> bool {
         let oldest = self.admissions.incomplete().find_map(|connection| {
             let socket = socket_of(&mut self.slots, connection)?;
@@ -594,7 +598,8 @@ pub fn input_event(connector: ConnectorIndex, input: Input) -> Event {
     Event::Parcel { connector, group: KeyGroup::FIRST, parcel: Parcel::new(vec![input]) }
 }
 
-/// The answer to `Admit`. A deposed leader must not say whether a session is present.
+/// The answer to `Admit`. It waits for the leadership check, because a deposed leader must not tell a client
+/// whether its session is present.
 fn admitted(connector: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
     Event::Confirm { connector, parcel: Parcel::new(vec![Input::Admitted { connection, is_login_right }]) }
 }
@@ -606,10 +611,11 @@ const PORTS: u64 = 0;
 /// The sockets that one turn reads, and their bytes. The others follow in the next turns, in rotation.
 const SOCKETS_PER_TURN: usize = 64;
 const TURN_BYTES_MAX: usize = 256 * 1024;
-/// The bytes of one read. As many may wait in the connection if the intake closes.
+/// The most bytes in one read. If the intake closes, up to this many bytes may wait in each connection.
 const READ_BYTES_MAX: usize = 16 * 1024;
 const ACCEPTS_PER_TURN: usize = 32;
-/// The closed sockets that may wait for their clients. They use files that are kept in reserve.
+/// The most sockets that the listener has closed and that still wait for their clients to close. They use
+/// reserved file descriptors.
 const LINGERING_MAX: usize = 64;
-/// The unwritten bytes that such a socket may keep. The listener no longer counts them.
+/// The unwritten bytes that a lingering socket may keep. The listener no longer counts them.
 const LINGERING_BYTES_MAX: usize = 32 * 1024;

@@ -30,7 +30,7 @@ pub struct AcceptedConnection {
 }
 
 impl Ports {
-    /// The error names the ways out.
+    /// Binds the ports. The error includes advice on how to fix the problem.
     pub fn bind(config: &ListenerConfig) -> Result<Self, String> {
         let mut ports = Self(Vec::new());
         if config.has_plain_port() {
@@ -103,7 +103,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(port)
 }
 
-/// Takes IPv4 too, whatever the system's default is, and only IPv4 on a board without IPv6.
+/// Accepts both IPv6 and IPv4, regardless of the system's default. On a board without IPv6, accepts only
+/// IPv4.
 fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match socket_with(AddressFamily::INET6, SocketType::STREAM, SocketFlags::CLOEXEC, None) {
         Err(Errno::AFNOSUPPORT) => return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())),
@@ -115,7 +116,7 @@ fn bind_both_families(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// The ways out of a failure to listen at this port.
+/// Returns advice for a failure to listen on this port.
 pub fn remedy(port: u16, error: &io::Error) -> String {
     let how = platform().unless_contained(STOP_MOSQUITTO);
     match error.kind() {
@@ -130,12 +131,12 @@ pub fn remedy(port: u16, error: &io::Error) -> String {
     }
 }
 
-/// The ways out of a failure to listen at the port with TLS.
+/// Returns advice for a failure to listen on the TLS port.
 pub fn remedy_for_tls(port: u16, error: &io::Error) -> String {
     remedy_in("tls", port, error)
 }
 
-/// The ways out of a failure to listen at the further port for WebSocket.
+/// Returns advice for a failure to listen on the extra WebSocket port.
 pub fn remedy_for_web_socket(port: u16, error: &io::Error) -> String {
     remedy_in("webSocket", port, error)
 }
@@ -157,7 +158,7 @@ pub(super) fn room_for(connections: usize) -> usize {
     connections.min(usize::try_from(files).unwrap_or(usize::MAX))
 }
 
-/// Describes a limit of files that keeps clients out although `connectionsMax` admits them.
+/// Returns a warning if the open-file limit allows fewer clients than `connectionsMax`.
 pub fn lack_of_files(config: &ListenerConfig) -> Option<String> {
     let wanted = config.connections_max;
     let room = room_for(config.connections_max);
@@ -167,15 +168,16 @@ pub fn lack_of_files(config: &ListenerConfig) -> Option<String> {
     })
 }
 
-/// The limit of files that admits `connectionsMax` clients.
+/// The open-file limit that `connectionsMax` clients need.
 pub fn files_needed(config: &ListenerConfig) -> u64 {
     config.connections_max as u64 + FILES_RESERVED
 }
 
-/// The files that clients leave to the log and to all else.
+/// File descriptors that clients cannot use, because they are reserved for the log and the rest of the node.
 const FILES_RESERVED: u64 = 256;
-/// All devices of a house return at once after a power cut.
+/// Large, because all devices in a house reconnect at once after a power cut.
 const BACKLOG: i32 = 1_024;
-/// The silence after which TCP looks for a dead client that has no keep-alive of its own. A follower
-/// cannot read the keep-alive of its clients, so this is longer than that of a site on a metered link.
+/// The idle time before TCP keepalive probes start. They detect a dead client that uses no MQTT keep-alive. A
+/// follower cannot read its clients' MQTT keep-alive, so this is longer than the keep-alive of a site on a
+/// metered link.
 const KEEP_ALIVE: Duration = Duration::from_secs(30 * 60);

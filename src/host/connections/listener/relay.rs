@@ -1,20 +1,21 @@
-//! A follower's side of the listener's port: it passes each connection on to the leader.
+//! A follower's side of the listener's port: it forwards each connection to the leader.
 //!
 //! ```text
 //! client ─▶ follower ── "PROXY TCP4 client follower port port waited\r\n", the client's bytes ─▶ leader
 //!        ◀─          ◀──────────────────────────── the leader's bytes ──────────────────────────
 //! ```
 //! The relay parses no MQTT, so every acknowledgement still comes from the leader. `waited` is the time from
-//! the client's handshake to the relay's own with the leader, in milliseconds. By it the leader recognises
-//! an outdated connection. Older leaders ignore the word, and older followers omit it.
+//! the client's handshake to the relay's own with the leader, in milliseconds. The leader uses it to
+//! recognise an outdated connection. Older leaders ignore this field, and older followers omit it.
 //!
-//! A client of the TLS port is passed to the same port of the leader as all others, with the word `tls` at
-//! the end of the line. Its bytes stay encrypted, so the follower needs no key and sees no password. A leader
-//! without a plain port takes these connections at its TLS port.
+//! A TLS client is forwarded to the same port of the leader as all other clients, with the word `tls` at the
+//! end of the line. Its bytes stay encrypted, so the follower needs no key and sees no password. A leader
+//! without a plain port accepts these connections at its TLS port.
 //!
 //! Invariants:
-//! - A connection is passed once: the relay closes one that begins like a PROXY line.
-//! - A connection ends with the term in which it was passed. Without a leader, new ones wait unaccepted.
+//! - A connection is forwarded only once: the relay closes one that begins like a PROXY line.
+//! - A forwarded connection is closed when its Raft term ends. Without a leader, new connections wait in the
+//!   backlog.
 //!
 //! The module `connections::relaying` carries the bytes.
 
@@ -56,7 +57,7 @@ pub struct Relay {
 pub(super) struct ProxyLine {
     /// The client's address.
     pub(super) peer: SocketAddr,
-    /// How long the connection has waited at the follower; `None` if that is of an older version.
+    /// How long the connection has waited at the follower; `None` if the follower runs an older version.
     pub(super) waited: Option<embassy_time::Duration>,
     pub(super) transport: Transport,
     /// The bytes of the line.
@@ -84,7 +85,8 @@ impl Relay {
         [&self.passed, &self.not_passed].map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// Passes connections until the future is dropped, which closes them. Those that wait at `ports` stay.
+    /// Forwards connections until the future is dropped, which closes them. Connections that wait in the
+    /// backlog of `ports` stay open.
     pub async fn run(self: &Arc<Self>, ports: &Ports, connections_max: usize) -> String {
         let ports = ports.iter().map(|(port, transport)| Ok((Async::new(port.try_clone()?)?, *transport)));
         let ports = match ports.collect::<io::Result<Vec<_>>>() {
@@ -129,7 +131,8 @@ impl Relay {
         })
     }
 
-    /// Returns when `route` leads nowhere any more.
+    /// Forwards new connections along `route`. Returns when the leader changes, or has been missing for too
+    /// long.
     async fn serve(
         self: &Arc<Self>,
         route: Route,
@@ -143,7 +146,8 @@ impl Relay {
             match self.leader() {
                 Some(leader) if leader == route => {}
                 Some(_) => return,
-                // A leader that was only late keeps its clients, and their wills stay unpublished.
+                // Wait before closing: if the leader's heartbeat was only late, its clients stay connected
+                // and their wills are not published.
                 None => match timeout(LEADERLESS_TIME_MAX, self.changed()).await {
                     Some(()) => continue,
                     None => return,
@@ -243,7 +247,8 @@ async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<
     .await
 }
 
-/// Fails only if the client's bytes cannot reach the leader. A connection may end in any way.
+/// Forwards one connection. Fails only if the client's bytes cannot reach the leader; a later close or reset
+/// is not an error.
 async fn pass(
     AcceptedConnection { stream, peer, transport }: AcceptedConnection,
     route: Route,
@@ -259,7 +264,7 @@ async fn pass(
         None
     };
     let Some(Some(first)) = timeout(time_max, or(displaced, read(&client))).await else { return Ok(()) };
-    // No packet that a client may send first begins with this letter.
+    // No valid first packet of a client begins with this letter, so this is another follower's PROXY line.
     if first.first() == PROXY.as_bytes().first() {
         return Err(io::Error::other("another board mistakes this standby for the active board"));
     }

@@ -1,7 +1,7 @@
-//! One client's socket, with the bytes that it has not taken yet.
+//! One client's socket, with the bytes that still wait to be written to it.
 //!
 //! A socket that the listener closes *lingers*: it sends its last bytes and discards what arrives. Closing it
-//! with unread bytes would reset the connection, and the client might never read why.
+//! with unread bytes would reset the connection, and the client might never read the reason for the close.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -27,13 +27,13 @@ pub(super) struct Socket {
     /// When the handshake ended, in runtime time.
     pub(super) established_at: embassy_time::Instant,
     pub(super) is_read: bool,
-    /// Whether the listener wants to hear when all bytes are written.
+    /// Whether the listener wants a report when all bytes are written.
     pub(super) reports_drain: bool,
     pub(super) is_touched: bool,
     /// Whether no byte has arrived yet.
     pub(super) is_new: bool,
     pub(super) transport: Transport,
-    /// TLS begins with the first bytes, so a silent connection takes none of its memory.
+    /// TLS begins with the first bytes, so a silent connection uses no memory for TLS.
     pub(super) tls: Option<Tls>,
     pub(super) framing: Framing,
     stream: TcpStream,
@@ -51,21 +51,21 @@ pub(super) struct Socket {
 #[derive(Clone, Copy)]
 pub(super) enum Source {
     Client,
-    /// A follower that closes the connection if its client does, and else resets it.
+    /// A follower that closes the connection normally if its client closed, and otherwise resets it.
     Follower,
-    /// A follower that closes the connection in both cases.
+    /// An older follower that always closes the connection normally, even if its client is still connected.
     OlderFollower,
 }
 
-/// What surrounds the client's MQTT, inside TLS if there is that.
+/// The framing around the client's MQTT packets, inside TLS if the connection uses TLS.
 pub(super) enum Framing {
     Plain,
-    /// The listener takes WebSocket, and the first byte has not arrived.
+    /// The listener accepts WebSocket, and the first byte has not arrived.
     Unknown,
     WebSocket(Box<web_socket::Server>),
 }
 
-/// What the listener must hear after a write.
+/// What must be reported to the listener after a write.
 pub(super) enum Report {
     Congested,
     Drained,
@@ -114,7 +114,8 @@ impl Socket {
         }
     }
 
-    /// Takes the MQTT out of unencrypted bytes. The first byte shows whether it is in frames.
+    /// Extracts the MQTT bytes from unencrypted input. The first byte shows whether the client uses WebSocket
+    /// frames.
     pub(super) fn unframe(&mut self, bytes: Vec<u8>) -> Received {
         if let (Framing::Unknown, Some(first)) = (&self.framing, bytes.first()) {
             let is_request = web_socket::is_request(*first);
@@ -133,7 +134,7 @@ impl Socket {
         }
     }
 
-    /// Writes what the socket takes, and updates the epoll.
+    /// Writes as much as the socket accepts, and updates the epoll.
     pub(super) fn flush(&mut self, epoll: &OwnedFd) -> io::Result<Option<Report>> {
         self.is_touched = false;
         let mut is_written = self.write();
@@ -204,7 +205,8 @@ impl Socket {
         !self.is_closing() && self.tls.as_ref().is_some_and(Tls::is_handshaking)
     }
 
-    /// Whether the end of the connection says nothing about its client.
+    /// Whether a follower may have closed this connection, in which case the client itself may still be
+    /// alive.
     pub(super) fn may_be_ended_by_follower(&self) -> bool {
         match self.source {
             Source::Client => false,
@@ -235,7 +237,8 @@ impl Socket {
         match written {
             Ok(()) => self.unwritten.is_empty(),
             Err(error) if is_passing(&error) => false,
-            // The client is gone, but its last records may be unread. Reading finds the end behind them.
+            // The client is gone, but its last records may be unread. The read path delivers them, and then
+            // finds the end of the stream.
             Err(error) => {
                 self.note_failure(&error);
                 self.unwritten.clear();
@@ -244,7 +247,8 @@ impl Socket {
         }
     }
 
-    /// The kernel reports a reset once, to a read or to a write. One that follows a close is a broken pipe.
+    /// The kernel reports a reset once, to a read or to a write. A reset that follows a normal close appears
+    /// as a broken pipe, and does not count as a failure.
     fn note_failure(&mut self, error: &io::Error) {
         self.is_broken |= error.kind() != ErrorKind::BrokenPipe;
     }

@@ -1,5 +1,5 @@
-//! TLS between a client and the listener. It ends here, at the leader, also if a follower passes the
-//! connection on.
+//! TLS between a client and the listener. The leader terminates TLS, even if a follower forwards the
+//! connection.
 //!
 //! Devices have small buffers, and rustls fixes the size of records when a connection is created. So the
 //! connection is created only when the ClientHello is complete, with the limit that the client asks for.
@@ -36,7 +36,7 @@ pub(super) struct Encryption {
     first_flight: Vec<u8>,
 }
 
-/// What the bytes of one read have brought.
+/// The result of decrypting the bytes of one read.
 #[derive(Default)]
 pub(super) struct Plaintext {
     pub(super) bytes: Vec<u8>,
@@ -224,7 +224,7 @@ fn describe_failure(error: &rustls::Error) -> String {
     }
 }
 
-/// Why TLS has failed if a client leaves during the handshake. Many devices send no alert.
+/// The reason that is reported if a client disconnects during the handshake. Many devices send no TLS alert.
 pub(super) const HUNG_UP: &str = "it hung up during the handshake; check that it trusts the certificate, \
     that its clock is right, and that its buffer is large enough for the certificate";
 /// The most bytes of MQTT in one record, because a device may have a small buffer without asking for a limit

@@ -1,7 +1,7 @@
-//! The sockets that have got many bytes, which may still be on their way over a slow link.
+//! Tracks sockets after a large write, whose bytes may still be in transit over a slow link.
 //!
-//! A client's PINGRESP waits behind those bytes, and most clients send nothing until they have it. So the
-//! listener hears when the bytes move, and does not take the client for dead.
+//! A client's PINGRESP waits behind those bytes, and most clients send nothing until they have it. So this
+//! module reports the transfer's progress to the listener, which then does not time the client out.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

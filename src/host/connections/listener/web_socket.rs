@@ -1,6 +1,6 @@
-//! Tells the clients that speak WebSocket from the others, and passes on the MQTT in their frames.
+//! Distinguishes WebSocket clients from plain ones, and extracts the MQTT from their frames.
 //!
-//! The first byte decides, after TLS if the port has that. So a follower's relay passes these connections on
+//! The first byte decides, after decryption on a TLS port. So a follower's relay passes these connections on
 //! like any other, and the listener sees only MQTT.
 
 use fogfun_core::admin::AlarmKind;
@@ -43,5 +43,6 @@ impl ListenerSockets {
     }
 }
 
-/// The connections whose request is incomplete. Each may take 16 KiB, as an incomplete CONNECT may.
+/// The most connections with an incomplete WebSocket request. Each may use 16 KiB, like an incomplete
+/// CONNECT.
 const UPGRADES_MAX: usize = 64;

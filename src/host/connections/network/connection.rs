@@ -34,11 +34,11 @@ const UPGRADE_TIME_MAX: Duration = Duration::from_secs(8);
 /// If sent data stays unacknowledged for this long, the network counts as down, and another board may still
 /// reach the broker. A shorter time ends connections that only stall; a longer one delays records.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(15);
-/// How long the other side may acknowledge all, but have no room. A proxy before a slow link makes room in
-/// large steps (chosen: the largest record takes less at 24 kbit/s).
+/// How long the peer may acknowledge all data but keep its TCP receive window closed. A proxy in front of a
+/// slow link reopens the window only in large steps (chosen: the largest record takes less at 24 kbit/s).
 const CLOSED_WINDOW_TIME_MAX: Duration = Duration::from_secs(120);
-/// After this many bytes, the task looks whether the link is slow. Fewer take 3 s at 24 kbit/s, and light
-/// traffic should cost no timer.
+/// After this many bytes, the task starts to check whether the link is slow. Fewer bytes take under 3 s at 24
+/// kbit/s, and light traffic should not need a timer.
 const UNSAMPLED_BYTES_MAX: usize = 8 * 1024;
 /// The size of the read buffer that all connections share.
 pub(super) const READ_BYTES: usize = 64 * 1024;

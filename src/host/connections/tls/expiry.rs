@@ -1,4 +1,4 @@
-//! Reads when the certificates that a module names end. rustls checks their dates, but does not tell them.
+//! Reads the expiry dates of the module's certificates, which rustls checks but does not expose.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -104,7 +104,8 @@ fn unix_ms(time: AnyRef<'_>) -> Option<u64> {
 }
 
 const READ_EVERY: Duration = Duration::from_secs(10);
-/// A longer file is taken for a system's bundle, in which some unused authority always ends soon.
+/// A file with more certificates is treated as a system bundle, in which some unused CA is always about to
+/// expire.
 const AUTHORITIES_MAX: usize = 20;
 
 #[cfg(test)]

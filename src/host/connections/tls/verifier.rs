@@ -1,7 +1,8 @@
 //! Checks a server's certificate as rustls does, but also trusts one that `caFile` itself contains.
 //!
-//! Only the dates of such a certificate count. A device's owner cannot change its issuer or its host names,
-//! and `openssl req -x509` marks it as an authority, which rustls lets no server present.
+//! For such a certificate, only the validity dates are checked. A device's owner cannot change its issuer or
+//! its host names, and `openssl req -x509` marks it as a CA certificate, which rustls does not accept from a
+//! server.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -36,7 +37,7 @@ impl ServerCertVerifier for Verifier {
             checked?;
             verify_server_name(&parsed, name)?;
         } else if let Err(Error::InvalidCertificate(error)) = checked
-            // rustls checks the dates before anything else, and a test holds it to that order.
+            // rustls checks the dates before anything else, and a test verifies that order.
             && is_of_dates(&error)
         {
             return Err(error.into());

@@ -34,7 +34,7 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
         Ok(headers) => exchange.attempt(call, headers).await,
         Err(error) => Err(Failure::new(CallFailure::Unreachable, error.to_string())),
     };
-    // The supervisor takes `Unreachable` for a request that no process has got.
+    // The supervisor treats `Unreachable` as proof that no process received the request.
     if endpoint.is_program { attempted.map_err(|failure| exchange.in_doubt(failure)) } else { attempted }
 }
 
@@ -50,7 +50,7 @@ pub(super) async fn send(
     let asked = timeout(deadline.saturating_duration_since(Instant::now()), exchange.ask(url, request)).await;
     let (response, lease) = match asked.unwrap_or_else(|| Err(exchange.late())) {
         Ok(answered) => answered,
-        // A status line decides, whatever follows it.
+        // If a valid status line arrived, it decides the outcome, even if the rest of the response is broken.
         Err(failure) => {
             let response = exchange.tapped.take().and_then(|it| it.tap.take()?.response());
             return response.ok_or_else(|| exchange.in_doubt(failure));
@@ -111,7 +111,8 @@ impl<'a> Exchange<'a> {
         &self.route.transport
     }
 
-    /// A server that is unreachable for the repeat of a request may have carried out the first attempt.
+    /// Turns `Unreachable` into `Broken` if the request was already sent once, because the server may have
+    /// executed that first attempt.
     fn in_doubt(&self, failure: Failure) -> Failure {
         let has_gone = failure.kind == CallFailure::Unreachable && self.was_sent.get();
         if has_gone { Failure { kind: CallFailure::Broken, ..failure } } else { failure }

@@ -194,7 +194,8 @@ impl Shared {
     }
 }
 
-/// The extension of a response of [`HttpClient::send`] that has all of its body.
+/// Marks a response of [`HttpClient::send`] whose body is complete. It is stored in the response's
+/// extensions.
 #[derive(Clone)]
 pub(crate) struct WholeBody;
 
@@ -210,7 +211,8 @@ pub(crate) struct Route {
     files: RefCell<TlsFiles>,
     /// The cached TLS configuration, and when its files were read.
     tls: RefCell<Option<(Instant, Arc<ClientConfig>)>>,
-    /// The spelling of an egress's headers. Only a route that has it tolerates sloppy answers.
+    /// An egress's header names, with their original capitalisation. Only a route that has them tolerates
+    /// malformed responses.
     header_names: Option<Arc<[String]>>,
 }
 

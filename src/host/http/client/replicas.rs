@@ -51,7 +51,7 @@ impl HttpClient {
         }
     }
 
-    /// Sends a call, or without one a probe.
+    /// Sends a call to a replica, or a probe if there is no call.
     async fn ask_replica(
         &self,
         peer: &Peer,
@@ -73,7 +73,7 @@ pub(crate) async fn by_address(named: &Url) -> Vec<Url> {
     let (Server::Tcp { host, port }, false) = (&named.server, named.tls) else { return vec![named.clone()] };
     let mut addresses: Vec<IpAddr> =
         dial::resolve(host, *port).await.unwrap_or_default().iter().map(|address| address.ip()).collect();
-    // A machine with both kinds of address is one replica.
+    // A machine with both IPv4 and IPv6 addresses counts as one replica.
     if addresses.iter().any(IpAddr::is_ipv4) {
         addresses.retain(IpAddr::is_ipv4);
     }

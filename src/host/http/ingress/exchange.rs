@@ -101,7 +101,7 @@ fn fetch(shared: &Shared, request: &Request<Incoming>) -> Result<Response<FullBo
     }
 }
 
-/// Reads the request's body. A refusal for its size names the setting that decides.
+/// Reads the request's body. If the body is too large, the refusal says which setting to raise.
 async fn read_body(
     shared: &Shared,
     ingress: &HttpIngress,
@@ -150,7 +150,7 @@ async fn take(
         Answer::Taken(Taken::Refused(text)) => Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text)),
         Answer::Replied(value) if value.typename == FAILURE_TYPENAME => {
             counters.replied += 1;
-            // The reason quotes the program's code, and the port has no password.
+            // Do not send the reason: it quotes the program's code, and this port has no authentication.
             let text = "the request failed, and is kept as a dead letter: `fogfun dlq list` shows why";
             Ok(answer::text(StatusCode::INTERNAL_SERVER_ERROR, text))
         }

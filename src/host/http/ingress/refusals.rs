@@ -1,4 +1,4 @@
-//! Tells the operator of refused requests, in the log and in `status`. Most devices show no response.
+//! Reports refused requests in the log and in `status`, because most devices do not display the response.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ impl Refusals {
         let asked = shortened(&format!("{} {path}", request.method()));
         let status = refusal.status.as_u16();
         let text = format!("`{asked}` got {status}: {}", shortened(&refusal.text));
-        // A health check or a browser brings no record, and asks for a path that names no id.
+        // A health check or a browser sends no record, and requests a path without an id.
         let levels_max = if request.uri().query().is_some() { 1 } else { 2 };
         let is_probe = request.method().is_safe() && path.trim_matches('/').split('/').count() <= levels_max;
         if !is_probe {

@@ -9,11 +9,13 @@
 //! ingress has no use for a client's address, so the relay sends no PROXY line, unlike that of the listener.
 //!
 //! Invariants:
-//! - The relay answers only a connection of which it has passed no byte. Any other one it can only close.
-//! - A connection ends with the term in which it was passed, and the relay never repeats a request.
+//! - The relay sends its own response only if it has forwarded no byte of the connection. Otherwise it can
+//!   only close the connection.
+//! - A forwarded connection is closed when its Raft term ends, and the relay never repeats a request.
 //! - Bytes that have waited here for [`WAIT_MAX`] are not passed, because their client may have sent newer
 //!   ones through another board.
-//! - All ports together have at most [`CONNECTIONS_MAX`] connections. That also ends a circle of followers.
+//! - All ports together have at most [`CONNECTIONS_MAX`] connections. This also stops a forwarding loop
+//!   between followers.
 //! - A port is closed while its [route](HttpRoute) says so.
 
 use std::cell::{Cell, RefCell};
@@ -48,7 +50,7 @@ pub(crate) struct HttpRelay {
     account: Rc<Account>,
 }
 
-/// What the ports count together.
+/// The counters that all ports share.
 struct Account {
     /// The weak count is the number of connected clients.
     clients: Rc<()>,
@@ -119,7 +121,7 @@ impl HttpRelay {
         executor.run(self.follow_routes(&executor)).await
     }
 
-    /// Gives up the open ports, with the clients that wait there, once this board is the leader.
+    /// Hands over the open ports, with the clients in their backlogs, once this board is the leader.
     pub(crate) fn take_ports(&self) -> Vec<(SocketAddr, TcpListener)> {
         let take = |port: &Rc<Port>| match port.socket.replace(Socket::Closed(String::new())) {
             Socket::Open { listener, .. } => Some((port.listen, listener)),
@@ -184,8 +186,9 @@ impl Port {
             HttpRoute::NoLeader => {
                 let since = leaderless_since.unwrap_or(now);
                 self.leaderless_since.set(Some(since));
-                // A leader that was only late keeps its clients. A board that has just started does not know
-                // yet whether another one on this machine needs the port.
+                // Wait before changing anything. If the leader's heartbeat was only late, its clients stay
+                // connected. And a board that has just started does not know yet whether another board on
+                // this machine needs the port.
                 if now < since + LEADERLESS_TIME_MAX {
                     return Some(since + LEADERLESS_TIME_MAX);
                 }
@@ -247,7 +250,7 @@ impl Port {
         timeout(WAIT_MAX, discard).await;
     }
 
-    /// Passes a connection until it ends. Fails only if the leader has got none of its bytes.
+    /// Passes a connection until it ends. Fails only if the leader received none of its bytes.
     async fn pass(&self, first: Vec<u8>, client: &Async<TcpStream>) -> Result<(), String> {
         let (route, end) = self.current_term().ok_or("no board is active")?;
         let leader = dial(route, WAIT_MAX).await.map_err(|error| {

@@ -48,7 +48,7 @@ pub(super) struct Follower {
     watchdog: Arc<Watchdog>,
     orders: Arc<Inbox<Order>>,
     snapshots: Source,
-    /// Has the calls of the times when this board was active.
+    /// The journal of the calls that this board made while it was active.
     journal: Journal,
     compute: Option<Compute>,
     about: HostStatus,

@@ -69,7 +69,8 @@ pub(super) fn open(
             "log-damaged: this board lost log entries, and fetches them again from the active board"
         );
     }
-    // A board that stays out gossips under its random id, and leaves the row of its own id to its twin.
+    // A board that is shut out gossips under its random id, so that it does not overwrite the gossip of its
+    // twin, which keeps the real id.
     found.raft.id = BoardId(links.board());
     let is_twin = left_behind.is_some() && start.data.join(TWIN).exists();
     found.checkpoint_every = ticks(others.compare_every);
@@ -103,8 +104,8 @@ fn open_store(
     start::open_shared(&start.board, &start.data)
 }
 
-/// Prepares a directory that has lost its log and did not open, for the reason `why`. With its identity and a
-/// base that names the members it would have opened, so one of these is missing too.
+/// Prepares a directory that has lost its log, and failed to open with the error `why`. It would have opened
+/// if it still had both its identity and a base with the member list, so one of these is missing too.
 fn replace_lost_log(
     start: &Start,
     others: &ClusterOptions,

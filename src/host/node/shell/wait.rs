@@ -48,7 +48,7 @@ impl Shell {
             }
             let deferred_until =
                 self.engine.coordinator.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
-            // A program would stand idle while its replies are unread.
+            // A program would be idle while its replies are unread.
             if let Some(until) = deferred_until.filter(|until| now < *until)
                 && !self.programs.owe_replies()
             {
@@ -60,7 +60,8 @@ impl Shell {
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        // Only frames need a newer proof, so an idle node does not wake up for one.
+        // Only frames need a fresh reading of the synchronised clock. So once the clock is synchronised, an
+        // idle node does not wake up to read it.
         let proof = (!self.config.is_clock_synchronised).then_some(self.clock_proof_due);
         let reading = self.wall_clock.as_ref().map(|reader| reader.due);
         let timeouts =

@@ -39,7 +39,7 @@ pub(super) fn publish(
             if let Some(event) = left_out(values.len()) {
                 inbox.push(event);
             }
-            // A listener that does not serve yet would keep every reading.
+            // Send nothing until the listener is serving, because it would queue every reading until then.
             if status.listener().is_some_and(|listener| listener.is_serving) {
                 let changes = published.update(values).into_iter();
                 let records = changes.map(|(name, payload)| (format!("{prefix}{name}"), payload));

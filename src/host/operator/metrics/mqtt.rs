@@ -268,7 +268,7 @@ fn retained(topic: String, payload: String, qos: Qos) -> Packet {
     Packet::Publish(Publish { retain: true, ..Publish::new(topic, payload, qos) })
 }
 
-/// The name of the node cannot stand in a topic.
+/// The name of the node is not a valid topic level.
 #[derive(Debug, thiserror::Error)]
 #[error("the host name `{name}` is not a valid topic level: write `node: …` in `fogfun.metrics.v1/mqtt`")]
 pub struct InvalidNodeName {

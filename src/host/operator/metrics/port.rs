@@ -107,7 +107,8 @@ fn serve(listener: Async<TcpListener>, routes: Routes, stopped: &Receiver<Infall
     let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::One, &Arc::default());
     let handler = async move |request| routes.respond(request).await;
     let _accepting = server.serve("metrics", listener, &executor, handler);
-    // `smol::block_on` would take the reactor from thread 0, whose events would then pass through here.
+    // `smol::block_on` would take over smol's reactor, so thread 0's events would have to pass through this
+    // thread.
     let _closed = smol::future::block_on(executor.run(stopped.recv()));
 }
 

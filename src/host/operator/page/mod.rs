@@ -158,7 +158,7 @@ impl Shared {
         if lacks.text().is_some() { Err(damaged(&lacks)) } else { Ok(reply) }
     }
 
-    /// Returns what damage has spared.
+    /// Sends a request, and returns the undamaged part of the reply. Records in `lacks` what is missing.
     async fn ask_for_part(&self, question: AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
         match self.request(question).await? {
             AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),

@@ -1,5 +1,5 @@
-//! The page's changes to one object. The object of a class makes them itself. If it does not answer, its
-//! message is withdrawn, and its states are edited directly.
+//! The page's changes to one object. If the function is a class, the object applies the changes itself. If it
+//! does not answer, its message is withdrawn, and its states are edited directly.
 
 use fogfun_advice::table::default_of;
 use fogfun_advice::value::{shown, text_of};

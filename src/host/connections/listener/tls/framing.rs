@@ -9,8 +9,8 @@
 //!
 //! This module refuses nothing: rustls reads the same bytes afterwards.
 
-/// Returns the bytes that a record may contain for the client whose connection begins with `received`.
-/// Returns `None` while its ClientHello is incomplete.
+/// Returns the maximum record size that the client requests in the ClientHello at the start of `received`.
+/// Returns `None` while the ClientHello is incomplete.
 pub(super) fn requested_limit(received: &[u8]) -> Option<usize> {
     let (messages, rest) = join_records(received);
     if let Some(hello) = take_message(&mut messages.as_slice()) {
@@ -20,8 +20,8 @@ pub(super) fn requested_limit(received: &[u8]) -> Option<usize> {
     if may_go_on { None } else { Some(CONTENT_BYTES_MAX) }
 }
 
-/// Lets each unencrypted message of the server's first flight begin a record, as OpenSSL does. A message is
-/// then cut only if it exceeds `limit`. mbedTLS before 3.6.3 cannot join the parts of a message.
+/// Starts a new record for each unencrypted message of the server's first flight, as OpenSSL does. A message
+/// is then cut only if it exceeds `limit`. mbedTLS before 3.6.3 cannot join the parts of a message.
 pub(super) fn align_messages(flight: &[u8], limit: usize) -> Vec<u8> {
     let (messages, rest) = join_records(flight);
     let mut messages = messages.as_slice();
@@ -75,7 +75,7 @@ fn take_message<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..MESSAGE_HEADER_BYTES + length)
 }
 
-/// Takes a length and as many bytes, and returns those bytes.
+/// Consumes a length prefix and that many bytes, and returns the bytes.
 fn take_vector<'a>(bytes: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
     let length = number(bytes.split_off(..length_bytes)?);
     bytes.split_off(..length)
