@@ -1,4 +1,4 @@
-//! How commands name an object, and what they say of a function type that the application lacks.
+//! Parses addresses on the command line, and warns of a function type that the application does not have.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use fogfun_host::operator::declarations;
 
 use super::{ask, print_error};
 
-/// The word behind `timers` that cancels one. No function type has this name, since it lacks a slash.
+/// The subcommand of `timers` that cancels a timer. It cannot be a function type, because it has no slash.
 pub(super) const CANCEL: &str = "cancel";
 
 /// Splits a `TYPE/ID`, as `status` prints it, into the words that the command takes. `why` reads both forms.
@@ -43,7 +43,8 @@ pub(super) fn warn_of_unknown_type(data: &Path, function_type: &str) {
     if known.contains(&function_type) {
         return;
     }
-    // A Python application is bound to its whole namespace.
+    // The node routes a Python application's whole namespace to it, so the node cannot tell which types exist
+    // there.
     let is_of_application = !known.is_empty() && function_type.split('/').next() == Some(&declared.name);
     let binds = AdminRequest::Binds { function_type: function_type.to_owned() };
     let is_unbound = || {

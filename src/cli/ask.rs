@@ -20,7 +20,7 @@ pub(super) enum Source {
     AtRest { is_degraded: bool },
 }
 
-/// What the replies to a command lack.
+/// Why the replies to a command may be incomplete or out of date.
 #[derive(Default)]
 pub(super) struct Lacks {
     groups: fogfun_core::admin::Lacks,
@@ -28,14 +28,14 @@ pub(super) struct Lacks {
     is_degraded: bool,
 }
 
-/// Returns the reply as a line of JSON, and what gave it.
+/// Returns the reply as a line of JSON, and whether a running node or the data directory answered.
 pub(super) fn line_and_source(data: &Path, question: &AdminRequest) -> Result<(String, Source), Failure> {
     if let Some(line) = running(data, question)? {
         return Ok((line, Source::Running));
     }
     let was_locked = admin::is_locked(data);
     match at_rest(data, question) {
-        // A node has taken the directory just now.
+        // A node has just started and locked the directory.
         Err(failure) if !was_locked && admin::is_locked(data) => {
             Ok((running(data, question)?.ok_or(failure)?, Source::Running))
         }
@@ -112,7 +112,8 @@ pub(super) fn shown(
     whole(&lacks, shown)?
 }
 
-/// Like [`reply`], but returns what damage has spared. The caller shows it, and then calls [`whole`].
+/// Like [`reply`], but returns the undamaged part of the reply. The caller shows it, and then calls
+/// [`whole`].
 pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Failure> {
     let (line, source) = line_and_source(data, question)?;
     if lacks.groups.commit_failure.is_none() {
@@ -130,7 +131,7 @@ pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> R
     }
 }
 
-/// Explains a node's error. A node from before the journal takes its requests for invalid ones.
+/// Explains a node's error. A node from before the journal rejects requests about the journal as invalid.
 fn refusal(question: &AdminRequest, text: String) -> Failure {
     if question.is_of_journal() && text.starts_with("invalid request") {
         return "the running node is an older version, which has no journal: update and restart it"
@@ -235,9 +236,9 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// The errors of a connection whose node has ended.
+/// The errors of a connection whose node has exited.
 const ENDED: [ErrorKind; 3] = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
-/// A longer cell shifts only the rest of its own row, since a value may have megabytes.
+/// The widest column. A longer cell overflows in its own row only, because a value may be megabytes long.
 const COLUMN_CHARS_MAX: usize = 100;
 
 #[cfg(test)]

@@ -18,7 +18,8 @@ use crate::{Module, loading};
 
 /// The hidden command with which a program describes its objects.
 pub(super) const OBJECTS_COMMAND: &str = "describe-objects";
-/// Begins that description, because the program's `main` may print before it.
+/// Marks the start of the objects' description in the output, because the program's `main` may print before
+/// it.
 pub(super) const DESCRIPTION_MARK: &str = "# objects\n";
 const FUNCTION_ATTRIBUTE: &str = "#[function(";
 
@@ -45,7 +46,8 @@ struct Binary {
 
 /// Replaces this process by `cargo run`. Returns if the command needs no Rust, or cargo is missing.
 ///
-/// Fails instead if the project has objects, because a node without them would end their sessions.
+/// If cargo is missing and the project has objects, this fails: a node without those objects would delete
+/// their MQTT sessions.
 pub(super) fn pass_on(command: &Command, words: &[&str]) -> Result<(), String> {
     let module = match command {
         Command::Check(check) if !check.translate => &check.module,
@@ -126,7 +128,7 @@ fn read_manifest(path: &Path) -> Option<Manifest> {
     toml::from_str(&std::fs::read_to_string(path).ok()?).ok()
 }
 
-/// The stock binary has always run such a module itself.
+/// Whether the module works without any Rust code. The stock binary runs such a module itself, without cargo.
 fn links_without_rust(module: Option<&Path>) -> bool {
     let (Ok((name, text)), Ok(board)) =
         (module_text(&BuiltIn::default(), module), loading::board::load("generic"))

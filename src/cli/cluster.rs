@@ -140,7 +140,7 @@ fn print_backups(reports: &[BackupStatus]) {
 fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
     let away = boards.iter().filter(|board| board.away_ms.is_some()).map(|board| &board.name);
     let mut away: Vec<&str> = away.map(String::as_str).collect();
-    // A board that brings its own state knows no members yet.
+    // A board that already has state but has not formed a cluster yet knows no members.
     if boards.is_empty() {
         away.extend(links.not_reached.keys().map(String::as_str));
     }
@@ -182,8 +182,8 @@ fn recently_lost(boards: &[BoardCopy]) -> Option<&BoardCopy> {
 /// The boot time of a slow board, including a file system check.
 const STARTS_MS_MAX: u64 = 300_000;
 
-/// Returns why `names` should not be removed. `is_meant` accepts a cluster that survives no further failure,
-/// but never one without a reachable majority.
+/// Returns why `names` should not be removed. With `is_meant` (`--yes`), the remaining cluster need not
+/// survive another failure, but it still needs a reachable majority.
 fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Option<String> {
     let left: Vec<_> = copies.iter().filter(|copy| !names.contains(&copy.name)).collect();
     // The node itself refuses an even number of boards, and names that it does not know.

@@ -1,8 +1,8 @@
 //! Chooses the data directory of a command that has no `--data`.
 //!
-//! That is `data`, unless the current folder has no node's data and this machine has a service. Then commands
-//! that destroy nothing take the service's directory and say so, and those that do ask for `--data`. Commands
-//! that create a node's data always take `data`.
+//! That is `data`, unless the current folder has no node's data and this machine has a service. In that case,
+//! commands that destroy nothing use the service's directory and print a note, and destructive commands ask
+//! for `--data`. Commands that create a node's data always use `data`.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,8 @@ enum Use {
     Destroys,
 }
 
-/// Points `command` to the directory `service` if that is meant, and then returns a note for the user.
+/// Points `command` to the directory `service` if the user probably means it, and then returns a note for the
+/// user.
 pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<String>, Failure> {
     let Some((data, using)) = data_of(command) else { return Ok(None) };
     if !service.is_dir() {
@@ -73,7 +74,7 @@ fn is_of_node(directory: &Path) -> bool {
     ["log", "base"].iter().any(has)
 }
 
-/// Completes a `fogfun` command that FogFun advises, so that the user can paste it where they have typed.
+/// Adds `--data` or `--on` to a suggested `fogfun` command, so that it works in the user's own shell.
 pub(super) fn with_data(command: &str, data: &Path) -> String {
     match std::env::var(ADDRESSED_AS) {
         Ok(login) if command.starts_with("fogfun ") => {

@@ -1,7 +1,8 @@
-//! Lets the kept declarations of an application follow `state rename` and `state delete --all-ids`.
+//! Updates the stored declarations of an application after `state rename` and `state delete --all-ids`.
 //!
-//! `check` warns of a class or a field that the kept declarations have and the code lacks. After such a
-//! command, no state is left under that name. The declarations are by type and state.
+//! `check` warns of a class or a field that is in the stored declarations but not in the code. After one of
+//! these commands, no state is left under that name, so the warning must stop. The declarations are keyed by
+//! function type and state name.
 
 use std::error::Error;
 use std::path::Path;
@@ -13,7 +14,7 @@ use serde_json::{Map, Value};
 use super::print_error;
 use crate::loading::review::{keep_declarations, kept_declarations};
 
-/// `migration` has left nothing under its name in `data`.
+/// Updates the declarations in `data`, once `migration` has left no state under the old name.
 pub(super) fn follow(data: &Path, migration: &Migration) {
     if let Err(error) = rewrite(data, migration) {
         print_error(&format!("warning: `check` may still warn about the old name: {error}"));

@@ -10,13 +10,13 @@ use fogfun_core::value::topic_records;
 
 use super::span;
 
-/// Like [`show`], but tells windows in words.
+/// Like [`show`], but describes the state of windows in words.
 pub(super) fn tell(value: &AdminValue) -> String {
     let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
     windows::text(&value.typename, &bytes, &span::time).unwrap_or_else(|| show(value))
 }
 
-/// Like [`show`], but a message without content, such as a unit struct, is told by its type.
+/// Like [`show`], but a message without content, such as a unit struct, is shown as the name of its type.
 pub(super) fn show_message(value: &AdminValue) -> String {
     name_of_unit(value).map_or_else(|| show(value), str::to_owned)
 }

@@ -14,7 +14,7 @@ use fogfun_schedule::rule::Rule;
 use fogfun_schedule::zone::Zone;
 use serde_json::{Value, json};
 
-/// With a `span` of Unix milliseconds, each schedule lists its ticks after its start and up to its end.
+/// With a `span` of Unix milliseconds, each schedule lists its ticks within that span, excluding its start.
 pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Value {
     let endpoints = module.endpoints.iter().map(|endpoint| {
         let functions = match &endpoint.functions {

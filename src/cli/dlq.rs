@@ -105,7 +105,7 @@ fn add_letters(DlqAdd { name, data }: DlqAdd) -> Result<Exit, Failure> {
     outcome
 }
 
-/// An id's next message can be set aside only after it has failed, so this goes on in rounds. It ends at
+/// An id's next message can be set aside only after it has failed, so this goes on in rounds. It stops at
 /// `count_max`, because bad messages may keep coming.
 fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit, Failure> {
     let question = AdminRequest::MessageSetAside { function_type: function_type.to_owned() };
@@ -190,5 +190,6 @@ fn row(letter: &DeadLetterEntry) -> Vec<String> {
     ]
 }
 
-/// Chosen: a function on a small board fails in less, even while it writes tracebacks.
+/// How long `dlq add` waits for the next message to fail. Chosen: a function on a small board fails sooner,
+/// even while it writes tracebacks.
 const FAILURE_AWAITED: Duration = Duration::from_secs(3);

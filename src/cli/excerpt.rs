@@ -12,7 +12,8 @@ use super::{Exit, Failure, ask, print_error, span};
 /// The file for `--save` that stands for the standard output.
 pub(super) const STANDARD_OUTPUT: &str = "-";
 
-/// Answers `replay --on` from another machine. A program without the tools can do no more than that.
+/// Answers `replay --on` from another machine. A build without the feature `tools` supports no other form of
+/// `replay`.
 #[cfg(not(feature = "tools"))]
 pub(super) fn send(arguments: &Replay) -> Result<Exit, Failure> {
     let is_sent = arguments.save.as_ref().is_some_and(|path| path == STANDARD_OUTPUT);
@@ -23,7 +24,7 @@ pub(super) fn send(arguments: &Replay) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Says where the journal covers less than was asked for.
+/// Finds the calls in the requested period, and warns if the journal covers only a part of it.
 pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
     let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
     require_data(&arguments.data)?;

@@ -160,7 +160,8 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-    // A discard that a crash undid would hold the next job's results back again.
+    // Waits for the commit. If a crash undid the discard, the node would hold back the next job's results
+    // too.
     give(data, order::COMMIT)?;
     print(
         "The held results are discarded. Now start the job from its last checkpoint before the faulty \

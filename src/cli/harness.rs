@@ -97,7 +97,8 @@ fn decode_from_kafka(module: &Specification, position: usize, topic: &str, paylo
     Ok(message(None, &value))
 }
 
-/// Users' tests may look for `is not` and the name of a format.
+/// Returns why a record is refused. Users' tests may match `is not` and the format's name, so keep those
+/// words.
 fn refusal(topic: &str, error: &DecodeError) -> String {
     match error {
         DecodeError::NotJson { cause } => format!("the payload on `{topic}` is not json: {cause}"),

@@ -32,8 +32,8 @@ pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
     Err(output.into())
 }
 
-/// Moves the `-` of `snapshot` or `state import` behind a `--`, because the parser takes it for an option
-/// elsewhere.
+/// Moves the `-` of `snapshot` or `state import` behind a `--`, because the parser would otherwise read it as
+/// an option.
 fn with_dash_as_file<'w>(words: &[&'w str]) -> Vec<&'w str> {
     let mut words = words.to_vec();
     let before_dash = words.windows(2).position(|pair| pair[0] != "--data" && pair[1] == STANDARD_STREAM);
@@ -47,7 +47,7 @@ fn with_dash_as_file<'w>(words: &[&'w str]) -> Vec<&'w str> {
     words
 }
 
-/// Moves a negative value of `state set` behind a `--`, because the parser takes it for an option.
+/// Moves a negative value of `state set` behind a `--`, because the parser would read it as an option.
 fn with_negative_value(mut words: Vec<&str>) -> Vec<&str> {
     let is_negative = |word: &&str| word.strip_prefix('-').is_some_and(|rest| rest.parse::<f64>().is_ok());
     if let Some(at) = words.iter().position(is_negative)

@@ -149,7 +149,8 @@ fn is_still_looking(status: &Status) -> bool {
     status.node.is_surveying_states || is_starting && is_new_board(status)
 }
 
-/// Leaves out that a new board waits for the others to be installed, which is no failure of `install`.
+/// Drops the problem that a new board has no majority. The other boards are not installed yet, so it is not a
+/// failure of `install`.
 fn without_expected(mut judgement: Judgement, status: &Status) -> Judgement {
     if is_new_board(status) {
         judgement.problems.retain(|problem| problem.kind != AlarmKind::NoMajority);
@@ -173,7 +174,8 @@ pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
 /// Where this binary comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Binary {
-    /// apt upgrades it and its Python module, so the service uses both in place.
+    /// The Debian package's. apt upgrades the binary and its Python module, so the service uses both without
+    /// a copy.
     Package,
     Other,
 }
@@ -262,7 +264,8 @@ impl Root {
         self.run("systemctl --quiet reenable fogfun")
     }
 
-    /// Gives the service the data that root has restored, perhaps before the service's user existed.
+    /// Makes the service's user the owner of data that root restored, perhaps before the service's user
+    /// existed.
     fn hand_over_data(&self) -> Result<(), String> {
         let data = self.path.join(DATA_PATH);
         let is_of_root = |name: &&str| data.join(name).metadata().is_ok_and(|found| found.uid() == 0);
@@ -357,11 +360,12 @@ fn copy_program(path: &Path) -> io::Result<()> {
     if std::env::current_exe()? == path {
         return Ok(());
     }
-    // This binary may be that of the version which the update has just deleted.
+    // Copies through `/proc`, because the update may have just deleted this binary's file with the old
+    // version.
     replace(path, 0o755, &|beside| fs::copy("/proc/self/exe", beside).map(drop))
 }
 
-/// Replaces a file through a rename, which a power cut cannot tear, and which a running executable allows.
+/// Replaces a file through a rename, which is atomic in a power cut and works even for a running executable.
 fn replace(path: &Path, mode: u32, create: &dyn Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let beside = path.with_extension("new");
     create(&beside)?;

@@ -48,7 +48,8 @@ impl Launch {
     }
 }
 
-/// Runs `work` with the rights of the node's user, so that a node cannot make root read a file for it.
+/// Runs `work` with the rights of the node's user, so that a node's arguments cannot make root read a file
+/// that the node may not read.
 pub(crate) fn as_node<T: Send>(data: &Path, work: impl FnOnce() -> T + Send) -> Option<T> {
     std::thread::scope(|scope| scope.spawn(|| become_owner(data).ok().map(|()| work())).join().ok()?)
 }

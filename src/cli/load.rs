@@ -78,7 +78,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
              application fails at a later start: {error}"
         );
     }
-    // `dev` does this itself, also when it only reloads the code. A locked directory runs other code.
+    // `dev` does this itself, also when it only reloads the code. If the directory is locked, another node is
+    // running there, whose declarations must not be replaced.
     if !is_under_dev() && !admin::is_locked(&data) {
         review.unserved.iter().chain(review.warnings()).for_each(|finding| log::warn!("{finding}"));
         keep_declarations(&data, &review);
@@ -138,8 +139,8 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     }
     let port = arguments.cluster_port;
     let replace_after = seconds("--replace-after", arguments.replace_after, 1)?;
-    // Every board needs its turn to fold between two comparisons, or the boards would report different
-    // entries.
+    // The boards fold one after another, and all must finish between two comparisons, or they would report
+    // different log entries.
     let turns = TURN.as_secs() * boards as u64;
     let compare_every = seconds("--compare-every", arguments.compare_every, turns)?;
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };

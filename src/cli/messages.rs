@@ -52,7 +52,8 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
     }
     let question = AdminRequest::MessageDrop { function_type, id };
     let mut dropped = 0;
-    // Each round drops what one epoch holds. New messages may keep arriving, so the count ends the loop.
+    // Each round drops what one epoch holds. New messages may keep arriving, so the loop stops at the number
+    // counted above.
     if let Err(Failure(exit, text)) = ask::repeat(&data, &question, waiting, &mut dropped) {
         let text = if dropped == 0 { text } else { format!("{text} (dropped before: {dropped})") };
         return Err(Failure(exit, text));
@@ -90,7 +91,8 @@ fn print_waiting(what: &str, waiting: u64) {
     print(&format!("waiting {what}: {waiting}; --yes to drop them permanently"));
 }
 
-/// The sessions of such a site remain, even without records, and `status` reports its attempts to log in.
+/// Whether `name` is a site whose user was removed. Its sessions remain even if their queues are empty, and
+/// `status` reports its login attempts.
 fn is_removed_site(data: &Path, name: &str) -> bool {
     let Ok(status) = status::of_running(data) else { return false };
     let sites = sites::of(&status).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The commands `state rename` and `state delete --all-ids`: begin a migration, and follow it to its end.
 //!
-//! The node does the work, so a migration that has begun ends without this command too.
+//! The node does the work, so a migration that has started finishes even if this command exits.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -70,7 +70,8 @@ pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
-/// The warning of `check` ends only when nothing is left, which may be at a repeat that finds no states.
+/// Prints what was deleted and what is left. The warning of `check` is cleared only once no timers or
+/// messages are left, which may be in a repeated command that finds no states.
 fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus) -> Result<Exit, Failure> {
     let ids = status.changed.ids;
     if ids > 0 {
@@ -94,7 +95,7 @@ fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus)
 
 /// Describes the timers and messages of a function type, if it has any.
 fn waiting_for(data: &Path, function_type: &str) -> Result<Option<String>, Failure> {
-    // A timer becomes a message, so this order misses none.
+    // Timers are counted first, so a timer that fires in between is counted as a message.
     let mut lacks = ask::Lacks::default();
     let page = timers::read(data, Some(function_type), None, None, COUNTED_TIMERS_MAX, &mut lacks)?;
     let question = AdminRequest::MessageCount { function_type: function_type.to_owned(), id: None };
@@ -148,7 +149,7 @@ fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
     })
 }
 
-/// A board of an earlier version could not take over while a migration is stored.
+/// Fails if a board may run an older FogFun, which could not take over during a migration.
 fn require_new_boards(status: &Status, migration: &Migration) -> Result<(), String> {
     let boards = status.node.cluster.iter().flat_map(|cluster| &cluster.boards);
     let renames_state = migration.rename().is_some_and(|rename| rename.name.is_some());

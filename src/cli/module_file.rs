@@ -24,7 +24,8 @@ impl ModuleFile {
         Ok(self.complete(self.import(variables).map_err(|error| self.explain(&error))?, data))
     }
 
-    /// Like [`review`](Self::review), but takes the last wiring on `data` if the application does not start.
+    /// Like [`review`](Self::review), but falls back to the last wiring stored in `data` if the application
+    /// does not start.
     pub(super) fn review_or_recall(&self, data: &Path) -> Result<Review, Failure> {
         let error = match self.import(&[]) {
             Ok(review) => return Ok(self.complete(review, data)),
@@ -59,7 +60,8 @@ impl ModuleFile {
     }
 }
 
-/// Keeps the declarations of code that runs on `data`. A failure costs only the next comparison.
+/// Stores the declarations of the code that runs on `data`. If that fails, only the warnings about the next
+/// edit are lost.
 pub(super) fn keep_declarations(data: &Path, review: &Review) {
     if let Some(declarations) = &review.declarations
         && let Err(error) = review::keep_declarations(data, declarations)

@@ -1,4 +1,4 @@
-//! Corrects and removes an object as one thing.
+//! Sets a field of an object, or removes an object with its states, timers and retained topics.
 //!
 //! The object of a class does the work itself. If it does not answer, its message is withdrawn, and the
 //! command edits its states directly.
@@ -59,7 +59,8 @@ fn states_of(data: &Path, [function_type, id]: [&str; 2]) -> Result<Vec<StateEnt
     }
 }
 
-/// Has the object set a field. Returns why it was not asked, if the caller must edit the state directly.
+/// Asks the object to set a field. If the object does not answer, returns the reason, and the caller must
+/// edit the state directly.
 pub(super) fn correct(
     data: &Path,
     address: [&str; 2],
@@ -98,7 +99,7 @@ fn held(data: &Path, [function_type, id]: [&str; 2], field: &Field) -> Result<Op
     }
 }
 
-/// Lists what a removal takes and what it leaves, and with `yes` carries it out.
+/// Lists what removing the object would delete and what it would keep, and with `yes` removes it.
 pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit, Failure> {
     let [function_type, id] = address;
     let class = class_of(data, function_type);
@@ -106,7 +107,7 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
     if preview.is_empty() {
         warn_of_unknown_type(data, function_type);
         let mut text = format!("not found: {function_type}/{id} has no state and no timer");
-        // A direct removal leaves the topics of a class.
+        // An earlier removal without the object's help may have left its retained topics.
         if yes && !preview.topics.is_empty() {
             let answer = ask_object(data, address, ObjectRequest::Remove {})?;
             if answer.error.or(answer.unanswered).is_none() {
@@ -217,5 +218,5 @@ impl Preview {
     }
 }
 
-/// The states and the timers that a preview lists. The removal takes all.
+/// The most states and timers that a preview lists. The removal deletes all of them.
 const LISTED_MAX: u32 = 200;

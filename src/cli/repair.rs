@@ -53,7 +53,7 @@ pub(crate) struct RebuiltBase {
     pub(crate) list: Option<PathBuf>,
 }
 
-/// Reads the whole base and changes nothing. No damage can end the process.
+/// Reads the whole base and changes nothing. Damaged data cannot crash the process.
 pub(crate) fn examine(data: &Path) -> Result<Condition, ExamineError> {
     if !data.join("log").exists() && data.join("base").is_dir() {
         return Ok(Condition::LogLost);
@@ -117,7 +117,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     };
     let (mut store, recovered) = opened.map_err(|error| failed(error.into()))?;
     let mut status = store.status();
-    // The list says more closely what the damage has cost.
+    // The list of losses is more precise than the store's own note, which is therefore dropped.
     status.damaged.take_if(|_| rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.list.is_some()));
     let lost = status.lost();
     let is_log_damaged = recovered.damaged_entries > 0 && store.shared_log().lost_end.is_some();
@@ -188,7 +188,8 @@ fn fill(directory: &Path, salvage: &Salvage, losses: &[String]) -> Result<(), Sa
     Ok((0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(salvage.mark())))?)
 }
 
-/// Creates a directory with this name, or with a number behind it: a board without a battery repeats times.
+/// Creates a directory with this name, or with a number appended. The name contains the time, which may
+/// repeat on a board without a clock battery.
 fn create_numbered(parent: &Path, name: &str) -> io::Result<PathBuf> {
     let names = std::iter::once(name.to_owned()).chain((2_u32..).map(|number| format!("{name}-{number}")));
     let path = names.map(|name| parent.join(name)).find(|path| !path.exists()).unwrap_or_default();

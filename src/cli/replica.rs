@@ -25,7 +25,8 @@ use super::{Exit, Failure, arguments, stateless};
 use crate::Module;
 use crate::loading::link_functions;
 
-/// Listens once all programs serve, and ends if one does not start. So an orchestrator sees both.
+/// Opens the port only once all programs are ready, and exits if one does not start, so that an orchestrator
+/// can detect both.
 pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<Exit, Failure> {
     let address = listen_address(&arguments.listen)?;
     if !address.ip().is_loopback() && arguments.secret.is_none() {
@@ -66,7 +67,8 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
 struct Replica {
     credentials: Credentials,
     module: Specification,
-    /// How often a process had begun to listen when the code was last compared with the version.
+    /// The number of process starts at the last check of the code, so that it is checked again after each
+    /// restart.
     checked_listens: Cell<u64>,
     has_other_code: Cell<bool>,
     programs: Rc<Programs>,
@@ -94,12 +96,13 @@ impl Replica {
         let call = Call { number: CallNumber(0), endpoint, url, body: held.bytes(), kind, reply_bytes_max };
         self.check_code()?;
         let outcome = self.programs.perform(&call).await;
-        // The call may have been repeated after a start.
+        // The program may have restarted with other code, and repeated the call.
         self.check_code()?;
         Ok(wire::response(outcome))
     }
 
-    /// A process that starts again reads the files of that time, which the version may no longer describe.
+    /// Refuses calls once the code on disk differs from the replica's version, because a restarted process
+    /// loads the files as they are then.
     fn check_code(&self) -> Result<(), Refusal> {
         let listens = self.programs.listens();
         if listens > self.checked_listens.replace(listens) && !self.has_other_code.get() {

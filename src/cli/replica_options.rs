@@ -62,5 +62,5 @@ fn read_secret(path: &Path) -> Result<Secret, Failure> {
     Ok(Secret::of_file(bytes).filter(is_fit).ok_or_else(unfit)?)
 }
 
-/// Nothing delays a caller that guesses, so a short secret would not last.
+/// Wrong secrets are not rate-limited, so a short secret could be guessed.
 const SECRET_LENGTHS: RangeInclusive<usize> = 16..=1_024;

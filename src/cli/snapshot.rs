@@ -151,7 +151,7 @@ fn inspect(input: &mut dyn Read, file: &str) -> Result<Exit, Failure> {
     describe(input, file, &mut print)
 }
 
-/// Reads and verifies the whole snapshot, and passes on the lines that say what it has.
+/// Reads and verifies the whole snapshot, and passes on the lines that describe its contents.
 pub(super) fn describe(
     input: &mut dyn Read,
     file: &str,
@@ -208,7 +208,8 @@ pub(super) fn describe(
     Ok(if lacks.is_some() { Exit::Degraded } else { Exit::Done })
 }
 
-/// Returns the function types, ingresses and egresses in the lines of [`describe`], which may be a board's.
+/// Returns the function types, ingresses and egresses in the lines of [`describe`], which may have run on a
+/// board.
 pub(super) fn names_in(description: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for line in description.lines() {

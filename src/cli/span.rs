@@ -60,7 +60,8 @@ impl Calendar<'_> {
         Ok([since_ms, until_ms])
     }
 
-    /// A time of day alone is the first such time from `after_ms` on, or else the last one that has passed.
+    /// Parses a time. A bare time of day means its first occurrence from `after_ms` on, or without `after_ms`
+    /// its latest past occurrence.
     fn read(&self, text: &str, after_ms: Option<u64>) -> Option<u64> {
         let today = self.date(self.now_ms)?;
         let (day, rest) = text.split_once(' ').unwrap_or((text, "0:00"));

@@ -49,13 +49,13 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
     }
 }
 
-/// A renamed field keeps the name of its state, and commands take both names.
+/// A renamed field keeps its old name in storage, and commands accept both names.
 fn stored_name(data: &Path, function_type: &str, name: String) -> String {
     let class = addresses::class_of(data, function_type).unwrap_or_default();
     class.field(&name).map_or(name, |field| field.state.clone())
 }
 
-/// The node reads only so much for one request, so this may need many.
+/// Lists states. The node scans a limited number per request, so this may send many requests.
 fn list(list: StateList) -> Result<Exit, Failure> {
     let StateList { function_type, id, prefix, find, mut after, max, data, json } = list;
     let states = StateFilter { function_type, id, id_prefix: prefix, text: find };

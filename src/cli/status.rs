@@ -234,7 +234,8 @@ fn waiting(status: &Status) -> String {
     let results = status.connectors().map(|connector| connector.outbox_entries).sum::<u64>()
         + status.sum(|worker| worker.records_without_session)
         + status.sum(|worker| worker.stopped.as_ref().map_or(0, |stopped| stopped.results));
-    // The lag of held results also counts the answers to marks and hellos, and Kafka's transaction markers.
+    // While Flink's results are held back, the gateway's lag is left out, because it also counts test records
+    // and Kafka's transaction markers.
     let reading =
         status.connectors().filter(|it| !it.flink.as_ref().is_some_and(|flink| flink.has_restarted));
     let skipped = status.dead_letters().filter(|group| group.kind == DeadLetterKind::Skipped.as_str());
@@ -253,7 +254,7 @@ fn waiting(status: &Status) -> String {
     words + if has_left { " on this node; Flink's messages and timers are not counted" } else { "" }
 }
 
-/// Names the boards that keep the limits on sizes below this board's.
+/// Lists the boards that force lower size limits on the cluster than this board would allow.
 fn lower_limits(status: &Status) -> Option<String> {
     let boards = status.node.cluster.as_ref()?.lower_limits.join(", ");
     (!boards.is_empty()).then(|| format!("limited by less memory or an older FogFun on {boards}"))

@@ -38,8 +38,8 @@ impl TemporaryDirectory {
         Ok(Self { path, guard, to_guard })
     }
 
-    /// If a signal ends this process, keeps the directory until `user` has ended too, which could otherwise
-    /// create it again. Takes the standard input of `user`.
+    /// If a signal kills this process, the directory is removed only after the child `user` has exited too,
+    /// because the child could create it again. Uses the standard input of `user`.
     pub(super) fn outlive(&self, user: &mut Command) -> io::Result<()> {
         user.stdin(self.to_guard.try_clone()?);
         Ok(())

@@ -128,7 +128,7 @@ fn is_named(timer: &TimerEntry, which: &str) -> bool {
         || timer.key == which
 }
 
-/// The timers of one id among which `cancel` chooses.
+/// The most timers of one id that `cancel` searches.
 const OF_ID_MAX: u32 = 10_000;
 
 pub(super) struct Page {

@@ -34,7 +34,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     }
     let max = max.unwrap_or(if since.is_some() { CALLS_OF_A_SPAN } else { LATEST_CALLS });
     query.calls_max = Some(u32::try_from(max).unwrap_or(u32::MAX));
-    // A node of an earlier version refuses a query, and still answers the plain question.
+    // An older node refuses a request with a query, so the query is sent only if it is needed.
     let query = (is_search || full || max > CallQuery::CALLS_BY_DEFAULT as usize).then_some(query);
     let question = AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query };
     ask::shown(&data, &question, |reply| {
@@ -102,8 +102,8 @@ fn truncate(history: &mut IdCalls, calls_max: usize) {
     history.calls.truncate(calls_max);
 }
 
-/// Names the periods around the beginning of the span, or else the latest ones. `active` has the newest
-/// first.
+/// Lists the periods in which this board was active, around `since_unix_ms` or else the latest ones. `active`
+/// has the newest first.
 fn when_active(active: &[Period], since_unix_ms: Option<u64>) -> Option<String> {
     let later =
         active.iter().take_while(|it| since_unix_ms.is_some_and(|since| it.from_unix_ms > since)).count();
@@ -123,7 +123,7 @@ fn when_active(active: &[Period], since_unix_ms: Option<u64>) -> Option<String> 
     })
 }
 
-/// Shows how the names are spelt.
+/// Prints the addresses of recent calls, so that the user can check the spelling.
 fn print_recent_addresses(data: &Path) {
     let question = AdminRequest::Why { function_type: None, id: None, query: None };
     let Ok((line, _)) = ask::line_and_source(data, &question) else { return };
@@ -141,7 +141,7 @@ fn print_recent_addresses(data: &Path) {
 
 fn erase_journal(data: &Path) -> Result<Exit, Failure> {
     require_data(data)?;
-    // A standby refuses this, and has only the files.
+    // A standby refuses this request. It records no calls, so deleting the files is enough.
     if !ask::journal_job(data, &AdminRequest::JournalErase)? {
         fogfun_journal::erase(data)?;
     }

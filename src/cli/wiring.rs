@@ -1,4 +1,4 @@
-//! Asks a Python application for its wiring, and keeps the last answer in a node's data directory.
+//! Asks a Python application for its wiring (its ingresses and egresses), and stores the last answer.
 //!
 //! With the variable `FOGFUN_REVIEW`, the application also reviews itself, and prints the findings as a last
 //! line of JSON. An older Python module ignores the variable, and an older node does not set it.
@@ -27,7 +27,8 @@ const KEPT_NAME: &str = "wiring";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
-/// An older Python module compares itself with the declarations at this path. So it gets none.
+/// The value of `FOGFUN_REVIEW`. An older Python module would compare its code with the declarations at the
+/// path `before`, so that is null.
 const QUESTION: &str = r#"{"before": null, "renames": []}"#;
 /// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -91,12 +92,13 @@ pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     Ok(whole.split(OBJECTS_MARK).next().unwrap_or_default().to_owned())
 }
 
-/// Stores `wiring` durably, so that a later start cannot fall back behind the node's subscriptions.
+/// Stores `wiring` durably, so that a later start never falls back to a wiring that is older than the node's
+/// subscriptions.
 pub(crate) fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
     keep_file(data, KEPT_NAME, wiring)
 }
 
-/// A pipe that a thread reads. Its text is cut at a length that no module and its review may have.
+/// A pipe that a thread reads. Its text is cut off at a length that no valid module and review reach.
 struct Output(mpsc::Receiver<String>);
 
 impl Output {
@@ -116,7 +118,7 @@ impl Output {
     }
 }
 
-/// Why an application has not given its wiring. Each text follows the name of the file.
+/// Why an application did not report its wiring. Each message is printed after the name of the file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WiringError {
     #[error("would run as root: repeat this command without sudo")]

@@ -1,6 +1,7 @@
 //! The figures of `demo --benchmark`, and its verdict on whether the board keeps up.
 //!
-//! A delay counts from the time at which its reading was due, so it also shows a publisher that is held up.
+//! A delay is measured from the time at which its reading was due, so it includes any time that the publisher
+//! was blocked.
 
 use std::time::Duration;
 
@@ -45,7 +46,8 @@ impl Benchmark {
         }
     }
 
-    /// The node's process `pid` has been sent `sent` events within `time`.
+    /// Computes the figures, after `sent` events were sent within `time` to the node with the process id
+    /// `pid`.
     pub(super) fn finish(mut self, sent: u64, time: Duration, pid: Option<u32>) -> Figures {
         self.delays_us.sort_unstable();
         let last = self.delays_us.len().saturating_sub(1);

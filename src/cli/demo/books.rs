@@ -1,9 +1,9 @@
-//! The demo's books, which check that every event was counted exactly once and in order.
+//! The demo's accounting, which checks that every event was counted exactly once and in order.
 //!
 //! A function publishes its statistics and its count after every reading. The records of one fridge must
-//! therefore count 1, 2, 3 …, and the n-th must carry the n-th temperature and the mean of the first n. The
-//! books deduplicate only with QoS 1, which allows duplicates: these are recognised by message id and counted
-//! separately.
+//! therefore count 1, 2, 3 …, and the n-th must carry the n-th temperature and the mean of the first n.
+//! Records are deduplicated only with QoS 1, which allows duplicates: these are recognised by message id and
+//! counted separately.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,7 +1,8 @@
 //! The demo's MQTT clients: a persistent session that reconnects, to the next board if there are several.
 //!
-//! A client behaves like any device. It repeats what was not acknowledged, and takes a QoS 2 PUBLISH before
-//! its PUBREL for the same delivery. It does not deduplicate otherwise, so the books see every mistake.
+//! A client behaves like any device. It repeats what was not acknowledged, and treats a QoS 2 PUBLISH that is
+//! repeated before its PUBREL as the same delivery. It does not deduplicate otherwise, so the demo's checks
+//! see every mistake.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -172,7 +173,7 @@ impl Client {
                     self.unfinished.remove(at);
                 }
             }
-            // The node closes the connection behind a DISCONNECT or a refusal.
+            // The node closes the connection after a DISCONNECT or a refusal.
             _ => {}
         }
     }
@@ -212,7 +213,7 @@ impl Connection {
     }
 }
 
-/// The unfinished records of a client. It is below the node's Receive Maximum.
+/// The most records that a client has in flight. It is below the node's Receive Maximum.
 pub(super) const WINDOW: usize = 500;
 /// Short, because the demo reports how long a restart takes.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(2);

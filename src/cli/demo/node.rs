@@ -94,7 +94,7 @@ impl NodeProcesses {
                 .stdin(Stdio::null())
                 .stdout(log.try_clone()?)
                 .stderr(log.try_clone()?)
-                // Keeps Ctrl-C from the node: the demo stops it.
+                // In its own process group the node does not get Ctrl-C, so the demo can stop it in order.
                 .process_group(0);
             end_with_parent(&mut command, Signal::TERM);
             board.child = Some(command.spawn()?);
@@ -203,8 +203,8 @@ fn cluster(directory: &Path, boards: usize, reserved: &mut Vec<OwnedFd>) -> io::
     Ok(ports.into_iter().map(arguments).collect())
 }
 
-/// Returns a free port. The kernel chooses it for no other socket while one is bound to it, but a board can
-/// listen there, because both sockets allow the reuse and this one does not listen.
+/// Returns a free port, and binds a socket to it so that the kernel gives it to no other program. A board can
+/// still listen there, because both sockets set `SO_REUSEADDR` and this one does not listen.
 fn reserve(reserved: &mut Vec<OwnedFd>) -> io::Result<u16> {
     let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     net::sockopt::set_socket_reuseaddr(&socket, true)?;

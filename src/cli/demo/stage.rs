@@ -1,4 +1,4 @@
-//! The demo's main loop: publishes events, kills and restarts the node, keeps the books and draws the table.
+//! The demo's main loop: publishes events, kills and restarts the node, checks counts and draws the table.
 
 use std::collections::VecDeque;
 use std::io;
@@ -102,7 +102,8 @@ struct Stage<'a> {
 /// A node that has been started and has not yet sent a record.
 struct Restart {
     since: Instant,
-    /// The subscriber's connections until then. Their records came from the killed process.
+    /// The number of the subscriber's connections before the restart. Records on those came from the killed
+    /// process.
     connections: u64,
 }
 

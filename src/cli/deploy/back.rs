@@ -1,8 +1,8 @@
-//! The option `--back`: fetches the previous version from a board, and makes a folder of it again.
+//! The option `--back`: fetches the previous version from a board, and unpacks it into a folder.
 //!
 //! That folder is deployed like any other, so all boards get it, and keep their peers, broker and snapshots.
-//! No FogFun is a part of it, because an older one may not read newer data. A program in Rust stays on its
-//! boards, which use it again only if it has the FogFun that runs.
+//! FogFun itself is not rolled back, because an older FogFun may not read newer data. The binary of a Rust
+//! application stays on its boards, which reuse it only if it contains the same FogFun as the running one.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,13 +70,15 @@ impl PackedVersion {
         if !tar.status().is_ok_and(|status| status.success()) {
             return Err(format!("tar cannot read the version that {} sent", board.login).into());
         }
-        // The folder's links to virtual environments lead here.
+        // The copy of the folder has links in place of its virtual environments, and they point to this
+        // directory.
         fs::create_dir_all(packed.path("venv"))?;
         fs::write(packed.path("venv/pyvenv.cfg"), "")?;
         Ok(packed)
     }
 
-    /// Returns the application, with those of the `remembered` values that stay.
+    /// Returns the application, with the `remembered` snapshot directory, broker and peers, which are not
+    /// rolled back.
     pub(super) fn application(
         &self,
         settings: &Settings,
@@ -98,7 +100,8 @@ impl PackedVersion {
             snapshots: remembered.snapshots.clone(),
             ..Application::default()
         };
-        // The boards keep the address of their Mosquitto. If they have none, it is that of this version.
+        // The boards keep the address of their Mosquitto. If they have none, the address from this version is
+        // used.
         let mut before = remembered.clone();
         before.broker = before.broker.or(old.broker);
         let backend = settings.mode.backend();
@@ -109,7 +112,7 @@ impl PackedVersion {
         Ok(application)
     }
 
-    /// A missing file has no text.
+    /// Returns the text of a file of this version, or an empty string if it is missing.
     pub(super) fn text(&self, name: &str) -> String {
         String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
     }
@@ -119,8 +122,8 @@ impl PackedVersion {
     }
 }
 
-/// Returns the version to go back to, and a board that has it. An unfinished `--back` keeps its goal.
-/// After an update that has not started, that is the version that runs, if it works.
+/// Returns the version to go back to, and a board that has it. An interrupted `--back` continues to the same
+/// version. After an update that failed to start, the result is the running version, if that works.
 pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
     if let Some(new) = boards.iter().find(|board| !board.has_application()) {
         return Err(format!("{} has no application yet. Run `fogfun deploy`, or add --without.", new.login));
@@ -161,7 +164,8 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
     Ok((board, kept.clone()))
 }
 
-/// The node does not run the functions of an old module once their states have new names.
+/// Refuses to go back across a rename, because the node does not run the old functions once their states have
+/// new names.
 pub(super) fn refusal_of_renames(previous: &str, running: &str) -> Option<String> {
     let known = renames_in(previous);
     let rename = renames_in(running).into_iter().find(|rename| !known.contains(rename))?;
@@ -174,7 +178,8 @@ pub(super) fn refusal_of_renames(previous: &str, running: &str) -> Option<String
     ))
 }
 
-/// Parses each document alone, because the others need variables and the wiring of `app.py`.
+/// Parses each document alone, because documents other than renames may need variables and the wiring of
+/// `app.py`.
 fn renames_in(module: &str) -> Vec<Rename> {
     let parse = |document: &str| Specification::parse("module.yaml", document, &|_| None).ok();
     let declared = module.split("\n---").filter_map(parse).flat_map(|document| document.renames);

@@ -1,4 +1,4 @@
-//! Lists all that stands in the way of a deployment, each with its remedy. It is pure.
+//! Lists every problem that prevents a deployment, each with its remedy. It is pure.
 
 use fogfun_core::admin::wording::shell_quoted;
 
@@ -51,7 +51,7 @@ pub(super) fn of_variables(
             ));
         }
     }
-    // The node would take milliseconds, and soon have deleted all older snapshots.
+    // The node would read a bare number as milliseconds, and would soon have deleted all older snapshots.
     if let Some(number) = own.get(SNAPSHOT_INTERVAL_VARIABLE).filter(|value| value.parse::<f64>().is_ok()) {
         return Err(format!(
             "{VARIABLES_FILE}: {SNAPSHOT_INTERVAL_VARIABLE} needs a unit, as in {number}min or {number}h."
@@ -73,8 +73,8 @@ pub(super) fn of_variables(
     Ok(())
 }
 
-/// Refuses a board of another site. The boards of the application's own folder may become a site once that
-/// folder no longer names any, which `has_home` tells.
+/// Refuses a board that belongs to another site. A board of the application's top folder may move to a site
+/// once that folder lists no boards, which is when `has_home` is false.
 pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> Option<String> {
     if settings.allows_new_user {
         return None;
@@ -97,7 +97,8 @@ pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> 
     ))
 }
 
-/// Another user at a hub is another site: the board would take over that one's sessions.
+/// Refuses a change of the user at a named broker. At a hub, each user is a site, so the board would take
+/// over another site's sessions.
 pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -> Option<String> {
     if settings.allows_new_user || settings.site.name.is_some() {
         return None;
@@ -130,7 +131,8 @@ pub(crate) struct ReleaseAdvice {
 }
 
 impl<'c> Checks<'c> {
-    /// A board that does not answer would look like one that the user has left out.
+    /// Whether every board answered. Checks on the set of boards need that, or they would report a silent
+    /// board as one that the user forgot to list.
     pub(crate) fn have_all_answered(&self) -> bool {
         self.boards.len() == self.settings.present().count()
     }
@@ -219,7 +221,7 @@ impl<'c> Checks<'c> {
         }
     }
 
-    /// Gives one command that installs what any board lacks.
+    /// Reports the missing packages of all boards, with one command that installs them.
     pub(crate) fn packages(&mut self, required: &[&str]) {
         let mut missing = Vec::new();
         let mut commands = Vec::new();
@@ -313,7 +315,8 @@ impl<'c> Checks<'c> {
         }
         let is_lone = |board: &&Facts| board.has_data && board.boards.is_none();
         let mut lone = boards.iter().filter(is_lone);
-        // A member that is stopped cannot tell whether its cluster has been founded.
+        // A member that is stopped cannot report whether its cluster was formed, so its data counts as a
+        // member's.
         let is_member = |board: &&Facts| {
             board.node.cluster.is_some()
                 || board.has_data && board.boards.is_some() && board.node.role == Role::Stopped
@@ -351,8 +354,8 @@ impl<'c> Checks<'c> {
         }
     }
 
-    /// Returns the boards whose state prevents `--restore`. That of an unfinished restore of the same
-    /// snapshot does not.
+    /// Returns the boards whose state prevents `--restore`. State from an interrupted restore of the same
+    /// snapshot does not count.
     pub(crate) fn boards_that_prevent_restore(&self) -> Vec<&'c Facts> {
         let snapshot = &self.settings.restore;
         let name = &self.application.name;

@@ -26,8 +26,8 @@ pub(in crate::cli) fn run_on(board: &str, words: &[&str]) -> Result<Exit, Failur
     on::run(board, command, words)
 }
 
-/// Starts this command anew with those variables of the boards that it lacks, so that the programs which it
-/// starts have them too. Returns if it lacks none.
+/// Restarts this process with the variables of `deploy.env` that are not set here, so that the programs which
+/// it starts see them too. Returns if all are set.
 pub(in crate::cli) fn adopt_variables(board: Option<&str>) -> Result<(), Failure> {
     let site = match board {
         Some(board) => on::address::resolve(board)?.settings.site,

@@ -8,7 +8,7 @@ pub(crate) enum Console {
     Output,
     /// Standard error, for a command whose output is a password.
     Errors,
-    /// Each line begins with the name of this site, because others print theirs meanwhile.
+    /// Each line begins with the name of this site, because several sites print at the same time.
     Site(String),
 }
 

@@ -1,10 +1,10 @@
 //! Deploys to several sites: one first, then several at a time, and no further one after a failure.
 //!
-//! Each site's run is that of `update`, on a thread of its own. A site that has the version already, or that
-//! does not answer, says nothing about this run. So the sites go one by one until one has been updated.
-//! A site whose last update has failed goes first, so that the same version fails there again before it
-//! reaches another. `--back` first asks all its sites, so that it takes back only those that a bad update has
-//! reached.
+//! Each site is deployed by `update`, on its own thread. A site that already has the version, or does not
+//! answer, does not show whether the version works. So the sites are deployed one by one until one has been
+//! updated. A site whose last update failed goes first, so that the same version fails there again before it
+//! reaches another site. `--back` first checks all its sites, so that it rolls back only those that got a bad
+//! update.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -18,7 +18,8 @@ use super::update::{self, Outcome};
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure, print};
 
-/// Chosen: it bounds the laptop's Python imports and uploads, and the sites that a late failure reaches.
+/// Chosen: it limits the concurrent Python imports and uploads on this computer, and the number of sites that
+/// get a version before it is seen to fail.
 const SITES_AT_ONCE_MAX: usize = 4;
 
 pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
@@ -136,7 +137,7 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
     }
 }
 
-/// A board that gets the files of another site would become that site.
+/// Fails if one of `boards` belongs to another site, because this site's files would overwrite that site's.
 fn require_own_boards(site: &Site, boards: &[String], all: &[Site]) -> Result<(), String> {
     let host = |login: &'_ str| login.rsplit('@').next().map(str::to_owned);
     for other in all.iter().filter(|other| *other != site) {
@@ -169,7 +170,7 @@ impl Fleet<'_> {
         while self.take_one() {}
     }
 
-    /// Returns whether a site was left to take.
+    /// Deploys to the next site. Returns `false` if there is none to start.
     fn take_one(&self) -> bool {
         let Some(at) = self.progress().start_next() else { return false };
         let site = &self.sites[at];
@@ -201,7 +202,7 @@ impl Fleet<'_> {
 /// Decides which site starts next. It is pure.
 struct Progress {
     states: Vec<State>,
-    /// A dry run harms no site, so it lists the problems of all.
+    /// False for a dry run, which changes nothing and so can list the problems of all sites.
     stops_at_failure: bool,
 }
 
@@ -218,7 +219,8 @@ impl Progress {
         Self { states: (0..sites).map(|_| State::Waiting).collect(), stops_at_failure: !arguments.dry_run }
     }
 
-    /// Leaves out the sites that are well. If all are, the user knows of a mistake that raises nothing.
+    /// Excludes the healthy sites from `--back`. If all are healthy, none is excluded: the user must know of
+    /// a bug that causes no failed calls.
     fn spare(&mut self, are_well: &[bool]) {
         for (state, &is_well) in self.states.iter_mut().zip(are_well) {
             if is_well && are_well.contains(&false) {

@@ -1,11 +1,11 @@
-//! The command `deploy`: brings the application of this folder to one board, a cluster or a Swarm.
+//! The command `deploy`: installs the application of this folder on one board, a cluster or a Swarm.
 //!
 //! ```text
 //! settings ─► survey ─► build ─► source ─► checks ─► bundle ─► plan ─► rollout ─► observation ─► report
 //!               ▲                                                         │
 //!               └──────────────── board: ssh, calls and scripts ◄─────────┘
 //! ```
-//! `update` leads through these parts, of which `checks` and `plan` are pure. The command remembers no
+//! `update` calls these parts in order, of which `checks` and `plan` are pure. The command stores no
 //! progress: each run surveys the boards, and plans what is left. So the same command finishes a run that was
 //! interrupted. `fleet` makes one such run for each site. `versions` decides what a board keeps.
 //!
@@ -77,7 +77,7 @@ impl Mode {
     }
 }
 
-/// The methods stand in the order in which a run needs them.
+/// What differs between services and a Swarm. The methods are in the order in which a run calls them.
 pub(crate) trait Backend {
     fn properties(&self) -> &'static Properties;
 
@@ -104,7 +104,8 @@ pub(crate) trait Backend {
 
     fn decode_variables(&self, text: &str) -> Result<Variables, String>;
 
-    /// Adds what follows from the boards, which have run with the values `before`.
+    /// Adds the settings that depend on the boards, such as the peers. `before` has the values with which the
+    /// boards ran so far.
     fn complete(
         &self,
         _application: &mut Application,
@@ -146,7 +147,7 @@ pub(crate) trait Backend {
         Vec::new()
     }
 
-    /// Returns the steps before new boards start, which take the places of lost members.
+    /// Returns the steps to run before starting the new boards that replace lost members.
     fn steps_for_newcomers(&self, _plan: &Plan<'_>) -> Vec<Step> {
         Vec::new()
     }
@@ -161,7 +162,7 @@ pub(crate) trait Backend {
         Vec::new()
     }
 
-    /// Takes one of the back end's own steps on a board.
+    /// Runs one of the back end's own steps on a board.
     fn take(&self, _action: SwarmAction, _rollout: &Rollout<'_>, _board: &Facts) -> Result<(), Halt> {
         Ok(())
     }
@@ -172,9 +173,9 @@ pub(crate) trait Backend {
     }
 }
 
-/// The differences that need no code.
+/// The differences between the back ends that are plain values.
 pub(crate) struct Properties {
-    /// The Bash functions that complete those of `board/`.
+    /// The Bash functions that this back end adds to the shared scripts in `board/`.
     pub(crate) script: &'static str,
     /// Whether an application without a broker gets a Mosquitto.
     pub(crate) offers_broker: bool,
@@ -182,12 +183,12 @@ pub(crate) struct Properties {
     pub(crate) page_users: Option<&'static str>,
     /// Whether a running node reads a changed list of users. Otherwise it must restart.
     pub(crate) reloads_users: bool,
-    /// Whether the node runs in a container, which lacks the board's variables and files.
+    /// Whether the node runs in a container, which cannot see the board's variables and files.
     pub(crate) is_contained: bool,
-    /// Whether the operator may give each board its own place for snapshots.
+    /// Whether the operator may give each board its own snapshot directory.
     pub(crate) has_place_per_board: bool,
     /// Whether all boards prepare a version at once.
     pub(crate) stages_side_by_side: bool,
-    /// Whether a node may start with the staged version before its board has switched to that.
+    /// Whether a node may start with the staged version before its board's `Switch` step.
     pub(crate) may_start_staged: bool,
 }

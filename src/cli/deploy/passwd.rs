@@ -71,7 +71,8 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     ))
 }
 
-/// No snapshot has the list, so a new card gets that of the folder.
+/// Updates the list in the folder too. Snapshots contain no users, so a reinstalled board gets the folder's
+/// list.
 fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &str) -> Result<(), String> {
     let path = site.path(name);
     if path != site.find(name) && site.find(name).exists() {
@@ -87,7 +88,8 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
     write().map_err(|error: io::Error| format!("{}: {error}", path.display()))
 }
 
-/// A majority of services is enough, because any later majority has one of them, with the newest list.
+/// Fails if too few boards answer. For services a majority is enough, because any later majority then
+/// includes a board with the newest list.
 fn require_boards(settings: &Settings, survey: &Survey) -> Result<(), Failure> {
     let count = settings.boards.len();
     let may_go_on = settings.mode.properties().reloads_users && survey.dead.len() <= count / 2;

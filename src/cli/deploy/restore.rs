@@ -89,7 +89,8 @@ pub(super) fn choose<'f>(files: &'f [String], site: &Site) -> Result<Option<&'f 
     ))
 }
 
-/// A node with another application's snapshot would take over that one's client ids, and end its sessions.
+/// Refuses another application's snapshot, because the node would take over that application's MQTT client
+/// ids and delete its sessions.
 pub(super) fn require_own(description: &str, application: &Application) -> Result<(), String> {
     let mut names = names_in(description);
     names.retain(|name| !name.starts_with("fogfun/"));
@@ -104,7 +105,8 @@ pub(super) fn require_own(description: &str, application: &Application) -> Resul
     ))
 }
 
-/// An empty application would publish wrong results, and its first snapshot would be the newest there.
+/// Refuses to start without state if a board has a snapshot. The application would publish wrong results, and
+/// its first, empty snapshot would become the newest.
 fn require_no_backup(ssh: &Ssh, application: &Application, boards: &[Facts]) -> Result<(), Failure> {
     let Some(place) = application.snapshots.as_ref().filter(|place| place.starts_with('/')) else {
         return Ok(());

@@ -3,8 +3,8 @@
 use std::panic::resume_unwind;
 use std::thread;
 
-/// Returns the results in the order of the items. An item for which no thread can be started runs on this
-/// one.
+/// Returns the results in the order of the items. If no thread can be started for an item, its job runs on
+/// the calling thread.
 pub(super) fn side_by_side<I: Sync, T: Send>(items: &[I], job: impl Fn(&I) -> T + Sync) -> Vec<T> {
     let job = &job;
     thread::scope(|scope| {

@@ -21,7 +21,7 @@ const GENERATED: [&str; 3] = [".deployed", ".program", "package-lock.json"];
 pub(crate) struct Source {
     pub(crate) application: Application,
     pub(crate) remembered: Values,
-    /// Those of the remembered values that stay although the application lacks them.
+    /// The values in `remembered` that the boards keep although the application does not have them.
     pub(crate) kept: Values,
     /// Holds the folder of a version from a board.
     packed: Option<PackedVersion>,
@@ -31,7 +31,8 @@ impl Source {
     pub(crate) fn of_folder(settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
         let remembered = Values::remembered(settings.mode, &survey.boards)?;
         let mut of_site = settings.site.own_names()?;
-        // The first run writes this file, which must not make the second one an update.
+        // The first run creates this file. Counting it would change the version, so the second run would be
+        // an update.
         of_site.remove(DEVICES_PASSWORD);
         // The site's own values that only the boards have. The shared ones with their names do not apply.
         let mut missing = BTreeSet::new();
@@ -80,7 +81,8 @@ impl Source {
         for values in [&mut before, &mut after] {
             values.files.retain(|name, _| !application.user_lists.contains_key(name));
         }
-        // The module of a board's version is not read again, so its named files look like any other.
+        // The module of a version fetched from a board is not parsed again, so the secret files that it names
+        // are not recognised as secret.
         if self.packed.is_some() {
             before.files.retain(|name, _| after.files.contains_key(name) || !bundle.has_file(name));
         }

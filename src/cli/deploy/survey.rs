@@ -47,7 +47,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Counts the running version as unproven again, if its calls since the watch show that it is broken.
+    /// Marks the running version as unproven again, if calls made after its watch show that it is broken.
     fn review(&mut self) {
         let Some(active) = active(&self.boards) else { return };
         let Some(status) = &active.node.status else { return };
@@ -58,12 +58,12 @@ impl Survey {
         }
     }
 
-    /// Whether all boards answer, and their latest update has ended with a version that works.
+    /// Whether all boards answer, and their latest update finished with a working version.
     pub(crate) fn is_well(&self) -> bool {
         self.problems.is_empty() && active(&self.boards).is_some() && self.is_settled()
     }
 
-    /// Whether the boards that answer have ended their latest update with a version that works.
+    /// Whether the boards that answer finished their latest update with a working version.
     pub(crate) fn is_settled(&self) -> bool {
         self.boards.iter().all(|board| !board.is_unfinished && board.deployed.unproven.is_none())
     }

@@ -28,10 +28,10 @@ use super::watch::Baseline;
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure};
 
-/// Chosen: after a longer build, the boards may have other roles than the survey has found.
+/// Chosen: after a longer build, the boards are surveyed again, because their roles may have changed.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// How a run has ended, unless it has failed. The [`Exit`] is that of the boards' `status`.
+/// The result of a run that did not fail. The [`Exit`] is the exit code of the boards' `status`.
 pub(super) enum Outcome {
     Updated(Exit),
     Unchanged(Exit),
@@ -72,7 +72,7 @@ pub(super) fn run(
     }
 }
 
-/// Whether the latest update of a site has ended with a version that works, and can still be taken back.
+/// Whether the latest update of a site finished with a working version, and can still be rolled back.
 pub(super) fn is_well(
     site: &Site,
     arguments: &Deploy,
@@ -108,7 +108,7 @@ fn survey_of(
     Survey::take(&Ssh::new(Some(settings.mode), console, passwords)?, &settings)
 }
 
-/// `written` are the settings of the last run.
+/// Runs the update after the survey. `written` are the settings that the last run saved.
 fn run_after(
     survey: &Survey,
     programs: Vec<BuiltBinary>,
@@ -121,7 +121,7 @@ fn run_after(
     settings.name.clone_from(&source.application.name);
     let update = Update::prepare(ssh, &settings, survey, &source, programs)?;
     update.announce(&written);
-    // After an update that has not started, `--back` only cleans up.
+    // After an update that failed to start, `--back` only cleans up.
     let has_steps =
         if arguments.back { update.steps.iter().any(Step::starts_version) } else { !update.steps.is_empty() };
     if arguments.dry_run {
@@ -139,7 +139,8 @@ fn run_after(
         }
         Err(Halt::Paused(why)) => Err(why.into()),
         Err(Halt::Failed(why)) => {
-            // The boards have their old place again, and the new one may be what fails.
+            // The boards were rolled back to their old snapshot directory. The new one may have caused the
+            // failure, so it is not saved.
             Settings { snapshots: written.snapshots, ..settings.clone() }.write()?;
             Err(why.into())
         }
@@ -184,7 +185,7 @@ pub(super) fn refusal(problems: &[String]) -> Failure {
     format!("\n{}\n\nNothing was changed.", problems.join("\n\n")).into()
 }
 
-/// A version that the boards can take, and the steps that lead there.
+/// A version that passed all checks, and the steps that install it.
 pub(super) struct Update<'u> {
     ssh: &'u Ssh,
     settings: &'u Settings,
@@ -198,7 +199,7 @@ pub(super) struct Update<'u> {
 }
 
 impl<'u> Update<'u> {
-    /// Changes nothing, and fails with all that stands in the way.
+    /// Plans the update without changing a board. Fails with all problems that prevent it.
     pub(super) fn prepare(
         ssh: &'u Ssh,
         settings: &'u Settings,
@@ -224,7 +225,7 @@ impl<'u> Update<'u> {
         Ok(Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps })
     }
 
-    /// Takes the steps for a version that runs already, and so needs no watch.
+    /// Runs the steps without watching the result, for a version that is already running.
     pub(super) fn roll_out(&self) -> Result<(), String> {
         let outcome = self.rollout(&Baseline::default()).run(&self.steps);
         outcome.map_err(|(Halt::Failed(why) | Halt::Paused(why))| why)

@@ -3,9 +3,9 @@
 //! `survey.sh` reports what each [`Slot`] holds, and the steps in `steps.sh` carry out what is decided here.
 //! Each decision is made from a new report, just before its step.
 //!
-//! A version is *unproven* from its staging until it has passed its watch, and `--back` never leads to such
-//! a version. A board never returns to a program in Rust with another FogFun, because that may not read the
-//! present data.
+//! A version is *unproven* from its staging until `watch` has seen it work, and `--back` never returns to
+//! such a version. A board never returns to a Rust binary that contains a different FogFun, because that
+//! FogFun may not read the current data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,17 +32,17 @@ pub(crate) struct Versions {
 
 #[derive(Default)]
 struct Version {
-    /// A board that had no application keeps only its options, which have no digest.
+    /// `None` if the board had no application, so that the slot holds only its options.
     digest: Option<String>,
     serial: u64,
     /// Whether `--back` has staged it.
     is_returning: bool,
-    /// The digest of the version from which `--back` leads to this one.
+    /// The digest of the version that replaced this one. `--back` returns here only from that version.
     successor: Option<String>,
     is_rust: bool,
     /// The checksum of its program.
     checksum: Option<String>,
-    /// The FogFun and the formats that its program names.
+    /// The FogFun version and data formats that its binary reports.
     formats: Option<String>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Candidate {
 pub(crate) enum Binary {
     /// They are equal, or neither version is a program in Rust.
     Same,
-    /// They differ, but name the same FogFun with the same formats.
+    /// They differ, but report the same FogFun with the same formats.
     Compatible,
     Other,
 }
@@ -70,7 +70,7 @@ pub(crate) struct IncomingVersion<'i> {
     pub(crate) digest: &'i str,
     /// Whether it is the version of `--back`.
     pub(crate) is_returning: bool,
-    /// Whether it is in Rust and comes from a board, which sends no program.
+    /// Whether it is a Rust version fetched from a board, whose archive omits the binary.
     pub(crate) lacks_program: bool,
     /// Whether the version that runs has not worked.
     pub(crate) replaces_unproven: bool,
@@ -83,7 +83,7 @@ pub(crate) struct Staging {
     pub(crate) program: Option<Slot>,
     /// Whether the running version is copied to [`Slot::Previous`].
     pub(crate) saves_current: bool,
-    /// The digests that count as unproven from now on, also if the run is cut short.
+    /// The digests that count as unproven from now on, even if the run is interrupted.
     pub(crate) unproven: Vec<String>,
 }
 
@@ -91,15 +91,15 @@ pub(crate) struct Staging {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Retirement {
     Unchanged,
-    /// The previous version has worked, and moves there.
+    /// The previous version worked, and becomes the version for `--back`.
     Replaced {
         successor: String,
     },
-    /// The previous version has not worked, so `--back` leads past it.
+    /// The previous version did not work, so `--back` skips it and returns to the one before.
     Relinked {
         successor: String,
     },
-    /// `--back` has led to that version, and there is no older one.
+    /// `--back` has restored the slot's version, and there is no older one.
     Emptied,
 }
 
@@ -130,14 +130,14 @@ impl Versions {
         let Some(current) = self.slots.get(&Slot::Current) else { return candidates };
         for (&slot, version) in &self.slots {
             let is_candidate = match slot {
-                // Without that link, another tool has changed the board since.
+                // If the successor does not match, another tool has changed the board since.
                 Slot::Back => self.leads_back(Slot::Current) || self.leads_back(Slot::Previous),
                 Slot::Previous => !self.is_unproven(version),
                 Slot::Current => false,
                 Slot::New => version.is_returning,
             };
             if is_candidate && let Some(digest) = version.digest.clone() {
-                // The run that has staged an unfinished `--back` has compared the programs.
+                // For an interrupted `--back`, the run that staged it has compared the binaries already.
                 let binary = if slot == Slot::New { Binary::Same } else { version.compare(current) };
                 candidates.push(Candidate { slot, version: digest, serial: version.serial, binary });
             }
@@ -156,13 +156,15 @@ impl Versions {
         }
         Staging {
             program: if incoming.lacks_program { self.slot_with_program(incoming.digest) } else { None },
-            // An unfinished run has saved the version from before its first step.
+            // If the slot is filled, an interrupted run saved the original version there, which must not be
+            // overwritten.
             saves_current: !self.slots.contains_key(&Slot::Previous),
             unproven,
         }
     }
 
-    /// Whether a failed update may return to the previous version, after those in `started` may have run.
+    /// Whether a failed update may return to the previous version, given that the versions in the slots
+    /// `started` may have run.
     pub(crate) fn may_return(&self, started: &[Slot]) -> bool {
         let Some(previous) = self.slots.get(&Slot::Previous) else { return false };
         let mut versions = started.iter().filter_map(|slot| self.slots.get(slot));
@@ -186,7 +188,8 @@ impl Versions {
         }
     }
 
-    /// A version that the board does not keep itself gets the program that runs.
+    /// Returns the slot with the binary of this version. If the board does not have it, the running binary is
+    /// used.
     fn slot_with_program(&self, digest: &str) -> Option<Slot> {
         let is_rust = |slot: &Slot| self.slots.get(slot).is_some_and(|version| version.is_rust);
         let mut slots = self.slots.keys().copied().filter(is_rust);

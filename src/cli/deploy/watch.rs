@@ -1,11 +1,11 @@
 //! Judges a new version by its first calls, against the last version that has worked. It is pure.
 //!
-//! A failure is new unless the function has failed in the same way before. The values in its message and its
-//! line's number do not count for that, so a device that keeps sending nonsense does not blame each update.
-//! The text of that line does count.
+//! A failure is new unless the function failed in the same way before. The comparison ignores the values in
+//! the error message and the line number, so a device that keeps sending bad data does not fail each update.
+//! It does compare the text of the failing line of code.
 //!
-//! A function that gets no call during the watch is judged later: the boards keep the baseline with which
-//! their version has passed, and the next run compares that with the calls since.
+//! A function that gets no call during the watch is judged later: the boards keep the baseline against which
+//! their version passed, and the next run of `deploy` compares the calls made since then with it.
 //!
 //! | a new version does not work if it | and the last one that has worked |
 //! |---|---|
@@ -21,15 +21,15 @@ use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::{ConnectorStatus, FunctionStatus, Status};
 use serde::{Deserialize, Serialize};
 
-/// Chosen: it covers the devices that report every few seconds, and is short beside an update.
+/// Chosen: it covers the devices that report every few seconds, and adds little to the time of an update.
 pub(crate) const WATCH_TIME: Duration = Duration::from_secs(6);
 /// Chosen: enough for the messages that have waited during the restart.
 const QUIET_WATCH_TIME: Duration = Duration::from_secs(1);
 /// Chosen: the devices of a busy application have connected to its listener again by then.
 pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How a version that works has behaved. The boards keep it as JSON until a later version has passed, so that
-/// a broken version is no excuse for its fix.
+/// The behaviour of a working version. The boards keep it as JSON until a later version passes, so that a fix
+/// is compared with the last working version and not with the broken one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Baseline {
@@ -50,7 +50,7 @@ pub(crate) enum Verdict {
     Hangs(String),
     Disconnected,
     Silent,
-    /// The node has ended during the watch.
+    /// The node exited during the watch.
     Stopped,
 }
 
@@ -72,7 +72,7 @@ impl Baseline {
         }
     }
 
-    /// Returns this baseline, which also excuses the failures in `status`.
+    /// Returns this baseline with the failures in `status` added as known ones.
     pub(crate) fn excusing(mut self, status: &Status) -> Self {
         for (function_type, kinds) in Self::of(status).failures {
             let known = self.failures.entry(function_type).or_default();
@@ -83,8 +83,8 @@ impl Baseline {
         self
     }
 
-    /// Judges the version that has passed with this baseline again. If it has a new failure in a function
-    /// that has completed no call, it has not worked, and this returns what its fix is compared to.
+    /// Checks again a version that passed against this baseline. The version is broken if a function has a
+    /// new failure and has completed no call. This then returns the baseline for judging its fix.
     pub(crate) fn review(&self, now: &Status) -> Option<Self> {
         let failures = self.new_failures(now);
         let is_broken = failures.iter().any(|failure| !has_completed_call(now, &failure.function_type));
@@ -95,7 +95,7 @@ impl Baseline {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// A text that cannot be read excuses no failure.
+    /// Unreadable text gives an empty baseline, against which every failure is new.
     pub(crate) fn decode(text: &str) -> Self {
         serde_json::from_str(text).unwrap_or_default()
     }

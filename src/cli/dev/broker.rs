@@ -9,7 +9,7 @@ use crate::{Module, Node};
 /// Dropping this value stops the broker, and removes all that it has stored.
 pub(super) struct TemporaryBroker {
     pub(super) port: u16,
-    /// Stands before the directory, so that it is dropped first.
+    /// Declared before the directory, so that it is dropped first.
     _node: Node,
     _directory: TemporaryDirectory,
 }
@@ -23,7 +23,8 @@ impl TemporaryBroker {
         let spec =
             format!("{{address: '{}', port: {port}, sessionExpiry: 3650 d, webSocket: true}}", address.ip());
         fs::write(&file, format!("kind: fogfun.mqtt.v1/listener\nspec: {spec}\n")).map_err(failed)?;
-        // The developer would take this node's progress, and a warning about its data, for the application's.
+        // Silences this node's log, because the developer would mistake its progress and warnings for the
+        // application's.
         let level = log::max_level();
         log::set_max_level(level.min(log::LevelFilter::Error));
         let node = Node::builder(Module::new(), &directory.path).module_file(file).workers(1).start();

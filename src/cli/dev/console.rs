@@ -19,7 +19,7 @@ const PACKET_BYTES_MAX: u32 = 1024 * 1024;
 
 pub(crate) struct Console {
     pub(crate) session: Declared<SessionConfig>,
-    /// Whether the server is the node's own listener, which is away during every restart.
+    /// Whether the server is the node's own listener, which is down during every restart.
     pub(crate) is_at_node: bool,
     pub(crate) filters: Vec<String>,
     /// The topic and payload of each record to publish. The client ends when the channel closes.
@@ -36,7 +36,7 @@ enum Input {
 impl Console {
     /// Runs the client on this thread, and reconnects after failures.
     pub(crate) fn run(self) {
-        // One id for all attempts, so that the server's log takes their refusals for one problem.
+        // One id for all attempts, so that the server logs repeated refusals as one problem.
         let client_id = format!("fogfun-dev-{:08x}", fastrand::u32(..));
         let mut reported = None;
         while !self.records.is_closed()

@@ -1,7 +1,7 @@
-//! Lends the terminal of `dev` to a Python program that has stopped at `breakpoint()`.
+//! Connects the terminal of `dev` to a Python program that has stopped at `breakpoint()`.
 //!
 //! The program makes one connection for each prompt of its debugger. It sends what the debugger has printed,
-//! and gets one typed line. So typed lines are records again as soon as no prompt waits.
+//! and gets one typed line. While no prompt is waiting, typed lines are published as records as usual.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -16,7 +16,8 @@ use super::keyboard::TICK;
 use crate::cli::terminal::put;
 use crate::cli::{LAYOUT, print};
 
-/// Chosen: the program has its whole text before it connects.
+/// The timeout for reading a prompt's text. Chosen: ample, since the program has the text ready before it
+/// connects.
 const TEXT_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Debugger {
@@ -41,7 +42,8 @@ impl Debugger {
         }
     }
 
-    /// Gives a waiting prompt one tick to get its line. Returns `false` if no prompt waits.
+    /// Waits one polling interval for a typed line, and passes it to the waiting prompt. Returns `false` if
+    /// no prompt waits.
     pub(super) fn serve_prompt(&mut self, lines: &Receiver<String>) -> bool {
         let Some(mut prompt) = self.prompt.take().or_else(|| self.accept().ok()) else { return false };
         // Even an empty write fails if a reload has ended the program.

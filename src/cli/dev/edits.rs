@@ -1,7 +1,7 @@
-//! Shows what an application finds in itself at each reload, and keeps its declarations.
+//! Prints the warnings about an application's code at each reload, and stores its declarations.
 //!
-//! An edit that endangers stored data does not replace the kept declarations before `dev` ends. So its
-//! warning returns at each save and in `check`, and goes away as soon as the edit has its remedy.
+//! If an edit endangers stored data, the stored declarations are not replaced until `dev` exits. So the
+//! warning is repeated at each save and in `check`, and disappears as soon as the code is fixed.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::loading::review::Review;
 
 #[derive(Default)]
 pub(super) struct Edits {
-    /// The review of the running code, until its declarations are kept.
+    /// The review of the running code, until its declarations are stored.
     unkept: Option<Review>,
 }
 

@@ -1,7 +1,7 @@
 //! Detects changes of an application's files. Polling also works on network and container mounts.
 //!
-//! A change counts for a source file, and for a data file that the program reads. It never counts for a file
-//! that the program writes, so that a function with a log or a cache does not reload itself.
+//! A change to a source file, or to a data file that the program reads, causes a reload. A change to a file
+//! that the program writes never does, so that a function with a log or a cache does not reload itself.
 //!
 //! | language | how `dev` learns of reads and writes |
 //! |---|---|

@@ -26,7 +26,8 @@ impl KafkaHints {
         let all = module.of_kind::<fogfun_kafka::config::KafkaConfig>();
         let first = all.iter().find_map(|(_, kafka)| Some((kafka, kafka.topics_read().first()?)));
         if mode == Mode::DryRun {
-            // The egresses print their records, and a command would reach the service.
+            // In a dry run the egresses print their records. No `kcat` command is suggested, because its
+            // record would reach the real service too.
             return Self { has_records: first.is_some(), ..Self::default() };
         }
         let kcat = first.map(|(kafka, topic)| {

@@ -150,7 +150,8 @@ impl Runner<'_> {
         Ok(Exit::Done)
     }
 
-    /// Prepares a start with `specification`. Returns `false` if the developer stops at the question.
+    /// Prepares a start with `specification`. Returns `false` if the developer quits at the prompt "Dry run
+    /// or live?".
     fn connect(&mut self, specification: Specification) -> Result<bool, String> {
         if self.mode == Mode::Undecided
             && let Some(place) = self.records.real_broker(&specification)
@@ -176,7 +177,7 @@ impl Runner<'_> {
         Ok(true)
     }
 
-    /// Whether sessions have probably ended with the last run.
+    /// Whether the MQTT sessions were probably deleted when the last run exited.
     fn has_ended_sessions(&self) -> bool {
         let data = self.node.data();
         let is_marked = dev_mark::is_set(data);

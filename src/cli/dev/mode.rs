@@ -6,7 +6,8 @@ use crate::cli::{Failure, print_error};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Mode {
-    /// The node runs live, but only as long as the module names no broker that `dev` has not started.
+    /// Neither option was given. The node runs live until the module names a real broker, and then `dev`
+    /// asks.
     Undecided,
     Live,
     DryRun,

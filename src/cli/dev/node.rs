@@ -82,7 +82,8 @@ impl<'a> NodeProcess<'a> {
         command.arg("run").args(module).arg("--data").arg(data).args(["--page", page, "--board", board]);
         if let Some(directory) = &self.dry_data {
             directory.outlive(&mut command).map_err(failed)?;
-            // A program with an older FogFun refuses an option. It would ignore a variable, and run live.
+            // This is an option and not a variable, because an older FogFun refuses an unknown option. It
+            // would ignore a variable, and run live.
             command.arg("--for-dry-run");
         } else {
             command.stdin(Stdio::null());
@@ -98,7 +99,8 @@ impl<'a> NodeProcess<'a> {
             debugger.offer_to(&mut command);
         }
         end_with_parent(&mut command, Signal::TERM);
-        // A group of its own keeps Ctrl-C from the node, which must stop before a temporary broker does.
+        // In its own process group the node does not get Ctrl-C, so `dev` can stop it before a temporary
+        // broker.
         self.child = Some(command.process_group(0).spawn().map_err(failed)?);
         Ok(())
     }

@@ -66,8 +66,8 @@ enum Place {
 }
 
 impl Records {
-    /// Returns the place of a broker in `specification` that `dev` neither has started nor would start.
-    /// The node must be stopped, so that an answer at the listener's port comes from another process.
+    /// Returns the address of a broker in `specification` that `dev` neither has started nor would start. The
+    /// node must be stopped, so that an answer at the listener's port comes from another process.
     pub(super) fn real_broker(&self, specification: &Specification) -> Option<String> {
         let mut brokers: Vec<Broker> = specification.at_brokers.iter().map(|it| it.broker.clone()).collect();
         brokers.extend(specification.metrics.iter().map(|metrics| metrics.broker.clone()));
@@ -131,7 +131,7 @@ impl Records {
     }
 
     fn prepare_dry_run(&mut self, specification: &Specification) {
-        // This command would reach the service.
+        // No `curl` command is suggested, because its request would reach the real service.
         self.webhook = None;
         self.dry_ingresses = specification.mqtt().filter(|session| !session.is_egress()).cloned().collect();
     }
@@ -249,7 +249,7 @@ impl Records {
             .map_err(|error| if error.is_closed() { NO_LOGIN.to_owned() } else { error.to_string() })
     }
 
-    /// Takes the name of a broker off a line such as `hub: a/b 1`. Without one, any broker will do.
+    /// Splits the broker's name from a line such as `hub: a/b 1`. A line without a name may go to any broker.
     fn split_broker<'a>(&self, line: &'a str) -> (Option<&'a str>, &'a str) {
         match line.split_once(": ") {
             Some((name, rest)) if self.subscriptions().any(|(broker, _)| broker == Some(name)) => {
@@ -324,7 +324,8 @@ impl Records {
         let shown_name = name.clone();
         let on_record = Box::new(move |record: &Publish| {
             let topic = String::from_utf8_lossy(&record.topic);
-            // A temporary broker has no `$` topics. The node's metrics move here, and would fill the screen.
+            // A temporary broker has no `$` topics. So the node publishes its metrics under `fogfun/`, where
+            // they would fill the screen.
             let is_shown = shows_all && !topic.starts_with("fogfun/");
             let Some(label) = watched.label(&topic).or(is_shown.then_some("mqtt")) else { return };
             let topic = shown_topic(shown_name.as_deref(), &topic);

@@ -39,7 +39,8 @@ impl WatchedTopics {
         filters
     }
 
-    /// If both an ingress and an egress have the topic, the one with more fixed levels decides.
+    /// Returns `in` or `out` for a topic. If it matches both an ingress and an egress, the pattern with more
+    /// fixed levels wins.
     pub(super) fn label(&self, topic: &str) -> Option<&'static str> {
         let mut of_ingress = None;
         let mut of_egress = None;

@@ -19,7 +19,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         Some(status) => of_running(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
-    // Only the workers of an active node can accept a gap.
+    // Only the workers of an active node can accept a gap in a Kafka topic.
     let at_rest = running.is_none().then(|| ask::line_and_source(data, &AdminRequest::Status).ok()).flatten();
     if let Some(gap) = at_rest.and_then(|(line, _)| Status::decode(&line).ok()?.gap().cloned()) {
         if let Some(lost) = lost {

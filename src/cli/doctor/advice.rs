@@ -1,4 +1,4 @@
-//! The check of `doctor` on whether `--compute` would pay, from the measured cost of each function.
+//! The check of `doctor` on whether `--compute` would pay off, from the measured cost of each function.
 
 use fogfun_core::admin::Status;
 use fogfun_core::compute::cost::LINE_US;

@@ -196,8 +196,8 @@ pub(super) fn power(sensors: &HostSensors) -> CheckResult {
     }
 }
 
-/// `connections` is what the module may open. `for_clients` is the limit that admits all clients of the
-/// listener, and `lack` says how many a lower one admits.
+/// `connections` is what the module may open. `for_clients` is the limit on open files that the listener
+/// needs for all its clients. If the limit is lower, `lack` says how many clients fit.
 pub(super) fn descriptors(
     max: Option<u64>,
     connections: u64,
@@ -223,8 +223,8 @@ pub(super) fn descriptors(
     }
 }
 
-/// Returns a line if a running node may hold a broker's one session. `doctor` must not log in then,
-/// because a broker that allows a device one connection would end the node's.
+/// Returns a line if a running node may hold the single session of a broker with `oneSession`. `doctor` must
+/// not log in then, because a broker that allows a device one connection would disconnect the node.
 pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option<CheckResult> {
     session.shared.as_ref()?;
     let name = format!("broker {}", session.name);
@@ -260,7 +260,7 @@ pub(super) fn broker(
                  (docs/reference/mosquitto.md). The node keeps trying to connect. To do without a broker, \
                  write `address: listener` in each ingress and egress"
             };
-            // An address that refuses is named already.
+            // A refused connection's error already begins with the address.
             let error = error.to_string();
             let text = if error.starts_with(&place) { error } else { format!("{place}: {error}") };
             return vec![CheckResult::fail(&name, text, advice)];

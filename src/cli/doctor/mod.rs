@@ -97,7 +97,8 @@ fn examine_node(
         status = Status::decode(answer).unwrap_or_default();
         judge::node(&status, not_serving, &arguments.data)
     };
-    // The base comes first, because a request at rest locks the directory until the process ends.
+    // The base comes first, because reading a stopped node's status locks the directory until this process
+    // exits.
     let has_data = ["log", "base"].iter().any(|name| arguments.data.join(name).is_dir());
     let base = (has_data && unreachable.is_none())
         .then(|| if running.is_some() { CheckResult::ok("base", NOT_READ) } else { base(&arguments.data) });
@@ -105,7 +106,7 @@ fn examine_node(
         (Some(answer), _) => node(answer, "starting or stopping"),
         (None, Some(error)) => vec![CheckResult::fail("node", "cannot be queried", error)],
         _ if !has_data => vec![CheckResult::ok("node", NONE_RUNS)],
-        // LMDB may end the process if it reads a damaged page.
+        // LMDB may crash the process if it reads a damaged page.
         _ if base.as_ref().is_some_and(|base| base.severity == Severity::Fail) => {
             vec![CheckResult::warn("node", "not running; its state was not examined", "see the next check")]
         }
@@ -325,7 +326,8 @@ fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<C
     (!removed.is_empty()).then(|| CheckResult::warn(AlarmKind::EgressRemoved.as_str(), text, advice))
 }
 
-/// Names what Flink cannot run of a module with its document. Only a running node says if it has moved.
+/// Lists the features that Flink cannot run, if the module has a document for Flink. Only a running node
+/// reports whether the application has moved.
 fn for_flink(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
     let obstacles = specification.gateway.iter().flat_map(|_| specification.incompatibilities_in_documents());

@@ -1,4 +1,4 @@
-//! The check of `doctor` on whether the core of a program limits its functions.
+//! The check of `doctor` on whether a program is limited by running on one core.
 
 use std::ops::RangeInclusive;
 
@@ -47,7 +47,8 @@ fn ids_at(status: &Status, process: &ProgramStatus) -> u64 {
 }
 
 const CHECK: &str = "processes";
-/// A program that uses more has threads that run at the same time, as in Go or Java.
+/// The CPU use of a process that saturates one core. A program that uses more runs threads in parallel, as in
+/// Go or Java.
 const ONE_CORE_PERCENT: RangeInclusive<u64> = 80..=120;
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Takes the module that is named, else that of a running node which has the document for Flink.
+    /// Uses the module from the command line, or else the running node's if that has a document for Flink.
     fn find(module: &Module, arguments: &'a FlinkFiles) -> Self {
         let data = &arguments.data;
         let default = if module.embeds_specification() { None } else { Some(PathBuf::from("module.yaml")) };
@@ -155,7 +155,7 @@ fn under_name_of_attempt(
     Err(problem.into())
 }
 
-/// The checkpoints in a directory belong to the job of its files.
+/// Refuses a directory with the files of another job, because its checkpoints belong to that job.
 fn check_directory(directory: &Path, deployment: &Deployment) -> Result<(), Failure> {
     let own = format!("fogfun/{}\"", deployment.own_topic());
     if read_small_text(&directory.join(MODULE)).is_ok_and(|before| !before.contains(&own)) {
@@ -182,7 +182,7 @@ fn prepare_topics(deployment: &Deployment) -> Result<Vec<String>, Failure> {
     Ok(missing)
 }
 
-/// Only Flink's module is ever replaced.
+/// Whether writing this file would change nothing. Only Flink's module file is ever overwritten.
 fn stays_as_it_is(directory: &Path, name: &str, text: &str) -> bool {
     let path = directory.join(name);
     if name == MODULE { read_small_text(&path).is_ok_and(|before| before == text) } else { path.exists() }
@@ -209,7 +209,7 @@ fn write_file(directory: &Path, name: &str, text: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `name` is that of the files.
+/// Returns the steps that remain for the user. `name` is the deployment's name in the new files.
 fn next_steps(flink: &FlinkStatus, name: &str, arguments: &FlinkFiles) -> Vec<String> {
     let start = start_step(&arguments.directory);
     let order = format!("Run `{}`.", with_data("fogfun flink move", &arguments.data));
@@ -254,12 +254,13 @@ fn print_advice(deployment: &Deployment, url: &str, missing: &[String], steps: &
     steps.iter().zip(1..).for_each(|(step, number)| print(&format!("{number}. {step}")));
 }
 
-/// Unix time less the runtime time of the functions, which continues from the node's.
+/// Returns Unix time minus runtime time. The functions' runtime time on Flink continues from the node's.
 fn clock_offset(status: &Status, data: &Path, directory: &Path) -> Result<i64, Failure> {
     if ["here", "check"].contains(&gateway(status)?.step.as_str()) {
         return measure_offset(wall_ms, || Ok(active(data)?.node.runtime_ms));
     }
-    // A board that was off may have fallen behind since, and the functions' time must not go back.
+    // Reuses the old offset. The node's clock may have fallen behind while its board was off, and the
+    // functions' time must not go back.
     let path = directory.join(MODULE);
     let before = read_small_text(&path).ok().and_then(|text| files::offset_in(&text));
     let lost = format!(
@@ -270,8 +271,8 @@ fn clock_offset(status: &Status, data: &Path, directory: &Path) -> Result<i64, F
     Ok(before.ok_or(lost)?)
 }
 
-/// Returns Unix time less runtime time. The node's answer may be delayed, so the quickest of several counts.
-/// The wall clock is read first: the remaining error then never sets the functions' time back.
+/// Returns Unix time minus runtime time. The node's answer may be delayed, so the fastest of several readings
+/// is used. The wall clock is read first: the remaining error then never sets the functions' time back.
 fn measure_offset(
     wall_ms: impl Fn() -> u64,
     runtime_ms: impl Fn() -> Result<u64, Failure>,

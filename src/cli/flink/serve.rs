@@ -110,7 +110,7 @@ impl Shared {
         }
     }
 
-    /// Flink repeats a request that is too large for ever, so the operator must hear of it.
+    /// Raises an alarm for a request that is too large, because Flink would retry it forever.
     fn explain(&self, mut refusal: Refusal) -> Refusal {
         if refusal.status == StatusCode::PAYLOAD_TOO_LARGE {
             refusal.text += ". Flink's job waits until you run `serve` with a higher `--request-mib`";

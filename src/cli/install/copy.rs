@@ -1,7 +1,7 @@
 //! Copies a folder to where the service can read it.
 //!
-//! Links are replaced by what they lead to, because the service cannot follow one into `/home`. Only root and
-//! the service's group can read the copy, so it may hold passwords.
+//! Symbolic links are replaced by their targets, because the service cannot follow one into `/home`. Only
+//! root and the service's group can read the copy, so it may hold passwords.
 
 use std::fs::{self, Metadata};
 use std::io;

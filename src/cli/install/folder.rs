@@ -1,4 +1,4 @@
-//! Takes an application's folder into service, or updates the one that runs.
+//! Installs an application's folder as the service, or updates the one that runs.
 //!
 //! ```text
 //! /opt/fogfun/7/app           a copy of the folder, with node_modules
@@ -15,7 +15,8 @@
 //! 3. The script commits the version with one rename, or restarts the old one. It has its own process group,
 //!    so it finishes even if this command is killed.
 //!
-//! Both scripts hold the lock as their standard input, so the next command also waits for orphans.
+//! Both scripts hold the lock as their standard input, so the next `install` waits for them even if this
+//! command was killed.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
@@ -36,7 +37,8 @@ pub(super) const VERSIONS_PATH: &str = "opt/fogfun";
 /// last that of `systemctl edit`.
 pub(super) const DROP_IN_PATH: &str = "etc/systemd/system/fogfun.service.d/installed.conf";
 const FIRST_START_PATH: &str = "run/systemd/system/fogfun.service.d/installed.trial.conf";
-/// The `PATH` that systemd gives a service. A Python or Node.js of the user's own would be out of its sight.
+/// The `PATH` that systemd gives a service. The scripts use it too, because the service could not see a
+/// Python or Node.js in the user's home.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Names an environment with StateFun's SDK and protobuf, which `deploy` brings for a board without a
 /// network.

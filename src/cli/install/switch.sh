@@ -10,8 +10,8 @@ end_first_start() {
     systemctl daemon-reload
 }
 
-# A drop-in adds to the files with variables. So the first start names them anew, without that of the old
-# version.
+# A drop-in only adds to the EnvironmentFile list. So the first start resets that list, and leaves out the old
+# version's file.
 first_start_settings() {
     if grep -qs ^EnvironmentFile= "$drop_in"; then
         printf '[Service]\nEnvironmentFile=\n'
@@ -34,7 +34,7 @@ starts() {
     return 1
 }
 
-# The last lines of a process that has ended lack the unit and its invocation, but have the identifier.
+# journald may store the last lines of an exited process without the unit, so the identifier is matched too.
 show_start() {
     journalctl --sync
     of_systemd=INVOCATION_ID=$(systemctl show --property=InvocationID --value fogfun)

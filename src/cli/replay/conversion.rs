@@ -1,6 +1,7 @@
 //! Gives a replayed function each record as its new ingress would read it.
 //!
-//! The journal has a record's value, and not its payload. But the value leads back to the payload:
+//! The journal has a record's value, and not its payload. But the payload can often be rebuilt from the
+//! value:
 //!
 //! | the recorded value | its payload |
 //! |---|---|
@@ -29,7 +30,8 @@ const NOTES_MAX: usize = 20;
 
 pub(super) struct Conversion<'a> {
     recording: &'a Recording,
-    /// The ingresses without routers. A router may have made any value of a record.
+    /// The ingresses without routers. A router can turn a record into any value, so its payload cannot be
+    /// rebuilt.
     ingresses: Vec<Arc<dyn ConnectorConfig>>,
     all: Vec<Arc<dyn ConnectorConfig>>,
     /// Each function type and method that has got a record in the recording.
@@ -86,7 +88,8 @@ impl<'a> Conversion<'a> {
         converted
     }
 
-    /// Returns `None` unless one reader clearly takes the place of the recorded one.
+    /// Returns the new code's subscription for a recorded record, or `None` if there is no single clear
+    /// match.
     fn reader(&self, target: &Address, topic: &str, record: &Envelope) -> Option<Reader<'_>> {
         let function_type = target.function_type();
         let is_mqtt = header(record, "offset").is_none();
@@ -106,7 +109,8 @@ impl<'a> Conversion<'a> {
             readers.retain(|reader| matches!(reader, Reader::Mqtt(it) if it.route_name() == route));
         } else if let Some(method) = header(record, METHOD) {
             let is_kept = readers.iter().any(|reader| reader.method() == Some(method));
-            // A method that has not got a record before is the renamed one.
+            // If the recorded method is gone, a method that got no record in the recording is assumed to be
+            // its new name.
             let is_new = |other| {
                 !self.recorded_methods().iter().any(|it| it.0 == function_type.as_str() && it.1 == other)
             };

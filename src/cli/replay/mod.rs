@@ -133,7 +133,7 @@ fn covered(span: &RangeInclusive<u64>) -> String {
     span::words(Some(*span.start()), Some(*span.end()))
 }
 
-/// Replaces a file whole or not at all. It says what people did at home, so only its owner may read it.
+/// Replaces a file atomically. A recording may show what people did at home, so only its owner may read it.
 fn write(path: &Path, content: &mut dyn FnMut(&mut dyn Write) -> Result<(), Failure>) -> Result<(), Failure> {
     let mut failure = None;
     let written = replace_file_with(path, &mut |file| {

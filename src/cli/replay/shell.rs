@@ -25,7 +25,7 @@ use smol::LocalExecutor;
 use super::conversion::Conversion;
 use crate::cli::start_check::with_programs_in;
 
-/// The worker cannot evict, so this bounds the states of all ids of a recording.
+/// The worker has no storage to evict to, so the states of all ids in a recording must fit into this memory.
 const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
 const EMPTY_BASE_BYTES: usize = 16 * 1024 * 1024;
 
@@ -39,7 +39,8 @@ pub(crate) fn replay(
     scratch: &Path,
     progress: &mut dyn FnMut(usize),
 ) -> Result<(Report, Vec<String>), Box<dyn Error>> {
-    // With the node's types of base and notes, the binary needs the worker only once.
+    // Using the node's own types for base and notes keeps a second instantiation of the generic worker out of
+    // the binary.
     let (_base, reader) = LmdbBase::open(&scratch.join("base"), EMPTY_BASE_BYTES)?;
     let notes = NotesFile::at_rest();
     let limits = BoardProfile { memory_bytes: MEMORY_BYTES, ..BoardProfile::default() }.worker_limits(0);

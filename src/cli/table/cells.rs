@@ -1,6 +1,6 @@
 //! Converts between the text of a field and a cell of CSV, as spreadsheets write and read that.
 //!
-//! An apostrophe in front keeps a cell from being taken for a formula. It is no part of the value.
+//! An apostrophe in front keeps a cell from being taken for a formula. It is not part of the value.
 
 use std::borrow::Cow;
 
@@ -27,7 +27,8 @@ fn unguarded(cell: &str) -> &str {
     cell.strip_prefix('\'').filter(|rest| needs_guard(rest)).unwrap_or(cell)
 }
 
-/// An import trims an id, and refuses one that a spreadsheet has rounded, unless the id is guarded.
+/// Puts an apostrophe before an id that an import would otherwise trim, or refuse as rounded by a
+/// spreadsheet.
 pub(super) fn guarded_id(id: &str) -> Cow<'_, str> {
     if id.starts_with('\'') || id != id.trim() || is_rounded(id) {
         format!("'{id}").into()
@@ -65,7 +66,8 @@ pub(super) fn text_of(cell: &str, kind: &str, decimals: Decimals) -> Result<Opti
     }))
 }
 
-/// Leaves a text that is no number to the field, which then names its type.
+/// Normalises a number. Other text is returned unchanged, so that the field's own check reports the expected
+/// type.
 fn number_of(cell: &str, decimals: Decimals) -> Result<String, String> {
     let Some(last) = cell.rfind(['.', ',']) else {
         return Ok(without_groups(cell).unwrap_or_else(|| cell.to_owned()));

@@ -93,7 +93,8 @@ fn into_io(error: csv::Error) -> io::Error {
 fn csv_of(row: &Row, columns: &[Field]) -> Vec<String> {
     let cell = |column: &Field| match row.cells.get(&column.state) {
         None => String::new(),
-        // An empty cell changes nothing, which is right only if the default is that text too.
+        // An import skips an empty cell. So an empty text is written as an empty cell only if the field's
+        // default is empty too.
         Some(cell) if cell.text.is_empty() && default_of(column).is_some_and(|it| cell_of(&it) == *cell) => {
             String::new()
         }

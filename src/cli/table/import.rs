@@ -1,4 +1,4 @@
-//! Sets fields from a table, in two passes: the class checks every row, and then each object gets its own.
+//! Sets fields from a table, in two passes: the class checks every row, and then each object applies its row.
 //!
 //! A row sets values and adds nothing, so an import that was interrupted can be repeated.
 
@@ -76,7 +76,8 @@ struct Import<'a> {
 struct Summary {
     set: u64,
     new: u64,
-    /// The first of the new ids, among which a row of sums or units would show.
+    /// The first few new ids. They are printed so that the user notices a row of sums or units that was
+    /// imported as an object.
     new_ids: Vec<String>,
     /// For each state, the objects that were there before and now have another value.
     changed: BTreeMap<String, u64>,
@@ -139,8 +140,8 @@ impl Import<'_> {
         Ok(lines.len() as u64)
     }
 
-    /// Returns the stored ids with leading zeros by what a spreadsheet makes of them, unless that is an id
-    /// too.
+    /// Returns the stored ids that have leading zeros, keyed by the id without the zeros, as a spreadsheet
+    /// would save it. An id is left out if that short form is a stored id too.
     fn ids_with_leading_zeros(&self) -> Result<HashMap<String, String>, Failure> {
         let StateImport { function_type, data, .. } = self.arguments;
         let mut numbers = HashSet::new();
@@ -241,9 +242,10 @@ impl Progress {
 
 /// Chosen: some 300,000 rows, whose ids fit into a small board's memory beside the node.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// A row counts with this beside its values, which bounds the rows of a batch.
+/// The overhead that is added to the size of each row's values. It limits the number of rows in a batch.
 const ROW_BYTES: usize = 64;
-/// One message carries a whole check, so that must stay below the limit on a message.
+/// The size of a batch to check. It is sent as one message, so it must stay below the size limit of a
+/// message.
 const CHECK_BYTES: usize = 24 * 1024;
 /// Chosen: up to 200 objects, which a small board calls within a second.
 const APPLY_BYTES: usize = 16 * 1024;

@@ -142,7 +142,7 @@ fn is_id(name: &str) -> bool {
     name.trim().eq_ignore_ascii_case(ID)
 }
 
-/// Also takes another letter case, and a blank for an underscore.
+/// Finds the field for a column name. Ignores letter case, and accepts a space for an underscore.
 fn field_of<'a>(name: &str, class: &'a Class) -> Result<&'a Field, String> {
     let plain = name.to_lowercase().replace(' ', "_");
     let by_name = class.fields.iter().find(|field| field.name == name);
@@ -160,7 +160,7 @@ pub(super) fn at(line: usize, column: &str, error: &str) -> String {
     format!("line {line}, column `{column}`: {error}")
 }
 
-/// The rows that may stand above the header (chosen).
+/// The rows that may come before the header (chosen).
 const TITLE_ROWS_MAX: usize = 20;
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ ARG BASE=fogfun-python:latest
 FROM $BASE
 USER root
 COPY requirements.txt /etc/fogfun/
-# The import and compileall compile the modules once, which the node's user could not store.
+# The import and compileall write the bytecode now, because the node's user cannot write it later.
 RUN pip install --no-cache-dir -r /etc/fogfun/requirements.txt && python3 -c "import fogfun"
 COPY --chown=10001:10001 . /etc/fogfun/
 RUN python3 -m compileall -q /etc/fogfun || true

@@ -88,7 +88,8 @@ impl Screen {
         for change in &call.changes {
             self.change(change, &mut lines);
         }
-        // Windows send to their own id. Their closing shows as a call.
+        // Messages that windows send to their own id are hidden. A closing window is shown as a separate
+        // call.
         for sent in
             call.sent.iter().filter(|it| self.is_full || it.value.typename != windows::MESSAGE_TYPENAME)
         {
@@ -183,7 +184,8 @@ impl Screen {
         format!("{text}{}", if value.is_cut { "…" } else { "" })
     }
 
-    /// Of a timer that sets itself again and again, only the last round is shown.
+    /// Lists the calls that led to `call`. For a timer that keeps setting itself, only the last round is
+    /// shown.
     fn causes(&self, call: &CallEntry) -> Vec<String> {
         let mut causes: Vec<&CallEntry> = call.causes.iter().collect();
         causes.dedup_by(|one, other| one.is_timer && one.caller == other.caller && one.value == other.value);

@@ -1,17 +1,18 @@
-//! The stack's Mosquitto: its board, and the node's login there. It is pure.
+//! Chooses the board for the stack's Mosquitto, and adds the node's login to the module. It is pure.
 
 use fogfun_module::Specification;
 
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::settings::Settings;
 
-/// Stands for the address of the stack's Mosquitto while the module is examined.
+/// A placeholder for the address of the stack's Mosquitto while the module is parsed.
 pub(crate) const OF_STACK: &str = "mosquitto.invalid";
 /// The node's login at the Mosquitto of the stack.
 const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
 
-/// Returns the address of the stack's Mosquitto. Devices know the one that it had `before`, so that stays if
-/// a board has it, even one with a new card. Otherwise the broker stays with its data, or gets a new board.
+/// Returns the address of the stack's Mosquitto. Devices know its address from `before`, so that address is
+/// kept if any board has it, even a reinstalled one. Otherwise the broker runs on the board that has its
+/// data, or else on a new board.
 pub(crate) fn address(
     settings: &Settings,
     name: &str,

@@ -1,7 +1,7 @@
-//! Gets an application in Rust as a binary for each processor that its boards have.
+//! Finds or builds the binary of a Rust application for each processor architecture of its boards.
 //!
-//! A current binary that the user has built is taken as it is. Otherwise cargo decides what to compile,
-//! because only cargo knows all the sources.
+//! If the user has built a binary that is newer than its sources, it is used unchanged. Otherwise cargo
+//! decides what to compile, because only cargo knows all the sources.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,8 +51,8 @@ fn built_by_user(name: &str, architecture: &Architecture) -> Option<PathBuf> {
     (newest.is_file() && is_current).then_some(newest)
 }
 
-/// Returns the files of the package, and those in cargo's `list` for a binary, which has those of the path
-/// dependencies too. A container has written that list with its own paths, so they may not exist.
+/// Returns the package's source files, plus those in `list`, cargo's `.d` file for the binary, which also
+/// covers path dependencies. If a container wrote that file, its paths may not exist on this computer.
 fn sources(list: &str) -> Vec<PathBuf> {
     let mut sources = ["src", "Cargo.toml", "Cargo.lock"].map(PathBuf::from).to_vec();
     let (_binary, paths) = list.split_once(": ").unwrap_or_default();
@@ -98,7 +98,8 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     Ok(directory.join(triple).join("release").join(name))
 }
 
-/// The mark keeps a directory out of the bundle. Cargo sets it only in a directory that it has created.
+/// Writes `CACHEDIR.TAG`, which keeps the directory out of the bundle. Cargo writes that file only into
+/// directories that it creates itself.
 fn mark_as_cache(directory: &Path) -> Result<(), String> {
     fs::create_dir_all(directory)
         .and_then(|()| fs::write(directory.join("CACHEDIR.TAG"), CACHE_SIGNATURE))
@@ -107,7 +108,7 @@ fn mark_as_cache(directory: &Path) -> Result<(), String> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Builder {
-    /// Compiles in a container, with the C library of that.
+    /// Compiles in a container, and links with the container's C library.
     Cross,
     /// Links with the C compiler for the board, and its C library.
     Cargo,
@@ -141,13 +142,13 @@ impl Tools {
         Self { programs, has_standard_library }
     }
 
-    /// Fails with the command that installs what is missing.
+    /// Chooses a builder. If none can work, the error has the command that installs the missing tools.
     fn builder(&self, architecture: &Architecture) -> Result<Builder, String> {
         let has = |program| self.programs.contains(&program);
         if !has("cargo") {
             return Err("The application is in Rust, and cargo is missing. See https://rustup.rs.".to_owned());
         }
-        // Without an engine, `cross` would silently use the compiler of this computer.
+        // Without Docker or Podman, `cross` would silently use the compiler of this computer.
         if has("cross") && (has("docker") || has("podman")) {
             return Ok(Builder::Cross);
         }

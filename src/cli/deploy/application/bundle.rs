@@ -13,9 +13,9 @@
 //! broker.yaml   the part of that stack with Mosquitto
 //! mounts        where the container sees each secret
 //! ```
-//! Keys and passwords that a board has are used again, so no run replaces one. The options of a service are
-//! no part of its version, so a new place for snapshots does not push out the version for `--back`. Neither
-//! are the lists of users.
+//! Keys and passwords that a board already has are reused, so no run replaces one. A service's options and
+//! the lists of users are not part of the version. So changing them, such as the snapshot directory, does not
+//! replace the version that is kept for `--back`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -39,7 +39,7 @@ use crate::cli::deploy::tree::{entries, files_in};
 use crate::cli::install::copy;
 use crate::cli::temporary::TemporaryDirectory;
 
-/// The boards compare this file of their folders, so `status` names one that has missed a deployment.
+/// The boards of a cluster compare this file, so that `status` can report a board that missed a deployment.
 pub(crate) const MARK: &str = ".deployed";
 
 pub(crate) struct Bundle {
@@ -47,7 +47,7 @@ pub(crate) struct Bundle {
     pub(crate) version: String,
     /// The digest of a Swarm's stack.
     pub(crate) stack: Option<String>,
-    /// What the boards will remember.
+    /// The settings that the boards store for later runs of `deploy`.
     pub(crate) values: Values,
     /// The paths of the folder's files, including the secret ones.
     folder: BTreeSet<String>,
@@ -126,7 +126,8 @@ impl Bundle {
         self.directory.path.join("bundle.tar.gz")
     }
 
-    /// Leaves the password for the stack's Mosquitto in the folder, where the user may also change it.
+    /// Saves the devices' password for the stack's Mosquitto in the folder, where the user can read or change
+    /// it.
     pub(crate) fn save_password_of_devices(&self, site: &Site) -> io::Result<()> {
         match fs::read(self.path(DEVICES_PASSWORD)) {
             Ok(password) if !site.find(DEVICES_PASSWORD).exists() => OpenOptions::new()
@@ -139,8 +140,8 @@ impl Bundle {
         }
     }
 
-    /// Copies the folder, and adds the files that it lacks. Returns the password for devices, if there is
-    /// one.
+    /// Copies the folder, and adds the files that only the boards have. Returns the password for devices, if
+    /// there is one.
     fn add_folder(
         &self,
         site: &Site,
@@ -168,8 +169,8 @@ impl Bundle {
         Ok(of_devices)
     }
 
-    /// Takes the folders of all sites out of the copy. A folder beside them that holds a secret may be a site
-    /// that is not set up yet, so it goes to no board.
+    /// Removes the folders of all sites from the copy. Fails if another folder in `sites` contains a secret
+    /// file: it may be a site that is not set up yet, and every board would get its secret.
     fn leave_out_sites(&self, outline: &Outline) -> Result<(), String> {
         let names = Site::names();
         if names.is_empty() {
@@ -209,7 +210,8 @@ impl Bundle {
         Ok(())
     }
 
-    /// Adds the secret that a board has under this name, or else the new one, and returns it.
+    /// Adds the secret `name` to the bundle, and returns its value: the one that a board already has, or else
+    /// `new`.
     pub(crate) fn add_secret(&self, name: &str, new: &str, boards: &[Facts]) -> io::Result<String> {
         let secret = boards.iter().find_map(|board| board.secret(name)).unwrap_or(new);
         self.write(name, &format!("{secret}\n"))?;

@@ -12,7 +12,7 @@ pub(crate) struct Difference {
 pub(crate) enum Effect {
     Add,
     Change,
-    /// The folder lacks the subject, and the boards keep it.
+    /// The subject is missing from the folder, and the boards keep their copy.
     Keep,
     Remove,
 }

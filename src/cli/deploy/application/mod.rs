@@ -51,17 +51,18 @@ pub(crate) struct Application {
     pub(crate) sdk: Option<Sdk>,
     /// The user's variables, from the folder or from an earlier run.
     pub(crate) variables: Variables,
-    /// The variables that follow from the boards.
+    /// The variables that `deploy` derives from the boards, such as `BROKER` and `TZ`.
     pub(crate) derived: Variables,
-    /// The version under which the boards keep the program in Rust to which `--back` leads.
+    /// For `--back` of a Rust application: the version under which the boards have stored its binary.
     pub(crate) kept_version: Option<String>,
-    /// The place of the snapshots.
+    /// The directory or bucket for the snapshots.
     pub(crate) snapshots: Option<String>,
     /// The `--peers` of a cluster of services.
     pub(crate) peers: Option<String>,
     /// Whether the stack runs the functions on every board.
     pub(crate) has_replicas: bool,
-    /// Of a version from a board, this has only a Swarm's secret files.
+    /// The topics, logins and files of the module. For a version fetched from a board, it lists only a
+    /// Swarm's secret files.
     pub(crate) outline: Outline,
     /// The boards' lists, with the folder's new users and passwords.
     pub(crate) user_lists: UserLists,
@@ -77,11 +78,11 @@ pub(crate) struct Application {
     pub(crate) logins: Vec<String>,
     /// The `module.yaml` for the boards, if it needs a login added.
     pub(crate) module: Option<String>,
-    /// The function types, ingresses and egresses that the module names, also as the former side of a rename.
+    /// The function types, ingresses and egresses that the module names, including the old names in renames.
     pub(crate) names: Vec<String>,
     /// The namespaces whose functions an endpoint serves.
     pub(crate) namespaces: Vec<String>,
-    /// What the edit will do to the stored data, and what the module may lack.
+    /// Warnings about the effect of the code changes on the stored data, and about gaps in the module.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -91,7 +92,7 @@ pub(crate) enum Origin {
     Folder,
     /// The version of `--back`.
     Previous,
-    /// The version that a Swarm runs, which gets another list of users.
+    /// The version that a Swarm already runs, deployed again with a changed list of users.
     Running { version: String },
 }
 
@@ -168,7 +169,8 @@ impl Application {
         self.mosquitto = address;
     }
 
-    /// The node would otherwise try in vain to end its sessions at a Mosquitto that the stack no longer has.
+    /// Tells the node that the stack's Mosquitto was removed. Otherwise it would keep trying to connect there
+    /// to delete its sessions.
     pub(crate) fn note_removed_broker(&mut self, before: &Values) {
         if let Some(address) = &before.former_broker
             && self.mosquitto.is_none()
@@ -178,7 +180,8 @@ impl Application {
         }
     }
 
-    /// Imports `app.py`, and notes what it and the objects in Rust change for the data that the boards have.
+    /// Imports `app.py`, and collects warnings about how it and the Rust objects affect the data on the
+    /// boards.
     fn import(&mut self, source: &ModuleFile, boards: &[Facts]) -> Result<Review, Failure> {
         let data = TemporaryDirectory::guarded()?;
         if let Some(declarations) = newest(boards).and_then(|board| board.deployed.declarations.as_ref()) {
@@ -186,11 +189,12 @@ impl Application {
         }
         let review = source.review_with(&data.path, &self.environment(boards))?;
         self.warnings = review.warnings().map(|warning| format!("warning: {warning}")).collect();
-        // The start check on a board would fail for these.
+        // Methods that can never run would fail the start check on a board, so this fails now.
         if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
     }
 
-    /// Returns the variables that `app.py` sees on the boards, as far as they fit this computer.
+    /// Returns the variables that `app.py` sees on the boards, except those such as `PATH` that are specific
+    /// to a machine.
     fn environment(&self, boards: &[Facts]) -> Vec<(String, String)> {
         let of_boards = boards.iter().rev().flat_map(|board| board.variables.clone());
         of_boards.chain(self.variables.clone()).filter(|(name, _)| is_portable(name)).collect()
@@ -205,10 +209,12 @@ impl Application {
         found.map(String::as_str).or(of_systemd).map(str::to_owned)
     }
 
-    /// Gives all boards the variables that the module uses and only some have. A container also lacks `TZ`.
+    /// Copies a variable to all boards if the module uses it and only some boards define it. A container
+    /// inherits nothing from its board, so it gets all of the boards' variables, including `TZ`.
     pub(crate) fn share_variables(&mut self, text: &str, mode: Mode, boards: &[Facts]) {
         let has = |board: &Facts, name: &str| board.variables.iter().any(|(known, _)| known == name);
-        // A new card may not have its time zone yet.
+        // Boards that already run the application come first, because a new board may not have its time zone
+        // set yet.
         let (old, new): (Vec<_>, Vec<_>) = boards.iter().partition(|board| board.has_application());
         for (name, value) in old.iter().chain(&new).flat_map(|board| board.variables.iter().rev()) {
             let is_missing = mode.properties().is_contained
@@ -255,7 +261,8 @@ impl Application {
                           and write a new password into that file";
             return Err(format!("{file}: the stack's Mosquitto needs a login: {remedy}.").into());
         }
-        // The boards ask classes and objects for their wiring, so only the default broker is written out.
+        // The boards generate the wiring from the classes and objects themselves, so only the default
+        // broker's document is added to the module.
         let broker = source.has_wiring().then(|| format!("\n---\n{}", source.own_documents.documents("")));
         let own = source.text.clone() + &broker.unwrap_or_default();
         self.module = Some(with_login(own.trim_end_matches("---\n")));
@@ -331,7 +338,8 @@ fn read_users(path: &Path) -> Result<Option<UserList>, String> {
     Ok(Some(UserList::parse(&bytes)))
 }
 
-/// Without a Cargo package the boards run FogFun's own binary, which has only the functions of endpoints.
+/// Warns of a target that no endpoint serves. Without a Cargo package the boards run the stock binary, which
+/// has no embedded functions.
 pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> {
     let is_served = |function: &TypeName| {
         module.endpoints.iter().any(|endpoint| match &endpoint.functions {
@@ -369,7 +377,8 @@ fn system_packages() -> Vec<&'static str> {
     system_packages
 }
 
-/// Whether a line of `requirements.txt` names another package than FogFun, which `install` leaves out.
+/// Whether a line of `requirements.txt` names a package other than FogFun. `install` ignores FogFun's own
+/// line.
 fn needs_pip(line: &str) -> bool {
     let line = line.trim();
     let name = line.split([' ', '\t', '=', '<', '>', '~', '!', '@', ';']).next().unwrap_or_default();

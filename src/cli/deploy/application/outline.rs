@@ -1,4 +1,4 @@
-//! What a module takes from the world around it. `deploy` compares that of the boards with the new one.
+//! The topics, logins and files that a module uses, so that `deploy` can compare two versions of it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,13 +58,14 @@ impl Outline {
         Specification::parse("module.yaml", &text, &variable).map(Self::of).unwrap_or_default()
     }
 
-    /// Whether the file with this path in the folder is secret: the module names it, or its ending says so.
+    /// Whether the file with this path in the folder is secret: the module names it, or its name has an
+    /// ending such as `.key`.
     pub(crate) fn is_secret(&self, name: &str) -> bool {
         values::has_secret_ending(name) || self.files.iter().any(|path| name_of(path) == name)
     }
 }
 
-/// Returns a path of the module as the boards list it.
+/// Returns a path from the module in the form in which the boards list their files, without `./`.
 pub(crate) fn name_of(path: &Path) -> String {
     path.strip_prefix(".").unwrap_or(path).to_string_lossy().into_owned()
 }

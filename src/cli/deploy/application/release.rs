@@ -49,7 +49,7 @@ pub(crate) struct Files {
 pub(crate) struct BuiltBinary {
     pub(crate) path: PathBuf,
     pub(crate) architecture: &'static str,
-    /// Compares with [`Facts::build`].
+    /// The time and commit of the build, in the format of [`Facts::build`].
     pub(crate) build: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Lends this computer's StateFun SDK and protobuf to the boards, so that these need no network.
+//! Copies this computer's StateFun SDK and protobuf to the boards, so that the boards need no network.
 //!
 //! Both work without their compiled parts, on any architecture. A board copies the SDK only if it has none.
 //! Protobuf is left out if every board has its own, because that one may be compiled and is then faster.
@@ -18,7 +18,7 @@ pub(crate) const PROTOBUF: &str = "python3-protobuf";
 const PRINT_PATHS: &str =
     "import statefun, google.protobuf as protobuf; print(statefun.__path__[0]); print(protobuf.__path__[0])";
 
-/// Each package that is lent: its path below `site-packages`, and its directory on this computer.
+/// Each package to copy: its path below `site-packages`, and its directory on this computer.
 pub(crate) struct Sdk(Vec<(&'static str, PathBuf)>);
 
 impl Sdk {

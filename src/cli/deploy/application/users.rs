@@ -1,13 +1,13 @@
-//! A list of users on the boards. It belongs to no version, and several folders may add to it. This is pure.
+//! Merges lists of users, which belong to no version and may be changed from several folders. It is pure.
 //!
 //! ```text
 //! lamp:1:5e…:a1…
 //! # deploy: set 03f2c4d1a9b07e65       the digest of a user's line that this list has had
 //! # deploy: removed meter
 //! ```
-//! Each `passwd` draws a new salt, so a line that the list has had before is no news. That keeps an outdated
-//! folder from bringing back an old password or a removed user. Each change adds a comment, so the list with
-//! the most comments is the newest.
+//! Each `passwd` uses a new salt, so a line that the list contained before cannot be a new password, and is
+//! ignored. That keeps an outdated folder from bringing back an old password or a removed user. Each change
+//! adds a comment, so the list with the most comments is the newest.
 
 use std::collections::BTreeMap;
 
@@ -67,8 +67,8 @@ impl UserList {
         merged
     }
 
-    /// Returns this list of a folder with the users that the boards have after a change of `changed_user`. It
-    /// keeps its comments, and what it has not deployed yet of any other user.
+    /// Updates the folder's list to the users that the `boards` have after a change of `changed_user`. The
+    /// list keeps its comments, and its undeployed changes to other users.
     pub(crate) fn following(mut self, boards: &Self, changed_user: &str) -> Self {
         self.lines.retain(|line| name_in(line) != Some(changed_user));
         let merged = boards.with(&self);
@@ -117,7 +117,7 @@ impl UserList {
         self.lines.iter().filter(|line| line.starts_with(HISTORY)).count()
     }
 
-    /// Returns each user's line. Of two lines with one name the later counts, as in the node.
+    /// Returns each user's line. If two lines have the same name, the later one wins, as in the node.
     fn users(&self) -> BTreeMap<&str, &str> {
         self.lines.iter().filter_map(|line| Some((name_in(line)?, line.as_str()))).collect()
     }

@@ -1,6 +1,6 @@
-//! The settings that a folder may lack, because they are kept out of git, and that the boards remember.
+//! The settings that the boards store, because they are kept out of git and so may be missing from a folder.
 //!
-//! A missing setting is no order to remove it: what only the boards have stays, until `--unset` names it.
+//! A setting that is missing from the folder stays on the boards until the user removes it with `--unset`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,10 @@ pub(crate) const ALL_TOPICS: &str =
     "pattern readwrite #\npattern readwrite $fogfun/#\npattern read $SYS/broker/#\n";
 /// Files with these endings are secret, even if only the functions read them.
 const SECRET_ENDINGS: [&str; 7] = ["-password", ".password", "-token", "users", ".env", ".key", ".pem"];
-/// Tells the node that its sessions at this host have ended with their broker.
+/// The variable that tells the node that the broker at this host was removed, so its sessions there need no
+/// cleanup.
 pub(crate) const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
-/// In a bundle's `variables`, the ones after this line are not the user's, and each run derives them anew.
+/// In a bundle's `variables`, the lines after this one are not set by the user. Each run derives them again.
 const DERIVED: &str = "# Derived from the boards:\n";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub(crate) struct Values {
     pub(crate) variables: Variables,
     /// The secret files, by their paths in the folder.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
-    /// The place of the snapshots.
+    /// The directory or bucket for the snapshots.
     pub(crate) snapshots: Option<String>,
     /// The address of the stack's Mosquitto.
     pub(crate) broker: Option<String>,
@@ -39,7 +40,7 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    /// Returns what the boards run with.
+    /// Returns the settings of the newest version on the boards.
     pub(crate) fn remembered(mode: Mode, boards: &[Facts]) -> Result<Self, String> {
         let Some(board) = newest(boards) else { return Ok(Self::default()) };
         let deployed = &board.deployed;
@@ -82,7 +83,7 @@ impl Values {
             values.variables = backend.decode_variables(own)?;
             return Ok(values);
         }
-        // An earlier `deploy` has not marked what it has derived.
+        // An older `deploy` did not mark the derived variables, so they are recognised by their values.
         let of_boards: Vec<_> = boards.iter().flat_map(|board| &board.variables).collect();
         values.variables = backend.decode_variables(text)?;
         values.variables.retain(|name, value| {
@@ -91,7 +92,7 @@ impl Values {
         Ok(values)
     }
 
-    /// Returns those of the remembered values that stay although the folder lacks them.
+    /// Returns the stored values that the boards keep although the folder does not have them.
     pub(crate) fn kept(&self, settings: &Settings, own: &Variables, has_file: &dyn Fn(&str) -> bool) -> Self {
         let mut kept = self.clone();
         kept.variables.retain(|name, _| !own.contains_key(name) && !settings.unset.contains(name));

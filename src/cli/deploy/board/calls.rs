@@ -1,8 +1,8 @@
 //! The requests that a board understands, and the script that carries out each.
 //!
-//! A board's own FogFun does all that it has a command for: it reports its status, installs a folder,
-//! restores a snapshot and replaces a member. The scripts do the rest, because a board may have no FogFun or
-//! an old one.
+//! The board's own FogFun is used wherever it has a command: to report its status, install a folder, restore
+//! a snapshot and replace a member. The scripts do the rest, because a board may have no FogFun or an old
+//! one.
 
 use fogfun_core::admin::wording::shell_quoted;
 
@@ -43,7 +43,7 @@ pub(crate) enum Call<'c> {
     },
     /// Prints the end of the log, after a failure.
     LastWords,
-    /// Runs a command of the board's FogFun, whose advice then names the board as `login`.
+    /// Runs a command of the board's FogFun, which adds `--on` and `login` to the commands that it suggests.
     Fogfun {
         runner: &'c Runner,
         login: &'c str,
@@ -72,8 +72,8 @@ pub(crate) enum Change<'c> {
     Upgrade,
     /// Takes the service's list of users with this name as its input.
     Users(&'c str),
-    /// Takes the bundle as its input, and prepares the place for snapshots. Only a new place must be
-    /// writable, so that a share which is out of reach does not hold up a fix.
+    /// Takes the bundle as its input, and prepares the snapshot directory. Only a new directory must be
+    /// writable, so that an unreachable network share does not block a fix.
     Stage {
         snapshots: Option<&'c str>,
         is_new_place: bool,
@@ -92,7 +92,8 @@ pub(crate) enum Change<'c> {
         /// Whether the Swarm may undo an update that fails.
         may_return: bool,
     },
-    /// Only a service takes its options from here. Without `peers` it keeps those that it has.
+    /// Starts the staged version. Only a service uses `snapshots` and `peers`, and without `peers` it keeps
+    /// its current ones.
     Switch {
         serial: u64,
         snapshots: Option<&'c str>,
@@ -101,7 +102,7 @@ pub(crate) enum Change<'c> {
     /// Returns to the version from before the run.
     Revert,
     Finish(&'c Retirement),
-    /// Notes that the running version works, so that a later `--back` may lead to it.
+    /// Records that the running version works, so that a later `--back` may return to it.
     Accept(&'c Baseline),
 }
 

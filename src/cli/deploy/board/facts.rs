@@ -32,7 +32,8 @@ pub(crate) struct Facts {
     pub(crate) mounts: Vec<String>,
     /// Debian's names for what is installed and works.
     pub(crate) packages: Vec<String>,
-    /// Whether Docker's command is missing, and is a package of its own on this system.
+    /// Whether the `docker` command is missing, and this system ships it in the separate package
+    /// `docker-cli`.
     pub(crate) lacks_docker_cli: bool,
     /// The TCP ports at which a program listens, apart from the stack's node.
     pub(crate) ports: Vec<u16>,
@@ -44,7 +45,7 @@ pub(crate) struct Facts {
 
     /// The time and commit of FogFun's build, which sort by age. A build by pip has none.
     pub(crate) build: Option<String>,
-    /// Whether that build is older than `0b7a19d`.
+    /// Whether FogFun's build is older than commit `0b7a19d`, which is too old for `deploy`.
     pub(crate) is_ancient: bool,
     pub(crate) runner: Option<Runner>,
     /// Why the Swarm runs no container here.
@@ -59,13 +60,14 @@ pub(crate) struct Facts {
     pub(crate) names: Vec<String>,
     /// The digest of the bundle that runs.
     pub(crate) version: Option<String>,
-    /// Whether a run has changed the board, and has not cleaned up.
+    /// Whether an interrupted run of `deploy` changed the board and did not clean up.
     pub(crate) is_unfinished: bool,
-    /// The snapshot that such a run has restored here, as the user has named it.
+    /// The snapshot that an interrupted run restored here, as it was given to `--restore`.
     pub(crate) restored: Option<String>,
     /// Whether the application's packages were installed for another Python than the board has now.
     pub(crate) has_lost_packages: bool,
-    /// Whether the version's variables lie outside its directory, where they may be those of another one.
+    /// Whether the version's variables are in a shared file outside its directory, which another version may
+    /// have overwritten.
     pub(crate) lacks_own_variables: bool,
     pub(crate) deployed: DeployHistory,
     pub(crate) node: Node,
@@ -81,7 +83,7 @@ pub(crate) enum Runner {
 /// What the board remembers of earlier runs.
 #[derive(Default)]
 pub(crate) struct DeployHistory {
-    /// Grows with each version. It is zero if an earlier `deploy` has set the board up, or none.
+    /// Grows with each version. It is zero on a new board, and on one that an older `deploy` set up.
     pub(crate) serial: u64,
     /// The file `variables` of the bundle.
     pub(crate) variables: Option<String>,
@@ -100,9 +102,9 @@ pub(crate) struct DeployHistory {
     pub(crate) wiring: Option<String>,
     /// What the Python application that last ran has declared.
     pub(crate) declarations: Option<String>,
-    /// What the running version is compared to, as long as it has not passed its watch.
+    /// The baseline against which the running version is judged, until it has passed its watch (see `watch`).
     pub(crate) unproven: Option<Baseline>,
-    /// What the latest version that has passed its watch was compared to.
+    /// The baseline against which the last working version was judged.
     pub(crate) passed: Baseline,
     pub(crate) versions: Versions,
     pub(crate) membership: Membership,
@@ -133,7 +135,7 @@ pub(crate) struct Node {
     /// Why the running node is not ready.
     pub(crate) obstacle: Option<String>,
     pub(crate) has_idle_program: bool,
-    /// Whether a program has ended again and again.
+    /// Whether a program keeps crashing.
     pub(crate) is_failing: bool,
     pub(crate) is_connected: bool,
     pub(crate) cluster: Option<u64>,
@@ -145,18 +147,18 @@ pub(crate) struct Node {
     pub(crate) status: Option<Box<Status>>,
 }
 
-/// The variants stand in the order in which boards are updated.
+/// The variants are in the order in which boards are updated.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     #[default]
     Stopped,
-    /// The node runs, but a majority cannot rely on it.
+    /// The node is running, but is not ready, so it does not count towards a majority.
     Waiting,
     Standby,
     Active,
 }
 
-/// Chosen: a program that has been started this often without serving will not serve.
+/// Chosen: a program that was started this many times without accepting calls counts as broken.
 const STARTS_MAX: u64 = 4;
 
 impl Facts {

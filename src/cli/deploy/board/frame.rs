@@ -3,11 +3,13 @@
 //! ```text
 //! Welcome to the attic\n   MARK\n   the script's output   MARK 0\n   Goodbye\n
 //! ```
-//! The mark is random, and the number is the script's exit code. Output without an end was cut off.
+//! The mark is random, and the number is the script's exit code. If the closing mark is missing, the output
+//! was cut off.
 
 use std::io::{self, Read};
 
-/// Reads as the script's output, and passes each byte on as soon as it cannot be a part of the mark.
+/// A reader that yields only the script's output. It returns each byte as soon as the byte cannot be part of
+/// the mark.
 pub(crate) struct Frame<'m, R> {
     source: R,
     mark: &'m str,
@@ -32,14 +34,15 @@ impl<'m, R: Read> Frame<'m, R> {
         Self { source, mark, pending: Vec::new(), progress: Progress::NotBegun }
     }
 
-    /// Reads the source to its end, and returns how far the script has come.
+    /// Reads the source to its end, and returns whether the script began and finished.
     pub(crate) fn finish(mut self) -> io::Result<Progress> {
         io::copy(&mut self, &mut io::sink())?;
         io::copy(&mut self.source, &mut io::sink())?;
         Ok(self.progress)
     }
 
-    /// Takes in the marks at the front, and returns the number of pending bytes that are output.
+    /// Consumes a mark at the front of the pending bytes, and returns the number of pending bytes that are
+    /// output.
     fn advance(&mut self) -> usize {
         if self.progress == Progress::NotBegun {
             let begin = format!("{}\n", self.mark);
@@ -78,7 +81,7 @@ impl<R: Read> Read for Frame<'_, R> {
     }
 }
 
-/// Returns the number of bytes before `mark`, or before a beginning of it with which the bytes end.
+/// Returns the number of bytes before `mark`, or before a prefix of `mark` at the end of `bytes`.
 fn before(mark: &[u8], bytes: &[u8]) -> usize {
     let may_be_mark = |at: &usize| bytes[*at..].iter().zip(mark).all(|(one, other)| one == other);
     (0..bytes.len()).find(may_be_mark).unwrap_or(bytes.len())

@@ -11,7 +11,7 @@ pub(crate) fn target_of(name: &str) -> String {
     if name == PAGE_USERS { PAGE_USERS_TARGET.to_owned() } else { format!("{FOLDER_TARGET}{name}") }
 }
 
-/// Undoes [`target_of`]. A path that leads out of the folder has no name there.
+/// Undoes [`target_of`]. Returns `None` for a path outside the folder.
 pub(crate) fn name_in_folder(path: &str) -> Option<&str> {
     let name =
         if path == PAGE_USERS_TARGET { PAGE_USERS } else { path.strip_prefix(FOLDER_TARGET).unwrap_or(path) };

@@ -56,11 +56,11 @@ service_log() {
         echo 'This board keeps its log in RAM, as Raspberry Pi OS does, so a reboot erases it.' \
             'To keep it, see docs/reference/install.md.' >&2
     fi
-    # The last lines of a process that has ended lack the unit, but have the identifier.
+    # journald may store the last lines of an exited process without the unit, but with the identifier.
     journalctl --no-pager --no-hostname --lines="$1" ${2:+"$2"} SYSLOG_IDENTIFIER=fogfun + UNIT=fogfun.service
 }
 
-# container_log container|replica LINES FOLLOW: an update replaces it. Its successor gets five minutes to appear.
+# container_log container|replica LINES FOLLOW: after an update, waits five minutes for the new container.
 container_log() {
     shown=$($1)
     [ "$shown" ] || shown=$("latest_$1")

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 const CTRL_C: u8 = 3;
-/// Linux ends a terminal's line at this length.
+/// Linux limits a line of terminal input to this length.
 const LINE_BYTES_MAX: usize = 4096;
 
 /// The passwords that sudo has accepted in this command. The runs of all sites share them.
@@ -31,13 +31,14 @@ impl Passwords {
         lock(&self.accepted).push((login.to_owned(), password));
     }
 
-    /// Waits until no other site looks for its password, since that may ask the user.
+    /// Locks out the other sites while this one finds its password, so that only one at a time prompts the
+    /// user.
     pub(crate) fn begin_search(&self) -> MutexGuard<'_, ()> {
         lock(&self.search)
     }
 }
 
-/// What sudo has said to one password.
+/// The response of sudo to one password.
 pub(crate) struct Dialogue {
     /// The id of sudo's process, if that waits for another password.
     pub(crate) asks_again: Option<u32>,
@@ -59,7 +60,7 @@ impl Dialogue {
                 [.., last] if count == 0 => (None, last),
                 _ => continue,
             };
-            // The line that the second prompt ends has no message.
+            // The last line is only the beginning of the second prompt, so it is dropped.
             let said = if process.is_some() { said.rsplit_once('\n').map_or("", |it| it.0) } else { said };
             let last_line = said.trim().lines().last().unwrap_or_default().to_owned();
             return Ok(Self { asks_again: process.and_then(|id| id.trim().parse().ok()), last_line });
@@ -76,7 +77,8 @@ pub(crate) fn ask(prompt: &str) -> io::Result<Vec<u8>> {
     let mut terminal = File::options().read(true).write(true).open("/dev/tty")?;
     let before = tcgetattr(&terminal)?;
     let mut silent = before.clone();
-    // As a signal, Ctrl-C would leave the terminal without its echo. So it ends the line instead.
+    // As a signal, Ctrl-C would leave the terminal without its echo. So Ctrl-C is made an end-of-line
+    // character instead.
     silent.local_modes -= LocalModes::ECHO | LocalModes::ISIG;
     silent.local_modes |= LocalModes::ICANON;
     silent.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;

@@ -3,9 +3,9 @@
 //! ```text
 //! login shell ─► sh ─► sudo ─► bash      standard input: [password\n] MARK\n script\0 the script's input
 //! ```
-//! The login shell may be any: it gets only words in single quotes, without a backslash or a `!`. No file and
-//! no secret is part of a command line. All calls to one board share a connection, so ssh asks for its
-//! password only once. The password for `sudo` is asked for once too, and stays in this process's memory.
+//! Any login shell works: it gets only words in single quotes, without a backslash or a `!`. No file and no
+//! secret is part of a command line. All calls to one board share a connection, so ssh asks for its password
+//! only once. The password for `sudo` is asked for once too, and stays in this process's memory.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read, Write};
@@ -36,9 +36,9 @@ const SUDO_WITH_PASSWORD: &str = r#"sudo -S -k -p """#;
 const TRY_PASSWORD: &str = r#"echo "$0$$" >&2; exec sudo -S -k -p "$0" bash -c :"#;
 /// Runs the script `$1`, which is in Base64, on a terminal. `$2` may name a pipe with the password.
 const ON_TERMINAL: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1"; [ -z "$2" ] || sudo -S -p "" -v <"$2"; exec sudo bash -c "$0" "$1""#;
-/// Without the trap, ssh would report Ctrl-C as a failure of its own.
+/// Decodes and runs the script. Without the trap, ssh would report Ctrl-C as a connection failure.
 const DECODE: &str = r#"trap "exit 130" INT; eval "$(echo "$0" | base64 -d)""#;
-/// Passes standard input through the named pipe `$0`, which holds no byte on a disk.
+/// Passes standard input through the named pipe `$0`, so that the password is never written to disk.
 const THROUGH_PIPE: &str =
     r#"mkfifo -m 600 "$0" || exit; echo "$0"; timeout 60 dd of="$0" conv=nocreat 2>/dev/null; rm -f "$0""#;
 
@@ -47,18 +47,19 @@ const NO_CONNECTION: i32 = 255;
 /// The exit codes of [`AS_USER`] if sudo refuses, and if there is none.
 const SUDO_REFUSES: i32 = 77;
 const NO_SUDO: i32 = 78;
-/// As in sudo.
+/// The number of password attempts, as in sudo.
 const TRIES_MAX: usize = 3;
-/// Chosen: far more than PAM's delay after a wrong password. It ends a sudo that asks with another prompt.
+/// Chosen: far more than PAM's delay after a wrong password. The timeout stops a sudo that waits at a prompt
+/// which is not recognised.
 const TRY_TIME_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Ssh {
     /// Shows the output of steps.
     pub(crate) console: Console,
-    /// `--on` needs no back end.
+    /// Selects the back end's scripts. It is `None` for `--on`, which needs none of them.
     mode: Option<Mode>,
     sockets: TemporaryDirectory,
-    /// The boards that may have a connection. A board's position names its socket.
+    /// The boards that may have a connection. A board's index here is the name of its control socket.
     logins: Mutex<Vec<String>>,
     passwords: Arc<Passwords>,
 }
@@ -80,7 +81,7 @@ pub(crate) enum Errors {
     Returned,
 }
 
-/// A script has run to its end.
+/// The result of a script that ran to its end.
 pub(crate) struct ScriptExit {
     pub(crate) code: i32,
     errors: String,
@@ -280,7 +281,8 @@ impl Ssh {
         }
     }
 
-    /// Starts `sh -c` with these words on a board. A thread feeds it, because it may write before it reads.
+    /// Starts `sh -c` with these words on a board. A thread writes its input, because the command may write
+    /// output before it reads.
     fn start(
         &self,
         login: &str,
@@ -385,7 +387,8 @@ fn text_of(mut errors: impl Read) -> String {
     String::from_utf8_lossy(&bytes).trim().replace('\r', "")
 }
 
-/// Returns a command for the login shell. Shells differ in what they make of the characters that it forbids.
+/// Returns a command for the login shell. The assertion rules out the characters that shells treat
+/// differently within quotes.
 fn for_any_shell(words: &[&str]) -> String {
     assert!(!words.concat().contains(['\'', '\\', '!', '\n']), "the words are FogFun's own");
     format!("sh -c '{}'", words.join("' '"))

@@ -5,7 +5,7 @@
 #   serial     a number that grows with each version, so that the newest settings can be told from older ones
 #   restored   which snapshot the unfinished run has restored; it is called `restoring` until then
 
-# step FUNCTION ARGUMENT...: the second cat reads on when the connection is gone, so the function runs to its end.
+# step FUNCTION ARGUMENT...: if the connection breaks, the second cat keeps reading, so the function finishes.
 step() {
     (set -euo pipefail; lock; "$@") 2>&1 | { cat || cat >/dev/null; }
     return "${PIPESTATUS[0]}"
@@ -57,7 +57,7 @@ require_start() {
     return 1
 }
 
-# keep NAME: gives the directory `part` its name, once it is on the disk.
+# keep NAME: syncs the directory `part` to disk, and then renames it to NAME.
 keep() {
     sync -f $home
     rm -rf "${home:?}/$1"
@@ -108,7 +108,7 @@ make_writable() {
 # prepare_place USER PLACE new|known
 prepare_place() {
     [[ $2 = /* ]] || return 0
-    # Its share is away. A new directory would take the snapshots onto the card, now and in each later outage.
+    # The share is not mounted. Creating the directory would put snapshots on the SD card in every outage.
     if [ "$3" = known ] && [ ! -d "$2" ]; then
         mkdir -p "${2%/*}/"
         echo "$2 does not exist, so the node writes no snapshots until you mount its disk or create it."
@@ -125,7 +125,7 @@ read_snapshot() {
     if head -c 1 "$1" >/dev/null 2>&1; then cat "$1"; else as_user "$(stat -c %u "$1")" "$(stat -c %g "$1")" cat "$1"; fi
 }
 
-# inspect PATH: exit code 4 is for a snapshot that is not whole, which is better than none.
+# inspect PATH: exit code 4 is for an incomplete snapshot, which is better than none.
 inspect() (
     set -o pipefail
     case $1 in

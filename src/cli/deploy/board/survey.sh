@@ -34,7 +34,7 @@ listening_ports() {
     done
 }
 
-# One step runs at a time, also if the command that began it has lost its connection.
+# One step runs at a time, even if the command that began it has lost its connection.
 lock() {
     exec 9>/run/fogfun-deploy.lock
     flock --nonblock 9 || { echo 'Waiting for an earlier step on this board to finish.' >&2; flock 9; }

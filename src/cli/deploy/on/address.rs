@@ -7,7 +7,8 @@ use crate::cli::deploy::settings::site::Site;
 pub(crate) struct Address {
     /// The boards that the name may stand for. The first one that answers is meant.
     pub(crate) logins: Vec<String>,
-    /// The settings that have those boards. For any other board, they have only that one.
+    /// The settings that list those boards. For a board that no `deploy.conf` lists, they contain only that
+    /// board.
     pub(crate) settings: Settings,
     pub(crate) is_known: bool,
 }

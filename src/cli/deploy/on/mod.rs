@@ -29,7 +29,7 @@ pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w s
     Some((words.get(at + 1)?, [&words[..at], &words[at + 2..]].concat()))
 }
 
-/// `command` is what the `words` say.
+/// Runs `words` on `board`. `command` is their parsed form.
 pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<Exit, Failure> {
     let asks_node = uses_data(&mut command);
     let target = Target::of(&command)?;
@@ -70,7 +70,7 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
     }
 }
 
-/// Runs a command at this very board, and writes its standard output to `to`.
+/// Runs a command on exactly this board, even if it is a standby, and writes its standard output to `to`.
 pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) -> Result<(), Failure> {
     let (session, board) = Session::open(board)?;
     let words = with_data_of_service(words);
@@ -88,16 +88,16 @@ pub(in crate::cli) fn output(board: &str, words: &[&str], to: &mut dyn Write) ->
 pub(crate) enum Target {
     /// The board that the user names.
     Named,
-    /// That board, whose answer advises further commands.
+    /// The named board, for a command whose output suggests further commands.
     Advice,
-    /// That board, and then the active one.
+    /// The named board, and then the active one.
     Status,
-    /// That board, although the command reads only files.
+    /// The named board, for a command that reads only files and needs no node.
     Files,
-    /// That board, with the place of its snapshots as a further word.
+    /// The named board, with its snapshot directory as an extra argument.
     Place,
     Active,
-    /// The active board, and the others if that has no call.
+    /// The active board, and then the others if its journal has no matching call.
     LatestCalls,
     /// All boards, since each has its own journal.
     Journals,
@@ -151,7 +151,8 @@ fn with_file_as_input<'w>(mut words: Vec<&'w str>, file: &str) -> Result<Vec<&'w
     Ok(words)
 }
 
-/// Other commands leave standard input alone, so that they can stand in a loop which reads it.
+/// Chooses the remote command's input. Only commands that need standard input get it, so that the others can
+/// run inside a shell loop that reads it.
 fn input_of(command: &Command) -> Input<'_> {
     if let Some(file) = imported_file(command) {
         return if file == STANDARD_STREAM { Input::Own } else { Input::File(file.as_ref()) };
@@ -197,7 +198,8 @@ impl Session {
 
     fn advise(&self, board: &Facts, words: &[&str]) -> Result<Exit, Failure> {
         let exit = self.run(board, words, Input::None)?;
-        // A FogFun knows how it was addressed since it has this command.
+        // A FogFun that is too old to have `logs` also ignores `FOGFUN_ON`, so it omits `--on` from the
+        // commands that it suggests.
         if self.ssh.ask(&board.login, &at(board, &["logs", "--help"])?).is_err() {
             let on = shell_quoted(&board.login);
             print_error(&format!(
@@ -213,7 +215,7 @@ impl Session {
         if exit != Exit::NotFound {
             return Ok(exit);
         }
-        // A standby answers only a search.
+        // A standby answers `why` only for a search, so `--until` is added to make it one.
         let now = (wall_ms() / 1000 + 1).to_string();
         Ok(self.ask_others(active, &with(words, &["--until", &now]), exit))
     }
@@ -230,7 +232,8 @@ impl Session {
         }
     }
 
-    /// Returns [`Exit::Done`] if another board does, and else the `exit` of the board that was `asked`.
+    /// Runs the command on the other boards. Returns [`Exit::Done`] if it succeeds on any of them, and else
+    /// `exit`, the result of the board that was `asked`.
     fn ask_others(&self, asked: &Facts, words: &[&str], mut exit: Exit) -> Exit {
         for login in self.others(asked) {
             print(&format!("\nOn {login}:"));
@@ -282,7 +285,7 @@ impl Session {
             return Ok(None);
         }
         let name = board.node.active.as_deref().unwrap_or_default();
-        // A stopped node does not tell its cluster.
+        // A stopped node cannot report which cluster it belongs to.
         let is_it = |other: &Facts| {
             other.node.role == Role::Active
                 && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
@@ -351,7 +354,7 @@ fn show(ssh: &Ssh, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exi
         io::stdout().flush()
     };
     match ssh.call(login, call, input, Errors::Shown, &mut pass_on) {
-        // A reader such as `head` has seen enough.
+        // A reader such as `head` has closed the pipe.
         Err(SshError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Ok(Exit::Failed),
         ended => Ok(exit_of(Some(ended?.code))),
     }

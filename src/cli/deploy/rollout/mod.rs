@@ -1,4 +1,4 @@
-//! Takes the steps of a plan on the boards, waits for each board, and takes the way back after a failure.
+//! Runs the steps of a plan on the boards, waits for each board, and rolls back after a failure.
 
 pub(crate) mod observation;
 pub(crate) mod plan;
@@ -50,7 +50,7 @@ pub(crate) struct Rollout<'r> {
 pub(crate) enum Halt {
     /// The new version may be the cause.
     Failed(String),
-    /// A connection or a majority is missing, which the way back would need too.
+    /// A connection or a majority is missing, so a rollback would fail too.
     Paused(String),
 }
 
@@ -83,7 +83,7 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Returns what the user needs to know afterwards.
+    /// Runs the rollback `steps`, and returns the message for the user.
     fn go_back(&self, steps: &[Step]) -> String {
         let outcome = match steps.iter().try_for_each(|step| self.take(step)) {
             Ok(()) if steps.is_empty() => "The new version was not deployed.",
@@ -156,7 +156,7 @@ impl Rollout<'_> {
             digest: &self.bundle.version,
             is_returning: *origin == Origin::Previous,
             lacks_program: *origin != Origin::Folder && self.bundle.has_file("Cargo.toml"),
-            // A run without a watch has no baseline to leave.
+            // `passwd` redeploys the running version without watching it, so it has no baseline to store.
             replaces_unproven: board.deployed.unproven.is_some() && !matches!(origin, Origin::Running { .. }),
         });
         let is_new_place = snapshots != board.deployed.snapshots.as_deref();
@@ -170,7 +170,7 @@ impl Rollout<'_> {
         Ok(self.versions(board)?.may_return(started))
     }
 
-    /// Asks anew, because earlier steps have changed the versions.
+    /// Queries the board's versions again, because earlier steps have changed them.
     pub(crate) fn versions(&self, board: &Facts) -> Result<Versions, SshError> {
         let answer = self.ssh.ask(&board.login, &Call::Versions)?;
         Ok(Facts::parse(&board.login, &answer).deployed.versions)
@@ -205,7 +205,8 @@ impl Rollout<'_> {
         let board = &self.boards[at];
         let before = self.await_majority_without(at)?;
         self.change(board, change)?;
-        // A new board cannot be ready before the other new boards are there, or before it has a place.
+        // A new board cannot be ready before the other new boards have started, or before it has replaced a
+        // lost member.
         let is_served =
             active(&before).is_some_and(|active| active.node.voters == self.settings.boards.len());
         let is_member = board.has_application() && !plan::newcomers(self.settings, self.boards).contains(&at);
@@ -215,7 +216,8 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Has the cluster replace a lost member now. An older FogFun refuses, and waits for `--replace-after`.
+    /// Makes the cluster replace a lost member now. An older FogFun refuses that, so this then waits for
+    /// `--replace-after`.
     fn replace(&self, position: usize) -> Result<(), Halt> {
         let begin = Instant::now();
         let mut delay = None;
@@ -240,7 +242,8 @@ impl Rollout<'_> {
         Err(self.not_ready(&probe(self.ssh, &self.boards[position].login)?))
     }
 
-    /// Returns the time for which the cluster waits, if that cannot be shortened.
+    /// Asks the active board to replace the lost member at once. If that fails, returns the time until the
+    /// cluster does it automatically.
     fn hasten_replacement(&self, active: &Facts) -> Result<Option<Duration>, Halt> {
         let cluster = active.node.status.as_ref().and_then(|status| status.node.cluster.as_ref());
         let Some((cluster, replacement)) = cluster.and_then(|it| Some((it, it.replacement.as_ref()?))) else {
@@ -261,7 +264,8 @@ impl Rollout<'_> {
         Ok(Some(Duration::from_secs(replacement.in_seconds)))
     }
 
-    /// Returns the boards as they are once this one may stop.
+    /// Waits until the other boards have a majority without the board `at`, and returns the current facts of
+    /// all boards.
     pub(crate) fn await_majority_without(&self, at: usize) -> Result<Vec<Facts>, Halt> {
         let begin = Instant::now();
         while begin.elapsed() < MAJORITY_TIME_MAX {
@@ -291,17 +295,19 @@ impl Rollout<'_> {
         }
     }
 
-    /// Shows the end of the board's log.
+    /// Prints the end of the board's log, and returns the error for a board that is not ready.
     fn not_ready(&self, board: &Facts) -> Halt {
         let _has_no_log = self.ssh.step(&board.login, &Call::LastWords, Input::None);
         let node = &board.node;
         let obstacle = node.obstacle.as_deref().unwrap_or("its node is not running");
         let why = format!("{} is not ready: {obstacle}.", board.login);
-        // A board that waits for the cluster or for its copy says nothing about the new version.
+        // If the board only waits for the cluster or for its copy of the data, the new version is not the
+        // cause.
         if node.role == Role::Waiting && !node.is_failing { Halt::Paused(why) } else { Halt::Failed(why) }
     }
 
-    /// Lets the boards note that their version works, with the failures that the `active` board has now.
+    /// Records on all boards that their version works. The failures that the `active` board has now count as
+    /// known from then on.
     pub(crate) fn accept(&self, active: &Facts) -> Result<(), SshError> {
         let mut baseline = self.baseline.clone();
         if let Some(status) = &active.node.status {

@@ -1,4 +1,4 @@
-//! Looks at the active node before and after an update, for the judgement of [`watch`].
+//! Polls the active node before and after an update, so that [`watch`] can judge the new version.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ use crate::cli::deploy::watch::{self, Baseline, Verdict, WATCH_TIME};
 
 /// Chosen: more than the 5 s after which `status` says why a session has no connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
-/// A node is busy if so many polls find new calls. Chosen: one burst of records spans at most two.
+/// A node is busy if at least this many polls find new calls. Chosen: one burst of records spans at most two.
 const POLLS_WITH_CALLS_MIN: usize = 3;
 
-/// Returns how the last version that has worked behaves, or has behaved.
+/// Returns the behaviour of the last working version: stored on the boards, or measured now if it is running.
 pub(crate) fn baseline(ssh: &Ssh, boards: &[Facts], steps: &[Step]) -> Result<Baseline, SshError> {
     if let Some(kept) = newest(boards).and_then(|board| board.deployed.unproven.as_ref()) {
         return Ok(kept.clone());
@@ -30,7 +30,8 @@ pub(crate) fn baseline(ssh: &Ssh, boards: &[Facts], steps: &[Step]) -> Result<Ba
     Ok(baseline)
 }
 
-/// An average says nothing about now: the calls may come in bursts, or only by day.
+/// Whether the node gets calls steadily right now. Its average is not enough, because calls may come in
+/// bursts, or only by day.
 fn is_busy(ssh: &Ssh, login: &str, mut calls: u64) -> Result<bool, SshError> {
     let mut polls_with_calls = 0;
     for _ in 0..WATCH_TIME.as_secs() / POLL_INTERVAL.as_secs() {
@@ -62,7 +63,7 @@ pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<Facts, SshError>
 /// Keeps the facts of the active `board` up to date, until there is a verdict.
 pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut Facts) -> Result<Verdict, SshError> {
     let mut baseline = rollout.baseline.clone();
-    // The version of `--back` has worked, so a silence is that of the devices.
+    // The version of `--back` is known to work, so if it gets no calls, the devices are silent.
     baseline.is_busy &= rollout.application.origin == Origin::Folder;
     let calls_before = board.node.status.as_deref().map_or(0, watch::calls);
     let begin = Instant::now();

@@ -1,14 +1,15 @@
 //! Decides which steps lead from the boards' facts to the goal, and which board may stop. It is pure.
 //!
-//! | a run ends | the next run |
+//! | a run is interrupted | the next run |
 //! |---|---|
 //! | in an upgrade | upgrades the boards that are older, or whose package is half installed |
 //! | between two switches | switches the others; each board has kept the version from before the first run |
-//! | on the way back | starts again, and returns to that same version if it fails again |
+//! | during a rollback | starts again, and returns to that same version if it fails again |
 //! | before all boards have cleaned up | lets them clean up first |
 //! | before the new version has passed its watch | takes no step, but watches again |
 //!
-//! A board with a new card takes the lost one's place first, because no other board may stop until then.
+//! A reinstalled board replaces the lost member first, because until then no other board can stop without
+//! losing the majority.
 
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::release::Files;
@@ -24,7 +25,8 @@ pub(crate) struct Goal {
     pub(crate) stack: Option<String>,
     pub(crate) serial: u64,
     pub(crate) peers: Option<String>,
-    /// The place of snapshots, unless each board with the `latest_serial` keeps the one that it has.
+    /// The snapshot directory or bucket. If `latest_serial` is set, each board with that serial keeps its own
+    /// instead.
     pub(crate) snapshots: Option<String>,
     pub(crate) latest_serial: Option<u64>,
     /// The position of the board with the stack's Mosquitto, unless it is absent.
@@ -117,7 +119,8 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
 
     let version = &boards[0].version;
     let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
-    // All nodes may run a staged version, which no board reports as its own.
+    // In a Swarm, all nodes may be running a staged version. No board reports a version then, and it is too
+    // early to clean up.
     if is_settled && (version.is_some() || !properties.may_start_staged) {
         steps.extend(plan.step(Action::Finish, |_, board| board.is_unfinished));
     }
@@ -151,7 +154,7 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
     steps
 }
 
-/// What the steps are chosen from.
+/// The inputs from which the steps are planned.
 pub(crate) struct Plan<'p> {
     pub(crate) settings: &'p Settings,
     pub(crate) goal: &'p Goal,
@@ -207,8 +210,9 @@ pub(crate) fn lost_members(node: &Node, settings: &Settings, boards: &[Facts]) -
     node.voters.saturating_sub(node.reached + may_return)
 }
 
-/// Returns one of the members that are `away` whose place a newcomer may take. A board that is left out may
-/// have any name, so then only a newcomer's own name is sure to be that of a lost board.
+/// Returns a member of `away` that a new board may replace. The cluster's name for a skipped or stopped board
+/// is unknown. So if there is such a board, only a member with the same name as a new board is known to be
+/// lost.
 pub(crate) fn member_to_replace<'a>(
     away: &'a [String],
     settings: &Settings,
@@ -237,15 +241,15 @@ pub(crate) fn way_back(failed: Action, settings: &Settings, goal: &Goal, boards:
     steps
 }
 
-/// Removes the board that the cluster misses least from `pending`.
+/// Removes and returns the board of `pending` to restart next: stopped ones first, and the active one last.
 pub(crate) fn take_next(pending: &mut Vec<usize>, boards: &[Facts]) -> Option<usize> {
     let rank = |node: &Node| (node.role, node.is_ready());
     let next = (0..pending.len()).min_by_key(|&at| rank(&boards[pending[at]].node))?;
     Some(pending.remove(next))
 }
 
-/// Whether the other boards keep a majority while this one is stopped, or there is none to lose. If the user
-/// has left out so many that they cannot, it is enough that all of them are ready.
+/// Whether the other boards keep a majority while this one is stopped, or the cluster has no majority anyway.
+/// If `--without` leaves too few boards for that, it is enough that all other boards are ready.
 pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[Facts]) -> bool {
     let node = &boards[board].node;
     let majority = node.voters / 2 + 1;

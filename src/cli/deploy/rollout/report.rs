@@ -70,7 +70,7 @@ pub(crate) fn announcements(settings: &Settings, before: &Values, after: &Values
     texts
 }
 
-/// Says so if the run replaces a version to which `--back` will not lead.
+/// Returns a note if the run replaces a version that did not work, which `--back` will therefore skip.
 pub(crate) fn unproven(goal: &plan::Goal, boards: &[Facts]) -> Option<String> {
     let board = newest(boards)?;
     let is_replaced = board.version.as_ref() != Some(&goal.version);
@@ -78,7 +78,7 @@ pub(crate) fn unproven(goal: &plan::Goal, boards: &[Facts]) -> Option<String> {
         .then(|| "The running version did not work, so the boards do not keep it for --back.".to_owned())
 }
 
-/// Says so if boards that this folder was deployed to before have no state any more.
+/// Returns a note if boards that this folder was deployed to before have no state any more.
 pub(crate) fn empty_start(written: &Settings, settings: &Settings, boards: &[Facts]) -> Option<String> {
     let is_empty = settings.restore.is_none() && !boards.iter().any(|board| board.has_state(&settings.name));
     (is_empty && !written.name.is_empty()).then(|| {
@@ -107,7 +107,8 @@ fn of_absent_boards(settings: &Settings) -> String {
     )
 }
 
-/// Warns if snapshots would go to a board's system disk. That is no obstacle, since a job may copy them away.
+/// Warns if snapshots would go to a board's system disk. This is not an error, since a backup job may copy
+/// them away.
 pub(crate) fn warning(place: Option<&str>, board: &Facts) -> Option<String> {
     let place = place.filter(|place| place.starts_with('/'))?;
     let is_mounted = board.mounts.iter().any(|mount| Path::new(place).starts_with(mount));

@@ -23,7 +23,8 @@ pub(super) fn check(checks: &mut Checks<'_>) {
     }
 }
 
-/// A version's variables win over those of the board, where `deploy` keeps the node's options.
+/// Refuses a `FOGFUN_OPTIONS` in `deploy.env` that would override the options which `deploy` writes to
+/// `/etc/default/fogfun`.
 fn options(checks: &mut Checks<'_>) {
     let application = checks.application;
     let Some(options) = application.variables.get("FOGFUN_OPTIONS") else { return };

@@ -52,7 +52,8 @@ impl Backend for Service {
         }
     }
 
-    /// A service's secrets are among its files, and its module tells which they are.
+    /// Fetches the secret files of the running version. That takes a second call, because the module says
+    /// which files are secret.
     fn complete_survey(&self, ssh: &Ssh, board: &mut Facts) -> Result<(), SshError> {
         let outline = Outline::running(Mode::Service, board);
         let names: Vec<String> =

@@ -5,7 +5,7 @@
 
 # install_bundle BUNDLE
 install_bundle() {
-    # The folder's links to virtual environments lead here.
+    # The folder has links in place of its virtual environments, and they point to this directory.
     mkdir -p "$home/$1/venv"
     touch "$home/$1/venv/pyvenv.cfg"
     install_version "$(program_of "$1")" "$home/$1/app" "$home/$1/variables"
@@ -56,7 +56,7 @@ attach_variables() {
     sync $drop_ins
 }
 
-# Moves the variables of an earlier `deploy` into the installed version. It has the same ones at each moment.
+# Moves the variables of an earlier `deploy` into the installed version. Their values stay the same.
 adopt_variables() {
     [ -e $shared_variables ] || return 0
     [ -z "$(installed)" ] || [ "$(own_variables)" ] || attach_variables $shared_variables

@@ -7,7 +7,7 @@
 //! C='as it stands'
 //! D="with \", \\ and \n"
 //! ```
-//! A value in quotes may have several lines. The last line of a name counts.
+//! A value in quotes may have several lines. If a name is set twice, the last value wins.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -59,7 +59,7 @@ pub(crate) fn parse(text: &str) -> Result<Variables, (usize, Mistake)> {
     Ok(variables)
 }
 
-/// Returns the value in a form that [`parse`] reads as it is.
+/// Returns the value in a form that [`parse`] reads back unchanged.
 pub(crate) fn written(value: &str) -> String {
     if value.contains(['#', '"', '\'', '\n']) || value != value.trim() {
         format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
@@ -116,7 +116,8 @@ pub(crate) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
-/// Whether a variable of the boards also fits this computer. The others say where programs and files are.
+/// Whether a board's variable can be used on this computer too. Variables such as `PATH` cannot, because they
+/// contain paths on the board.
 pub(crate) fn is_portable(name: &str) -> bool {
     !["PATH", "HOME", "TMPDIR"].contains(&name) && !["PYTHON", "LD_"].iter().any(|it| name.starts_with(it))
 }

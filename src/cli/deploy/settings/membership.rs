@@ -1,4 +1,4 @@
-//! What a version notes about its site, in lines of its file `deployed`. It is pure.
+//! What a deployed version records about its site, in lines of its file `deployed`. It is pure.
 //!
 //! ```text
 //! site north      `.` stands for the application's folder itself
@@ -13,9 +13,9 @@ const NO_SITE: &str = ".";
 
 #[derive(Clone, Default)]
 pub(crate) struct Membership {
-    /// A version of an earlier `deploy` has none.
+    /// `None` for a version that an older `deploy` installed.
     pub(crate) site: Option<Site>,
-    /// The names of the site's own variables and files, which no shared one replaces.
+    /// The names of the site's own variables and files, which override the shared ones.
     pub(crate) own: BTreeSet<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The arguments of `deploy`, and the file `deploy.conf`, in which it remembers some. That holds no secret.
+//! The arguments of `deploy`, and the file `deploy.conf`, which stores some of them but no secret.
 
 pub(crate) mod env_file;
 pub(crate) mod membership;
@@ -13,9 +13,9 @@ use self::site::{SETTINGS_FILE, Site};
 use super::Mode;
 use crate::cli::arguments::Deploy;
 
-/// The key in that file, and the name for `--unset`.
+/// The key in `deploy.conf`, and the name for `--unset`.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
-/// The key in that file, and the name for `--unset`.
+/// The key in `deploy.conf`, and the name for `--unset`.
 pub(crate) const REPLICAS: &str = "replicas";
 
 #[derive(Clone, Default)]
@@ -26,7 +26,7 @@ pub(crate) struct Settings {
     pub(crate) boards: Vec<String>,
     pub(crate) mode: Mode,
     pub(crate) release: Option<String>,
-    /// The `release` of the application's folder, which serves each site without one of its own.
+    /// The `release` of the application's folder, which applies to each site that does not set its own.
     pub(crate) shared_release: Option<String>,
     pub(crate) snapshots: Option<String>,
     /// Whether the user asks for replicas. Otherwise the boards keep what they have.
@@ -174,7 +174,7 @@ impl Settings {
         self.unset.iter().any(|name| name == REPLICAS)
     }
 
-    /// The place of the snapshots. In a directory, the application `name` gets one of its own.
+    /// Returns the snapshot directory or bucket. A directory gets a subdirectory for the application `name`.
     pub(crate) fn place_of_snapshots(&self, name: &str) -> Option<String> {
         let place = self.snapshots.as_ref()?;
         Some(if place.starts_with('/') {
@@ -215,7 +215,7 @@ pub(crate) fn name_from(text: &str) -> String {
         .to_owned()
 }
 
-/// Parses `NAME=value` as systemd does: it removes quotes around the value, and a `#` is a part of that.
+/// Parses `NAME=value` as systemd does: it removes quotes around the value, and a `#` is part of the value.
 pub(crate) fn assignment(line: &str) -> Option<(String, String)> {
     let (name, value) = line.split_once('=')?;
     let name = name.trim();

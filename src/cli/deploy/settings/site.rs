@@ -1,6 +1,7 @@
 //! The folders `sites/NAME`, each with the boards, variables and files of one installation.
 //!
-//! A site gets the application's folder without those of the sites, with its own files laid over it.
+//! A site gets the application's folder without the folders of the sites, and its own files replace shared
+//! files of the same name.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ pub(crate) struct Site {
 
 impl Site {
     /// Returns the sites in the order of their names. An application may have other uses for a folder
-    /// `sites`, so only a folder with a file of `deploy` is a site.
+    /// `sites`, so only a folder with a `deploy.conf` or `deploy.env` is a site.
     pub(crate) fn all() -> Vec<Self> {
         let names = entries(Path::new(SITES))
             .into_iter()
@@ -35,7 +36,7 @@ impl Site {
         Self::all().into_iter().filter_map(|site| site.name).collect()
     }
 
-    /// Also takes `sites/NAME/`, as a shell completes it.
+    /// Returns the site with this name. Also accepts `sites/NAME/`, as a shell completes it.
     pub(crate) fn named(word: &str) -> Option<Self> {
         let name = word.strip_prefix("sites/").unwrap_or(word).trim_end_matches('/');
         let is_name = !name.is_empty() && !name.starts_with('.') && !name.contains('/');
@@ -68,7 +69,7 @@ impl Site {
             .collect()
     }
 
-    /// Returns the shared variables, and the site's own in place of those with their names.
+    /// Returns the shared variables, overridden by the site's own.
     pub(crate) fn variables(&self) -> Result<Variables, String> {
         let mut variables = env_file::read(Path::new(VARIABLES_FILE))?;
         if self.name.is_some() {

@@ -1,4 +1,4 @@
-//! The steps that only a Swarm has: when a plan needs them, and how they are taken.
+//! The steps that only a Swarm has: when a plan needs them, and how they are run.
 
 use super::machines::{lost_machines, manager};
 use crate::cli::deploy::board::calls::{Call, Change};
@@ -60,7 +60,7 @@ fn join(rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
     rollout.send(board, join, Input::Text(&token))
 }
 
-/// The board that deploys the stack is updated last, so the active one does that if it can.
+/// The board that deploys the stack is updated last, so the active board deploys it if possible.
 fn deploy_stack(rollout: &Rollout<'_>, first: &Facts, slot: Slot) -> Result<(), Halt> {
     let is_broker_present = rollout.goal.broker.is_some() || rollout.settings.absent.is_empty();
     if is_broker_present && (slot == Slot::New || rollout.may_return(first)?) {

@@ -24,7 +24,8 @@ pub(super) fn pack(
     application: &Application,
     boards: &[Facts],
 ) -> Result<(), Failure> {
-    // This password is also the salt of every digest, so that none gives a weak password away.
+    // This password is also the salt of every digest, so that a weak password cannot be guessed from a
+    // digest.
     let password = bundle.add_secret("mqtt-password", &random_password()?, boards)?;
     if application.has_replicas {
         bundle.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
@@ -158,7 +159,7 @@ fn return_secrets(packed: &PackedVersion) -> io::Result<Vec<PathBuf>> {
     let mounts = packed.text("mounts");
     let mut secrets = Vec::new();
     for (file, target) in mounts.lines().filter_map(|line| line.split_once(' ')) {
-        // The page's users belong to no version, so the boards' present list counts, or none.
+        // The live page's users are not rolled back: the boards' current list is used, if they have one.
         if let Some((file, name)) = name_in_folder(file).zip(name_in_folder(target))
             && name != PAGE_USERS
         {

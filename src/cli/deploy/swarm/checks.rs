@@ -86,7 +86,7 @@ fn restore(checks: &mut Checks<'_>) {
     checks.add(first, &format!("{text}\n    {}", commands.join("\n    ")), "");
 }
 
-/// Warns if a Swarm's containers need a directory that vanishes with its share.
+/// Warns if a Swarm's containers need a directory that does not exist while its network share is unmounted.
 pub(crate) fn warning_of_share(place: &str, board: &Facts) -> Option<String> {
     let bound = stack::bound_directory(place)?;
     let above = board.mounts.iter().filter(|mount| Path::new(bound).starts_with(mount));

@@ -3,7 +3,7 @@
 use crate::cli::deploy::board::facts::{Facts, Machine};
 use crate::cli::deploy::settings::Settings;
 
-/// Returns the position of the Swarm's first manager, or of the board that becomes that.
+/// Returns the position of the Swarm's first manager, or of the board that will become the manager.
 pub(crate) fn manager(boards: &[Facts]) -> usize {
     boards.iter().position(|board| board.swarm.is_manager()).unwrap_or(0)
 }

@@ -28,7 +28,7 @@ pub(crate) const REPLICA_SECRET_TARGET: &str = "/run/secrets/replica-secret";
 const PAGE_PORT: u16 = 8094;
 /// The directories that a container needs from its image. The first is the root.
 const OF_IMAGE: [&str; 8] = ["", "/etc", "/opt", "/tmp", "/usr", "/usr/local", "/var", "/var/lib"];
-/// `steps.sh` sets this variable to `pause` if there is no way back.
+/// `steps.sh` sets this variable to `pause` if the update must not be rolled back.
 const ON_FAILURE: &str = "${FOGFUN_ON_FAILURE:-rollback}";
 
 #[derive(Default)]
@@ -167,17 +167,17 @@ impl Stack {
         self.secrets.iter().any(|(_, target)| target == PAGE_USERS_TARGET)
     }
 
-    /// Gives a service those secrets whose target `is_needed`.
+    /// Returns the mounts of the secrets whose path in the container satisfies `is_needed`.
     fn mounts(&self, is_needed: fn(&str) -> bool) -> Vec<Value> {
         let needed = self.secrets.iter().enumerate().filter(|(_, (_, target))| is_needed(target));
         needed.map(|(number, (_, target))| mount(&format!("file-{number}"), Some(target))).collect()
     }
 }
 
-/// Returns the directory that the containers get for this place of snapshots.
+/// Returns the directory to mount into the containers for this snapshot location.
 ///
-/// A Swarm starts no container whose directory is missing. So this is the directory that the user has named,
-/// which stays when its share is away, and not the application's own within it.
+/// A Swarm does not start a container whose mounted directory is missing. So this returns the directory that
+/// the user named, which exists even while its share is unmounted, and not the application's subdirectory.
 pub(crate) fn bound_directory(place: &str) -> Option<&str> {
     if !place.starts_with('/') {
         return None;
@@ -243,7 +243,7 @@ fn mount(source: &str, target: Option<&str>) -> Value {
     mount
 }
 
-/// Keeps Docker from taking a `$` for a variable.
+/// Escapes `$`, which Docker would read as a variable.
 fn literal(text: &str) -> String {
     text.replace('$', "$$")
 }

@@ -72,7 +72,7 @@ start() {
     [ -z "$running" ] || [ "$running" = "$(cat "$home/$1/image")" ] || restart_replica
 }
 
-# Fails if two successors have ended, or if none serves after five minutes. A replica listens once it serves.
+# Fails if two new containers exit, or if none opens its port in five minutes. An open port means it is ready.
 restart_replica() {
     earlier=$(docker ps --all --quiet --filter label=fogfun.replica) successors='' words=''
     quietly docker stop "$(replica)"
@@ -136,7 +136,7 @@ with_snapshot() {
 has_secret() { docker secret inspect "$1" >/dev/null 2>&1; }
 update_state() { docker service inspect --format '{{with .UpdateStatus}}{{.State}}{{end}}' "${name}_$1"; }
 
-# await_update SERVICE: fails if the Swarm has given the update up, or has not ended it in half an hour.
+# await_update SERVICE: fails if the Swarm gives up the update, or does not finish it in half an hour.
 await_update() {
     for _ in {1..900}; do
         sleep 2
