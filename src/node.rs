@@ -128,7 +128,7 @@ impl NodeBuilder {
         let (name, text) = file.with("");
         let mut application = loading::link(module, &name, &text, &board, Some(&data))?;
         application.warnings.iter().for_each(|warning| log::warn!("{warning}"));
-        // A program's shim is this binary with a hidden command, which only `run` understands.
+        // The node starts a program through a hidden subcommand of this binary, which only `run` provides.
         if file.app.is_some()
             || application.endpoints.iter().any(|endpoint| matches!(endpoint.url, UrlTemplate::Program(_)))
         {
@@ -137,7 +137,7 @@ impl NodeBuilder {
         }
         let review = file.complete(Review::default(), &data);
         review.warnings().for_each(|warning| log::warn!("{warning}"));
-        // A locked directory runs other code.
+        // If the directory is locked, another node runs there, so leave that node's declarations alone.
         if let Some(declarations) = review.declarations
             && !admin::is_locked(&data)
         {

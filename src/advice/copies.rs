@@ -16,9 +16,9 @@ pub struct BoardCopy {
     pub lacks: u64,
     /// Whether the board cannot write, so that its copy falls behind.
     pub keeps_no_copy: bool,
-    /// Whether the board lacks its brokers or functions, or is damaged.
+    /// Whether the board cannot reach its brokers, cannot run its functions, or is damaged.
     pub cannot_serve: bool,
-    /// Why the copy is not up to date however few entries it lacks, as words that follow the board's name.
+    /// Why the copy is not up to date even if `lacks` is 0. The text follows the board's name.
     pub flaw: Option<&'static str>,
     /// How long the asked board has had no link to this one, in milliseconds.
     pub away_ms: Option<u64>,
@@ -62,7 +62,8 @@ fn flaw(cluster: &ClusterStatus, board: &BoardStatus) -> Option<&'static str> {
         (cluster.refused.contains(&board.name), "has a different state"),
         (is_damaged(board), "is damaged"),
         (is_stuck(board), "has stopped following"),
-        // An active board sends the lost entries at once, while the restriction of the vote may last.
+        // An active board resends the lost entries at once, so report a damaged log only if none is active.
+        // The board may stay in `damaged_logs` for longer, because its vote is still restricted.
         (cluster.serves.is_none() && cluster.damaged_logs.contains(&board.name), "has a damaged log"),
     ];
     flaws.into_iter().find_map(|(applies, words)| applies.then_some(words))

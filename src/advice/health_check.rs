@@ -23,7 +23,7 @@ pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> 
         }
     }
     let counts = |problem: &&Problem| match problem.kind {
-        // A restart ends neither of these stalls.
+        // A restart fixes neither of these stalls.
         AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted => false,
         // The messages of a failing function fill the node sooner or later, and a restart keeps them.
         AlarmKind::NothingComesIn | AlarmKind::DeadLetter if is_broker => false,

@@ -5,9 +5,9 @@
 //!
 //! Invariants:
 //! - Every problem comes with a next step.
-//! - If clients do not get in or results do not get out, the headline says so even if no rule knows the cause
-//!   (`progress`). It also does if work is late or mostly refused (`symptoms`).
-//! - An outage shorter than `GRACE_MS` is no problem yet, but the headline names it.
+//! - If clients cannot connect or results are not sent, the headline says so even if no rule finds the cause
+//!   (`progress`). It also reports if work is late or mostly refused (`symptoms`).
+//! - An outage shorter than `GRACE_MS` does not count as a problem yet, but the headline mentions it.
 
 mod backlogs;
 mod boards;
@@ -57,13 +57,13 @@ use crate::sites::{self, Health};
 pub struct Judgement {
     /// The answer in one sentence, without a full stop.
     pub headline: String,
-    /// The problems that need the operator. Those that halt the node come first.
+    /// The problems that need attention. Those that halt the node come first.
     #[serde(rename = "needs")]
     pub problems: Vec<Problem>,
 }
 
 impl Judgement {
-    /// Whether input does not get in, or results do not get out, until a problem is fixed.
+    /// Whether any problem stops the node from accepting input or sending results.
     pub fn is_stalled(&self) -> bool {
         self.problems.iter().any(|problem| problem.halts)
     }
@@ -72,19 +72,20 @@ impl Judgement {
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     pub kind: AlarmKind,
-    /// Whether input does not get in, or results do not get out, until the problem is fixed.
+    /// Whether this problem stops the node from accepting input or sending results.
     pub halts: bool,
     /// What is wrong, as a sentence without a full stop. It may quote functions and devices.
     pub text: String,
     /// What to do, in whole sentences.
     pub advice: &'static str,
-    /// Since when, in Unix milliseconds, if that is known.
+    /// When the problem began, in Unix milliseconds, if that is known.
     pub since_ms: Option<u64>,
     /// Where the page shows more: `why/<type>/<id>`, `letters` or `sites`.
     pub link: Option<String>,
     /// A command that shows or fixes the problem.
     pub command: Option<String>,
-    /// The ingress or egress whose peer is away or has the problem. JSON has its name only in the text.
+    /// The ingress or egress whose peer is unreachable or has the problem. In JSON, only `text` contains this
+    /// name.
     #[serde(skip)]
     pub connector: Option<String>,
 }
@@ -111,7 +112,8 @@ impl Problem {
         matches!(self.kind, AlarmKind::TwoModules | AlarmKind::TwoPrograms)
     }
 
-    /// Whether a board keeps no copy, has lost data, or admits no client.
+    /// Whether the problem is that a board's copy of the state is behind or damaged, or that a board accepts
+    /// no clients.
     pub fn is_of_board(&self) -> bool {
         matches!(
             self.kind,
@@ -139,7 +141,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     let mut problems = of_faults(cluster, &node.platform);
     // Avoids reporting a storage fault twice.
     let has_own_faults = has_own(cluster);
-    // A gap has a problem of its own.
+    // Records that Kafka deleted unread (a gap) are reported by `of_gaps`, not as lost storage.
     let is_gap = status.gap().is_some_and(|text| node.degraded.as_ref() == Some(text));
     problems.extend(
         of_storage(node).into_iter().filter(|problem| !is_gap || problem.kind != AlarmKind::Degraded).filter(
@@ -235,7 +237,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
     }
 }
 
-/// What is missing now, although not for long enough to need the operator.
+/// Describes what the node is waiting for, if the wait is still too short to count as a problem.
 fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let is_late = |since| clock.age_ms(since) >= LATE_AFTER_MS;
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
@@ -264,8 +266,8 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
         .or_else(|| progress::awaited(status, clock))
         .or_else(|| board().map(|board| format!("a connection to the board {board}")))
         .or_else(|| {
-            unreceived().map(|topic| format!("a former subscriber of {topic} to return before its results \
-                are lost"))
+            unreceived()
+                .map(|topic| format!("a former subscriber of {topic} to return before its results are lost"))
         })
         .or_else(|| only_skipping(status).map(|method| format!("a record that {method} does not skip")))
         .or_else(|| {
@@ -314,7 +316,7 @@ fn of_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Prob
     warnings.map(|text| Problem::new(AlarmKind::CertificateExpires, text, CertificateStatus::ADVICE))
 }
 
-/// The command that shows the errors of a disk. An image has none.
+/// The command that shows the errors of a disk. A container has no such command.
 fn kernel_log(platform: &Platform) -> Option<String> {
     (!platform.is_contained()).then(|| "journalctl -k".to_owned())
 }
@@ -336,7 +338,7 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Pro
 fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
-    // A site may send records that no method wants. It has a problem of its own if it sends only those.
+    // A site may send records that no method wants. If all its records are skipped, `of_sites` reports that.
     for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;

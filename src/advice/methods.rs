@@ -7,8 +7,8 @@ use fogfun_core::admin::{EndpointStatus, MethodStatus, Status};
 
 use crate::session_problems::{first_of, in_backticks};
 
-/// Describes each method that has skipped all its recent records, or all those of an id. That is no problem
-/// of the node: a button's method rightly skips all reports until the next press, and a lamp has no
+/// Describes each method that has skipped all its recent records, or all those of an id. This does not count
+/// as a problem: a button's method rightly skips all reports until the next press, and a lamp has no
 /// temperature.
 pub fn describe_skips(status: &Status) -> Vec<String> {
     let describe = |method: MethodStatus| {

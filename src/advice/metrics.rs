@@ -73,7 +73,7 @@ pub struct HostSensors {
 }
 
 impl HostSensors {
-    /// Whether this bit of [`THROTTLED_FLAGS`] is set; `None` if no sensor tells.
+    /// Whether this bit of [`THROTTLED_FLAGS`] is set; `None` if no sensor reports it.
     pub fn flag(&self, bit: u32) -> Option<bool> {
         let of_firmware = self.throttled.map(|bits| bits >> bit & 1 == 1);
         if bit == 0 { of_firmware.max(self.is_under_voltage) } else { of_firmware }
@@ -216,7 +216,7 @@ trait Sink {
         name
     }
 
-    /// The most sites for which it takes the samples of each.
+    /// With more sites than this, the per-site samples are omitted.
     fn sites_max(&self) -> usize {
         usize::MAX
     }

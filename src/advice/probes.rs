@@ -1,4 +1,4 @@
-//! The two questions of an orchestrator: would a restart help, and may this board count as ready?
+//! The liveness and readiness probes: would a restart help, and is this board ready?
 //!
 //! `/healthz`, `/readyz` and `fogfun status --ready` share these answers. Each is one line of text, and an
 //! error means that the probe fails.
@@ -30,7 +30,8 @@ pub enum Observation {
     Stopping,
 }
 
-/// How long a node may be silent besides its invocations. A takeover on a slow card takes seconds (chosen).
+/// How long a node may not answer, in addition to the time allowed for invocations. A takeover on a slow card
+/// takes seconds (chosen).
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";
@@ -83,8 +84,9 @@ fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, NotReady
     if own.keeps_no_copy || status.node.write_blocked().is_some() {
         return Err(NotReady::WriteBlocked);
     }
-    // This stops a rollout that breaks an unchanged program, for example by another image. It does not count
-    // if the active board has no functions either, because a shared cause would keep all clients out.
+    // This stops a rollout that breaks an unchanged program, for example by another image. The check is
+    // skipped if the program fails on the active board too: otherwise no board would be ready, and no client
+    // could connect.
     let lacks_functions =
         |board: &BoardStatus| board.obstacles.iter().any(|it| it.kind == FaultKind::NoFunctions);
     if let Some(program) = status.node.programs.iter().find(|program| program.has_never_served)

@@ -193,6 +193,6 @@ pub(crate) fn first_of(items: &[String], max: usize, separator: &str) -> String 
     }
 }
 
-/// The warning leaves as much time as the queue has taken to get there.
+/// At this level, the queue lasts about as long again as it took to fill this far.
 const FILLING_PERCENT: u64 = 50;
 const QUOTED_CHARS_MAX: usize = 160;

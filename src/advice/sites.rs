@@ -28,9 +28,10 @@ pub struct Site<'s> {
     pub has_invalid_report: bool,
     /// Says which method, at the site or at the hub, has skipped all its recent records.
     pub skipping: Option<String>,
-    /// Whether other methods of the hub take the skipped records, as on a topic with several kinds of them.
+    /// Whether other methods of the hub handle the skipped records, as on a topic with several kinds of
+    /// records.
     pub is_filtered: bool,
-    /// When the queue ends, because `usersFile` lacks the site's user.
+    /// The time until the queue expires, if the site's user was removed from `usersFile`.
     pub expires_in_ms: Option<u64>,
 }
 
@@ -112,7 +113,7 @@ pub fn to_json(sites: &[Site<'_>]) -> Value {
 }
 
 impl<'s> Site<'s> {
-    /// A site without a recent report is unknown. One that is away keeps the health that it has reported.
+    /// A site without a recent report is unknown. An offline site keeps the health that it last reported.
     pub fn health(&self) -> Health {
         if !self.problems.is_empty() {
             Health::Sick
@@ -177,7 +178,7 @@ impl<'s> Site<'s> {
             expires_in_ms: expires_ms.map(|ms| ms.saturating_sub(now_ms)),
         };
         for problem in sessions.iter().flat_map(|session| SessionProblem::of_session(session, now_ms)) {
-            // All sessions have one login, so a refusal explains only the absence of them all.
+            // All sessions have one login, so a refused login matters only if none of them is connected.
             if problem.cause != Cause::LoginRefused || !is_connected {
                 site.add(problem);
             }

@@ -15,7 +15,7 @@ use crate::value::{key, text_of};
 pub struct Cell {
     /// The form in which an operator writes the value.
     pub text: String,
-    /// Whether the text is JSON, and no plain text. Numbers and bools are JSON.
+    /// Whether the text is JSON rather than plain text. Numbers and bools are JSON.
     pub is_json: bool,
 }
 
@@ -149,7 +149,8 @@ fn parts_of(text: &str) -> impl Iterator<Item = (usize, Vec<u8>)> {
 }
 
 const BYTES_TYPENAME: &str = "fogfun.types/bytes";
-/// Chosen: a record waits for one page at most. benches/README.md says how long that is.
+/// The entries per request. Chosen: a listing delays a record by the time to read one page at most.
+/// benches/README.md says how long that is.
 const PAGE_ENTRIES: u32 = 1_000;
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub fn shown(value: &AdminValue) -> Value {
     shown
 }
 
-/// Returns the type's name if the value is the `null` of a type of its own, as a unit struct in Rust is.
+/// Returns the type's name if the value is the `null` of a custom type, such as a unit struct in Rust.
 pub fn name_of_unit(value: &AdminValue) -> Option<&str> {
     (value.bytes == BASE64_STANDARD.encode("null") && !is_plain(&value.typename)).then_some(&value.typename)
 }

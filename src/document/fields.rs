@@ -112,7 +112,8 @@ impl<'n> Fields<'n> {
     /// Like [`finish`](Self::finish), but only warns of unknown keys, because StateFun ignores them.
     pub fn finish_leniently(self, hint: Hint, report: &mut Report) {
         if !self.missing.is_empty() {
-            // An error hides the warnings, so the likely cause of one must be an error too.
+            // An unknown key may be the missing key, misspelt. Report it as an error, because warnings are
+            // not shown if there are errors.
             self.reject_others(hint, report);
             return;
         }

@@ -1,6 +1,6 @@
 //! Finds the characters that come with text from a blog or a word processor, and that look like others.
 //!
-//! YAML takes them for ordinary letters. A value with one is only warned of, because it may be meant.
+//! YAML treats them as ordinary letters. They cause only a warning, because they may be intended.
 
 /// Returns the warning and its help for a value that was written without YAML's quotes.
 pub(crate) fn of_plain_value(text: &str) -> Option<(String, String)> {

@@ -1,4 +1,4 @@
-//! What takes the place of a protocol in a program that was built without its feature.
+//! The stub that replaces a protocol in a program that was built without the protocol's feature.
 //!
 //! It refuses the protocol's documents, so a board whose module needs the protocol neither starts nor leads.
 //! It changes none of the protocol's stored keys, which a program with the feature can use again.
@@ -33,14 +33,15 @@ impl Protocol for Missing {
         (self.owns)(key)
     }
 
-    /// The records of an outbox can be counted, and have their own alarm.
+    /// Reports the missing feature only for keys outside the outbox, whose records raise a separate alarm.
     fn retire(&self, leftover: Leftover<'_>) -> Retired {
         let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);
         Retired { missing_feature, ..Retired::of_outbox(leftover) }
     }
 
-    /// An unmarked phase would let a later program with the feature continue a move from outdated data.
+    /// Fails, because this stub cannot mark a move to Flink as outdated. A later program with the feature
+    /// would then continue the move from outdated data.
     fn outdated(&self, _: &[u8]) -> Result<Option<Vec<u8>>, String> {
         Err(format!("the data records a move of the application, but {}", lacks_feature(self.feature)))
     }

@@ -24,12 +24,14 @@ pub trait Protocol {
     /// Checks the protocol's documents against all ingresses and egresses.
     fn check(&self, module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {}
 
-    /// Why `module` must not start while these ids have offsets in the topics with these numbers.
+    /// Returns the reasons why `module` must not start with the stored `offsets`, each given as an id and a
+    /// topic number.
     fn refusals(&self, module: &[Arc<dyn ConnectorConfig>], offsets: &[(String, u64)]) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether the next two methods get this stored key. The keys of an outbox need no owner.
+    /// Whether this stored key belongs to the protocol, and so is passed to `retire` or `outdated`. The keys
+    /// of an outbox need no owner.
     fn owns(&self, key: &Key<'_>) -> bool {
         false
     }

@@ -44,7 +44,8 @@ impl Declared<dyn ConnectorConfig> {
         Some(Declared { config: config.downcast().ok()?, spec: self.spec.clone(), files: self.files.clone() })
     }
 
-    /// Checks the secrets and the files for TLS. It keeps nothing, because each connection reads its own.
+    /// Checks the secrets and the files for TLS. Their content is not kept, because each connection reads
+    /// them again.
     pub fn check_files(&self, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>, report: &mut Report) {
         for file in &self.files {
             let Some(bytes) = file.read(read, report) else { continue };

@@ -6,7 +6,7 @@ use fogfun_disk::files::read_small_text;
 use fogfun_host::hardware;
 use fogfun_module::{AUTO_BOARD, BoardProfile, Hardware};
 
-/// Loads a board. `auto` has no pause yet, which [`fit_to_hardware`] adds at a start.
+/// Loads a board. For `auto`, [`fit_to_hardware`] sets the pause between commits later, at startup.
 pub(crate) fn load(name: &str) -> Result<BoardProfile, String> {
     if name == AUTO_BOARD {
         return Ok(BoardProfile::default());

@@ -32,7 +32,8 @@ pub(crate) fn link(
     Application::link(module, specification).map_err(|errors| errors.to_string())
 }
 
-/// Loads a module only to call its functions. It reads no password of a broker, which the machine may lack.
+/// Loads a module only to call its functions. It skips the brokers' password files, which may not be on this
+/// machine.
 pub(crate) fn link_functions(
     module: Module,
     name: &str,

@@ -11,7 +11,7 @@ use super::review::Review;
 
 const MODULE: &str = "module.yaml";
 const APP: &str = "app.py";
-/// Stands for the missing `module.yaml` of objects in messages.
+/// The file name that error messages show for Rust objects without a `module.yaml`.
 const OBJECTS: &str = "App";
 /// Separates the wiring of a Python application from that of objects in Rust.
 pub(crate) const OBJECTS_MARK: &str = "--- # The objects in Rust have declared the rest.\n";
@@ -85,13 +85,15 @@ impl ModuleFile {
         review
     }
 
-    /// Takes the `module.yaml` beside the file if that names it, because it has the broker and the login.
+    /// Prefers a `module.yaml` in the same directory that refers to this Python file, because the module has
+    /// the broker and the login.
     fn of_python(path: &Path) -> Result<Self, String> {
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         let beside = path.with_file_name(MODULE);
         if !is_absent(&beside) {
             let module = Self::of_yaml(&beside)?;
-            // A module that is too broken to name the file must still get its errors shown.
+            // If the module cannot be parsed, search its text for the file, so that its errors are still
+            // shown.
             if module.app.as_ref().map_or(App::is_mentioned_in(&module.text), |app| app.file == file) {
                 return Ok(module);
             }
@@ -106,7 +108,8 @@ impl ModuleFile {
                 "; change to the application's directory, or create one with `fogfun new --app NAME`";
             format!("{shown}: {error}{}", if path.exists() { "" } else { advice })
         })?;
-        // The node would run without the application's ingress, and end its session at the broker.
+        // Refuse a module that omits the application: the node would run without the application's ingress,
+        // and delete that ingress's session at the broker.
         if path.ends_with(MODULE) && App::is_missing_in(&text) && defines_app(&path.with_file_name(APP)) {
             let document = App::document(APP);
             return Err(format!("{shown} does not refer to {APP}. Add these lines to it:\n---\n{document}"));
@@ -125,7 +128,7 @@ impl ModuleFile {
     }
 }
 
-/// A link that leads nowhere is not absent: its module may be on a disk that is not mounted.
+/// A broken symbolic link does not count as absent: its module may be on a disk that is not mounted.
 fn is_absent(path: &Path) -> bool {
     path.symlink_metadata().is_err()
 }

@@ -28,7 +28,7 @@ pub(crate) struct Review {
     pub(crate) changes: Vec<String>,
     /// Further findings, which only warn.
     pub(crate) unused_values: Vec<String>,
-    /// The topics that keywords fill, each after the id of its egress. The wiring lacks them.
+    /// The topics that keywords fill, as pairs of egress id and topic. They are not in the wiring.
     pub(crate) topics: Vec<(String, String)>,
 }
 
@@ -41,7 +41,7 @@ impl Review {
         Ok(Self { wiring: format!("{wiring}\n"), ..serde_json::from_str(findings)? })
     }
 
-    /// The findings for which no command fails.
+    /// The findings that are only warnings.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
         self.changes.iter().chain(&self.unused_values)
     }
@@ -73,7 +73,7 @@ impl Review {
     }
 }
 
-/// An object in Rust replaces the class of its name, which only lets Python call it.
+/// A Rust object replaces a Python class of the same name, which is only a stub for calls from Python.
 fn joined_declarations(python: &str, rust: &str) -> String {
     let [mut joined, rust] =
         [python, rust].map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());

@@ -1,4 +1,4 @@
-//! One method of a `#[function]`: its declaration, its call, and the stand-in that makes a message of it.
+//! One method of a `#[function]`: its declaration, its call, and the stub that turns a call into a message.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote, quote_spanned};
@@ -134,7 +134,8 @@ impl<'a> Method<'a> {
         let values = || self.parameters.iter().filter(|it| matches!(it.role, Role::Value));
         let names: Vec<&Ident> = values().map(|it| &it.name).collect();
         let types: Vec<&Type> = values().map(|it| &it.written).collect();
-        // With `for`, a payload that cannot be serialised is an error only where this is called.
+        // `for<'any>` defers the bound: a payload that cannot be serialised is an error only where this stub
+        // is called.
         quote! {
             #visibility fn #ident(&self, #(#names: #types),*) -> #made
             where

@@ -41,7 +41,7 @@ pub use objects::{BuiltIn, Objects};
 #[derive(Default)]
 pub struct Module {
     functions: Vec<(SmolStr, FunctionProvider)>,
-    /// Those of the functions that consist of handlers.
+    /// The functions that consist of handlers.
     handlers: Vec<(TypeName, Handlers)>,
     namespaces: Vec<(SmolStr, FunctionProvider)>,
     routers: Vec<(SmolStr, RouterProvider)>,
@@ -141,7 +141,7 @@ pub struct Application {
     pub specification: Specification,
     functions: BTreeMap<TypeName, Bound>,
     namespaces: BTreeMap<String, Bound>,
-    /// Those of the functions that are objects in Rust.
+    /// The function types that are objects in Rust.
     object_types: Vec<TypeName>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
     /// Each egress with its index. They are few, so a scan is faster than a map.
@@ -400,7 +400,8 @@ impl Functions for Application {
         self.bound(function_type).is_some()
     }
 
-    /// Of a namespace that is bound as a whole, only its name and the functions in `targets` are known.
+    /// Suggests a similar name. For a namespace that is bound as a whole, the only candidates are its name
+    /// and the functions in `targets`.
     fn suggest(&self, unbound: &TypeName, targets: &Targets) -> String {
         let has_name = |namespace: &&str| {
             TypeName::parse(&format!("{namespace}/{}", unbound.name())).is_ok_and(|name| targets.allow(&name))

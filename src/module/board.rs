@@ -105,8 +105,8 @@ board! {
     /// The default size limit of an MQTT packet, in bytes. Too small: larger packets become dead letters
     /// without payload. Too large: a session may exceed its reserve by one such packet.
     packet_bytes_max: u32 = 327_680, 256 ..= 327_680;
-    /// Milliseconds that one call of an embedded function may take before the process is ended. Too small: a
-    /// slow disk or a busy board looks like an endless loop. Too large: an endless loop blocks its worker
+    /// Milliseconds that one call of an embedded function may take before the process is aborted. Too small:
+    /// a slow disk or a busy board looks like an endless loop. Too large: an endless loop blocks its worker
     /// that long.
     invocation_max_ms: u64 = 5_000, 100 ..= 600_000;
     /// Messages in a worker's mailboxes, in memory and on disk, at which it closes its ingress. Too small:

@@ -78,7 +78,7 @@ fn affordable(
     let pool = pool.map_or(POOL_SIZE, |asked| asked.number.max(1));
     let payload = match payload {
         Some(asked) => asked.number.clamp(1, calls_bytes),
-        // Few connections leave more for each.
+        // With fewer connections, each gets a larger body limit.
         None => (calls_bytes / pool).clamp(USUAL_REPLY_BYTES, PAYLOAD_BYTES_MAX),
     };
     let fitting = calls_bytes / payload.min(USUAL_REPLY_BYTES);

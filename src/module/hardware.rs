@@ -1,4 +1,4 @@
-//! What `--board auto` makes of the board and of the disk under the data directory.
+//! How `--board auto` chooses the pause between commits from the board and the data directory's disk.
 //!
 //! | the data is on | Raspberry Pi | another machine |
 //! |---|---|---|

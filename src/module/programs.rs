@@ -20,7 +20,7 @@ impl Specification {
         self
     }
 
-    /// Has the node call replicas instead of starting the programs. Each replica has processes of its own.
+    /// Makes the node call replicas instead of starting the programs. Each replica has processes of its own.
     pub fn use_replicas(&mut self, settings: ReplicaSettings) {
         self.endpoints.iter_mut().for_each(|endpoint| set_processes(endpoint, 1));
         self.replicas = Some(Arc::new(settings));

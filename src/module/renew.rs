@@ -13,8 +13,9 @@ use fogfun_store::part::Part;
 use crate::protocols::PROTOCOLS;
 
 /// Advances the message ids of key groups that went back in time, far beyond any that may have been used
-/// since, and further each time. Also makes their sessions start clean, and ends those of the listener's
-/// clients. Otherwise new records would be taken for duplicates. A gateway to Flink waits for the operator.
+/// since, and further each time. Also makes their sessions start clean, and deletes the sessions of the
+/// listener's clients. Otherwise new records would be taken for duplicates. A gateway to Flink waits for the
+/// operator.
 pub fn renew(
     base: &mut impl Base,
     reader: &impl BaseRead,
@@ -42,7 +43,7 @@ pub fn renew(
         for kind in [Kind::Session, Kind::Client] {
             reader.visit_prefix(&kind_prefix(group, kind), &mut |key, value| {
                 if kind == Kind::Client {
-                    // CBOR's null is no session, so the listener ends it and says so.
+                    // CBOR's null is not a valid session, so the listener deletes the session and logs that.
                     encode_record(&mut records, key, Some(&[0xf6]));
                 } else if let Some(value) = session::outdated(value) {
                     encode_record(&mut records, key, Some(&value));

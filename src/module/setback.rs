@@ -1,4 +1,4 @@
-//! What a restore loses and repeats for the peers of a node, which have not gone back in time.
+//! The records that a restore loses or repeats for a node's peers, whose own data was not rolled back.
 
 use std::collections::BTreeMap;
 

@@ -27,7 +27,7 @@ use super::settings::{FileUse, NamedFile};
 use super::yaml::{self, Value, Yaml};
 use super::{endpoint, plug_in, suggest, translate};
 
-/// Chosen: longer than a person looks at one call.
+/// How long a call may wait at a breakpoint. Chosen: longer than debugging one call takes.
 const BREAKPOINT_TIME_MAX: Duration = Duration::from_secs(3600);
 
 impl Specification {
@@ -64,7 +64,7 @@ impl Specification {
         for protocol in PROTOCOLS {
             protocol.adjust(&mut documents, &mut report);
         }
-        // Schedules need the module's time zone, wherever its document stands.
+        // Schedules need the module's time zone, wherever its document is in the file.
         let is_of_time = |document: &&Yaml| document.find("kind").and_then(Yaml::text) == Some(TIME_KIND);
         let (of_time, others): (Vec<_>, Vec<_>) = documents.iter().partition(is_of_time);
         for document in of_time.into_iter().chain(others) {
@@ -270,7 +270,7 @@ impl Specification {
         }
     }
 
-    /// Warns if `{name...}` takes the module's own records: the id `a/set` would publish to `a/set/set`.
+    /// Warns if `{name...}` matches the module's own results: the id `a/set` would publish to `a/set/set`.
     fn check_echoes(&self, report: &mut Report) {
         for ingress in &self.at_brokers {
             let Role::Ingress { subscriptions } = &ingress.role else { continue };
@@ -335,7 +335,7 @@ impl Specification {
     }
 }
 
-/// Recognises the optional keys of StateFun's kinds that lack their indentation.
+/// Recognises the optional keys of StateFun's kinds that are not indented under `spec`.
 fn document_hint(key: &str) -> Option<&'static str> {
     let keys_of_spec = [
         "maxNumBatchRequests",

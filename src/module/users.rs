@@ -152,7 +152,7 @@ impl Users {
         !password.is_empty() && user.has_password(password) && user.name == name
     }
 
-    /// Of two lines with one name the later counts, as at Mosquitto.
+    /// If two lines have the same name, the later one applies, as in Mosquitto.
     fn user(&self, name: &str) -> Option<&User> {
         self.users().rfind(|user| user.name == name)
     }
@@ -237,7 +237,8 @@ impl User {
             Method::Pbkdf2Sha512(iterations) => verify(PBKDF2_HMAC_SHA512, iterations),
             Method::Sha512 => {
                 let hash = digest(&SHA512, &[password, &self.salt].concat());
-                // The time of a comparison of hashes of the two says nothing about the stored one.
+                // Hash both values again, so that the comparison's timing reveals nothing about the stored
+                // hash.
                 digest(&SHA256, hash.as_ref()).as_ref() == digest(&SHA256, &self.hash).as_ref()
             }
         }
@@ -255,7 +256,7 @@ pub fn credentials(header: &[u8]) -> Option<(String, String)> {
     Some((name.to_owned(), password.to_owned()))
 }
 
-/// Why a text is no file of users.
+/// Why a text is not a valid users file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUsers {
     #[error("it is not UTF-8: save it as UTF-8, or recreate it with `fogfun passwd`")]

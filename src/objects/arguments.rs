@@ -14,7 +14,7 @@ use crate::encoding::{decode_payload, decode_text};
 use crate::questions::Answers;
 use crate::rejection::rejection;
 
-/// What a method has returned as JSON, if its caller waits for that and gets it now.
+/// What a method has returned as JSON, if a caller waits for the result and the reply is not deferred.
 pub type Called = Result<Option<Box<RawValue>>, Stop>;
 
 /// Why a call has no result.
@@ -25,7 +25,7 @@ pub enum Stop {
     Fault(FunctionError),
     /// The record has no value, for this reason.
     Skipped(String),
-    /// The message was the timer of windows, which have handled it.
+    /// The message was a window timer, and the windows handled it without calling a method.
     NoCall,
 }
 

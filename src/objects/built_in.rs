@@ -1,7 +1,8 @@
 //! The built-in messages, by which an operator corrects, checks, refreshes and removes an object.
 //!
-//! docs/internals/protocols/objects.md is the protocol. Each message gets one answer. One that fails changes
-//! nothing, and none runs a method. None reads another field, so one that no longer fits can be corrected.
+//! docs/internals/protocols/objects.md is the protocol. Each message gets one answer. A message that fails
+//! changes nothing, and no message runs a method. A message reads only the fields that it names, so a field
+//! whose stored value no longer fits its type can be corrected.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnswer, ObjectRequest};
@@ -82,7 +83,8 @@ impl<'a> BuiltInCall<'a, '_> {
             if has_changed {
                 self.answer.changed.push(state.clone());
             }
-            // An export has the defaults too, and a field without a state should go on following the code.
+            // An export also contains the defaults. Do not store an unchanged default for an existing object,
+            // so that the field keeps following the default in the code.
             if has_changed || self.answer.is_new && !field.is_none_absent {
                 self.store(index, &json)?;
             }
@@ -109,7 +111,7 @@ impl<'a> BuiltInCall<'a, '_> {
         field.publish(self.context, &json)
     }
 
-    /// An error from here on is about this field.
+    /// Finds a field, and notes it in the answer, so that any later error refers to this field.
     fn field(&mut self, state: &str) -> Result<(usize, &'a StoredField)> {
         self.answer.state = Some(state.to_owned());
         let found = self.served.fields.iter().enumerate().find(|(_, field)| field.state == state);
@@ -130,7 +132,7 @@ impl<'a> BuiltInCall<'a, '_> {
         let assigned = match text {
             None => slot.load(JSON_TYPENAME, b"null"),
             Some(json) if field.is_json && slot.load(JSON_TYPENAME, json.as_bytes()).is_ok() => Ok(()),
-            // An export has the infinity that a field may hold.
+            // A float field may be infinite or NaN, and an export writes these words for it.
             Some(text @ ("inf" | "-inf" | "NaN")) if field.shape.kind() == "float" => {
                 slot.assign_payload(&text.parse::<f64>()?.into(), &field.shape)
             }
@@ -153,7 +155,7 @@ impl<'a> BuiltInCall<'a, '_> {
     }
 }
 
-/// A spreadsheet's time has no offset, so for a `Timestamp` it is one in the application's zone.
+/// A spreadsheet's time has no offset, so a `Timestamp` field reads it in the application's time zone.
 fn instant_of(text: &str, field: &StoredField, context: &Context<'_>) -> Option<String> {
     if *field.shape.present() != Shape::scalar("datetime") || text.parse::<Timestamp>().is_ok() {
         return None;

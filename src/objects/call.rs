@@ -21,7 +21,8 @@ use smol_str::{SmolStr, format_smolstr};
 
 use crate::Result;
 
-/// What follows the types may take half of a token, so that a rename cannot make it too long.
+/// The limit for the part of a token after the function types. It is half of a token's limit, so that
+/// renaming a type cannot make the token too long.
 const REST_BYTES_MAX: usize = 64;
 const DIGEST_CHARACTERS: usize = 24;
 
@@ -134,7 +135,7 @@ impl Target {
 }
 
 impl Message {
-    /// The token of this call as a timer of `sender`. Its arguments have no part in it.
+    /// The token of this call as a timer of `sender`. The token does not depend on the arguments.
     pub(crate) fn token(&self, sender: &Address) -> SmolStr {
         let Self { to, call, key } = self;
         let own_type = sender.function_type();

@@ -14,7 +14,7 @@ use crate::encoding::json_value;
 use crate::outputs::{Destination, Output, Service, Task, To};
 use crate::shape::{Shape, Tracer};
 
-/// Each `#[function]` of the program, so that `check` can name those that its application lacks.
+/// Each `#[function]` of the program, so that `check` can report those that were not added to the `App`.
 pub struct Compiled {
     pub name: &'static str,
     pub title: &'static str,
@@ -27,7 +27,7 @@ pub struct Class {
     pub(crate) function_type: TypeName,
     /// The name of the struct.
     pub(crate) title: &'static str,
-    /// The file and the line, here and below.
+    /// The source file and line, as in each `place` below.
     pub(crate) place: &'static str,
     /// The id of a class with only one object.
     pub(crate) id: Option<String>,
@@ -35,7 +35,7 @@ pub struct Class {
     pub(crate) egresses: Vec<Egress>,
     pub(crate) tasks: Vec<(&'static str, Work)>,
     pub(crate) windows: Vec<WindowsConstant>,
-    /// Each begins with its place.
+    /// Each text begins with its file and line.
     pub(crate) mistakes: Vec<String>,
 }
 
@@ -83,9 +83,9 @@ pub enum InputKind {
 pub struct Parameter {
     pub(crate) name: &'static str,
     pub(crate) role: Role,
-    /// The application traces it.
+    /// The parameter's type, which `Tracer` fills in when the application is built.
     pub(crate) shape: Shape,
-    /// The header with its value, if a topic of the method captures this name.
+    /// The name of the header that holds the value, if a topic of the method captures this name.
     pub(crate) capture: Option<String>,
 }
 
@@ -106,7 +106,7 @@ pub enum Role {
     note = "each method of a `#[function]` is a message, so move a helper into a second `impl`"
 )]
 pub trait Argument: Sized {
-    /// Is `Self`. A supertrait would hide the message above.
+    /// Always `Self`. With a supertrait instead, the compiler would not show the custom error above.
     type Read: DeserializeOwned + Into<Self>;
 }
 

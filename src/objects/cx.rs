@@ -35,7 +35,7 @@ pub(crate) struct Effects<'a, 'c> {
     pub(crate) message: &'a TypedValue,
     /// Holds the JSON of one value at a time.
     pub(crate) buffer: &'a mut Vec<u8>,
-    /// It is `None` once a question has taken the reply over.
+    /// Where the method's result goes. `None` after `ask_and_reply`, whose continuation replies instead.
     pub(crate) reply: Option<ReplyTo>,
     /// The error of the first effect that has failed.
     pub(crate) fault: Option<FunctionError>,
@@ -100,7 +100,8 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     }
 
     /// Asks objects, web services or tasks. The continuation `then` runs exactly once, with the answers or
-    /// with why they have not come within `timeout`. Meanwhile the object handles other messages.
+    /// with the reason why they did not arrive within `timeout`. While it waits, the object handles other
+    /// messages.
     pub fn ask<Q: Ask, R>(&mut self, question: Q, timeout: Duration, then: Then<F, Q::Answer, R>) {
         let asked = self.effects.ask(question.into_parts(), Q::IS_LIST, timeout, then.into_message(), None);
         self.effects.note(asked);
@@ -121,7 +122,8 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     }
 
     /// Removes this object when the method has returned: its fields, windows, own timers and open questions.
-    /// Its retained topics are cleared, and its entities leave Home Assistant. A new record begins anew.
+    /// Its retained topics are cleared, and its entities leave Home Assistant. A later record creates a new
+    /// object.
     pub fn forget(&mut self) {
         self.effects.is_forgotten = true;
     }

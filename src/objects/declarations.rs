@@ -19,7 +19,7 @@ pub(crate) struct Declarations {
     /// The name of the application.
     pub(crate) name: String,
     pub(crate) language: Language,
-    /// The file and the line, here and below. Earlier versions have not written it.
+    /// The source file and line, as in each `place` below. Empty if an earlier version wrote the JSON.
     pub(crate) place: String,
     /// By function type.
     pub(crate) classes: BTreeMap<String, DeclaredClass>,
@@ -59,7 +59,7 @@ pub(crate) struct DeclaredField {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) place: String,
-    /// It lacks the `None` of a field whose default that is, which is never stored.
+    /// The field's type. It omits `None` if that is the default, because such a `None` is never stored.
     #[serde(rename = "type")]
     pub(crate) shape: Shape,
     /// In milliseconds. Zero means never.
@@ -76,7 +76,7 @@ pub(crate) struct DeclaredMethod {
     pub(crate) is_input: bool,
     /// Whether messages or timers may wait for it.
     pub(crate) is_sent: bool,
-    /// Whether its timers have a key. It has both values or none if that is unknown.
+    /// Whether its timers have a key. If that is unknown, the list is empty or contains both values.
     pub(crate) timer_keys: Vec<bool>,
     pub(crate) parameters: Vec<DeclaredParameter>,
 }

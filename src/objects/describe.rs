@@ -76,7 +76,8 @@ fn of_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
     Some((name, setter))
 }
 
-/// A macro cannot see who calls a method. So calls may wait for each one that has no input.
+/// A macro cannot see who calls a method. So this assumes that calls may be waiting for every method without
+/// an input.
 fn of_method(method: &Method) -> DeclaredMethod {
     let of_parameter = |parameter: &Parameter| DeclaredParameter {
         name: parameter.name.to_owned(),

@@ -47,7 +47,7 @@ pub(crate) struct Dispatcher {
     buffer: Vec<u8>,
 }
 
-/// Is [`run`] for one type, which is all that is compiled for each type.
+/// [`run`] for one type of object. It is the only code that is compiled separately for each type.
 pub(crate) type Run = fn(MethodCall<'_, '_>) -> HandlerResult;
 
 type HandlerResult = Result<(), Stop>;
@@ -93,7 +93,7 @@ fn finish(
     let outcome = match (called, reply) {
         (Ok(Some(returned)), Some(reply)) => Ok(reply.send_value(context, returned)?),
         (Ok(_), _) => Ok(()),
-        // The caller decides whether the changes outlast this error.
+        // Store the changes despite this error. The caller decides whether to discard them.
         (Err(error @ Stop::Error(_)), _) => Err(error),
         (Err(stop), _) => return Err(stop),
     };
@@ -277,8 +277,9 @@ impl Dispatcher {
         }
     }
 
-    /// The method that has asked keeps its effects, and only its continuation can clean up after it. So that
-    /// keeps its own unless it becomes a dead letter, and an object that waits gets no rejection.
+    /// Runs a continuation. Only it can clean up after the method that asked, whose effects are already
+    /// applied. So a failing continuation keeps its effects unless it becomes a dead letter, and a waiting
+    /// object gets a failure instead of a rejection.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let StoredQuestion { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
@@ -291,8 +292,8 @@ impl Dispatcher {
             }
             (Err(Stop::Error(error)), Some(reply)) if error.is_terminal() => {
                 if reply.is_client() {
-                    // A client does not get the reason, so the continuation runs again to become a dead
-                    // letter.
+                    // An HTTP client is not told the reason. So run the continuation again without a caller,
+                    // to record the error as a dead letter.
                     context.forget_effects();
                     let mut open: StoredQuestion = parse(message)?;
                     open.reply = None;
@@ -330,7 +331,8 @@ impl Dispatcher {
         self.call(context, index, message, Source::Record(message, context.headers(), None), None)
     }
 
-    /// A test message from the live page has no topic.
+    /// Returns the only method that handles records, if there is just one. It gets test messages from the
+    /// live page, which have no topic.
     fn only_input(&self) -> Option<usize> {
         let takes_records = |method: &Method| method.topics().next().is_some() || method.is_request();
         let count = self.served.class.methods.iter().filter(|method| takes_records(method)).count();

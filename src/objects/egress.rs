@@ -76,7 +76,7 @@ impl Egresses {
 }
 
 impl Egress {
-    /// The session at the broker follows the id, so no name in the code has a part in it.
+    /// The id determines the session at the broker, so it must not depend on a name in the code.
     pub(crate) fn id_of(namespace: &str, to: To, keys: &Value) -> Result<TypeName> {
         let topic = match (to, keys["id"].as_str(), keys["broker"].as_str()) {
             (_, Some(id), _) | (To::Url { name: id, .. } | To::Egress(id), ..) => {

@@ -28,7 +28,7 @@ pub(crate) const BYTES_TYPENAME: &str = "fogfun.types/bytes";
 pub trait Slot {
     fn load(&mut self, typename: &str, bytes: &[u8]) -> Result<(), Error>;
     fn assign_payload(&mut self, payload: &TypedValue, shape: &Shape) -> Result<(), Error>;
-    /// Appends the value as JSON. An `f64` that JSON lacks is written as Rust displays it.
+    /// Appends the value as JSON. A NaN or infinite `f64` is written as Rust displays it.
     fn write(&self, out: &mut Vec<u8>) -> Result<(), Error>;
     fn check(&self, json: &[u8]) -> Result<(), Error>;
     /// Returns the path of a key in the JSON that the type would ignore.
@@ -117,7 +117,7 @@ pub(crate) fn decode<T: DeserializeOwned>(typename: &str, bytes: &[u8]) -> Resul
     }
 }
 
-/// Reads a record as its sender has meant it: a text may spell a number, and `21.0` is a whole number.
+/// Reads a record as its sender meant it: a text may spell a number, and `21.0` is a whole number.
 pub(crate) fn decode_payload<T: DeserializeOwned>(payload: &TypedValue, shape: &Shape) -> Result<T, Error> {
     let Some(bytes) = &payload.value else { return T::deserialize(Value::Null) };
     if payload.typename == String::TYPENAME

@@ -4,7 +4,8 @@
 //! into a buffer that all calls share.
 //!
 //! Invariants:
-//! - A field that no method has changed is not written again. So it keeps what an edit no longer reads.
+//! - A field that no method has changed is not written again. So it keeps data that the edited code no longer
+//!   reads.
 //! - The first call of a method with `&mut self` stores all fields, so that the object exists.
 //! - A call stores and publishes a published field that has no state yet, so that its entity shows. With
 //!   `&self`, only an input does that, so a misspelt id or a message to a removed object creates no object.
@@ -39,7 +40,8 @@ pub(crate) struct StoredField {
     pub(crate) declared: Field,
     pub(crate) state: SmolStr,
     pub(crate) shape: Shape,
-    /// Whether even a scalar is stored as JSON, as it must be beside a `None` that is not the default.
+    /// Whether even a scalar is stored as JSON, which is needed if the field can be `None` and that is not
+    /// its default.
     pub(crate) is_json: bool,
     /// Whether the default is `None`, for which the state is absent.
     pub(crate) is_none_absent: bool,
@@ -177,7 +179,7 @@ impl StoredField {
         FunctionError::caused_by(text, error).into_terminal()
     }
 
-    /// A number that JSON lacks leaves as an empty payload, as `None` does.
+    /// NaN and infinity are published as an empty payload, like `None`.
     pub(crate) fn publish(&self, context: &mut Context<'_>, json: &[u8]) -> Result {
         let Some(egress) = &self.egress else { return Ok(()) };
         let is_no_number = matches!(json, b"NaN" | b"inf" | b"-inf");

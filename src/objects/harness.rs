@@ -36,7 +36,7 @@ use crate::encoding::json_value;
 use crate::object::Object;
 use crate::questions::TaskCall;
 
-/// More messages for one step of a test are taken for a loop. Chosen.
+/// If one step of a test causes more messages than this, the harness reports a loop (chosen).
 const MESSAGES_MAX: usize = 1_000_000;
 
 /// An application with its state in memory, and a clock that only the test moves.
@@ -156,9 +156,9 @@ impl Harness {
         self.answer_with(name, 200, body)
     }
 
-    /// Like [`answer`](Self::answer), with a status. Any but 2xx is a failure, and a rejection where it is
-    /// one on a node. A task fails with `body` as the reason. For a timeout, [`advance`](Self::advance) the
-    /// clock instead.
+    /// Like [`answer`](Self::answer), with a status. Any status but 2xx is a failure. It counts as a
+    /// rejection if it would on a node. A task fails with `body` as the reason. For a timeout,
+    /// [`advance`](Self::advance) the clock instead.
     ///
     /// # Errors
     /// If no such question is open, or a method fails.
@@ -250,7 +250,7 @@ impl Harness {
         Ok(std::mem::take(&mut self.effects))
     }
 
-    /// Goes on after a failure as a node would, so that nothing of this step shows in the next.
+    /// Continues after a failure, as a node would, so that no message of this step is left for the next.
     fn deliver_all(&mut self) -> Result {
         let mut outcome = Ok(());
         for _ in 0..MESSAGES_MAX {

@@ -16,8 +16,8 @@ pub trait Object: State + Default + 'static {
     /// The function type, under which its states are stored.
     const NAME: TypeName;
 
-    /// Has the object's methods without `cx`. Each returns a [`Call`](crate::Call), or for a method with
-    /// `#[then]` a [`Then`](crate::Then).
+    /// A proxy with the object's methods, without their `cx` parameter. Each returns a [`Call`](crate::Call),
+    /// or for a method with `#[then]` a [`Then`](crate::Then).
     type Ref;
 
     /// Addresses the object with this id, which exists as soon as it is called.

@@ -106,7 +106,7 @@ impl<T> Output<T> {
         Self { destination: Destination::new(To::Egress(checked(id))), takes: PhantomData }
     }
 
-    /// Has the broker keep the last value of the topic.
+    /// Makes the broker retain the last value of the topic.
     #[must_use]
     pub const fn retain(mut self) -> Self {
         self.destination.is_retained = true;

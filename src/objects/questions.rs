@@ -9,11 +9,11 @@
 //! ```
 //! Invariants:
 //! - One call sends a question, sets its timer, and stores its ticket.
-//! - Only the call that closes a ticket sends its continuation. So that runs exactly once, and if it fails,
-//!   no timeout overtakes it.
-//! - An answer for which the state has no room is stored as a failure, so it is no dead letter.
+//! - Only the call that closes a ticket sends its continuation. So the continuation runs exactly once, and if
+//!   it fails, no timeout overtakes it.
+//! - An answer for which the state has no room is stored as a failure, and does not become a dead letter.
 //!
-//! docs/internals/protocols/questions.md has the formats and the schedules.
+//! docs/internals/protocols/questions.md describes the formats and the possible orders of events.
 
 mod answers;
 mod asking;

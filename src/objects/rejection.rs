@@ -23,7 +23,8 @@ pub(crate) fn rejection(reason: String) -> FunctionError {
     FunctionError::caused_by("", Rejection(reason)).into_terminal()
 }
 
-/// Any other error may quote a service or the node, and needs the operator.
+/// Whether the error comes from `reject`. Other errors may quote a service or the node, and are meant for the
+/// operator.
 pub(crate) fn is_rejection(error: &FunctionError) -> bool {
     std::iter::successors(error.source(), |cause| (*cause).source()).any(|cause| cause.is::<Rejection>())
 }

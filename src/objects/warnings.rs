@@ -1,4 +1,4 @@
-//! What `check` warns of: objects that run, but probably not as their author has meant.
+//! What `check` warns of: objects that run, but probably not as their author intended.
 //!
 //! Each warning begins with its place. `served_class` finds the mistakes that keep an application from
 //! starting.
@@ -9,7 +9,7 @@ use crate::class::{Class, Compiled, Input, InputKind, Method};
 use crate::egress::placeholders_in;
 use crate::served_class::ServedClass;
 
-/// Warns of each object of the program that the application lacks. The compiler cannot find those.
+/// Warns of each object of the program that was not added to the `App`. The compiler cannot find those.
 pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
     let mut warnings = Vec::new();
     for Compiled { name, title, place } in inventory::iter::<Compiled> {
@@ -36,7 +36,7 @@ pub(crate) fn of_object(served: &ServedClass, is_alone: bool) -> Vec<String> {
     warnings
 }
 
-/// A parameter whose name is misspelt would get the payload.
+/// Warns of a topic capture that no parameter uses, because a misspelt parameter would get the payload.
 fn of_captures(class: &Class, method: &Method, input: &Input) -> Option<String> {
     let InputKind::Topic(topic, keys) = &input.kind else { return None };
     let id = class.id_of_topic(topic, keys)?;

@@ -229,7 +229,7 @@ fn decoding(payload: Option<&Shape>) -> (&'static str, Option<&'static str>) {
     }
 }
 
-/// An egress without a topic gets records that have their own.
+/// If the topic has placeholders besides `{id}`, the egress gets no `topic`: each record carries its own.
 fn mqtt_spec(egress: &Egress, topic: &str) -> Value {
     if !egress.levels.is_empty() {
         return json!({"id": egress.id.as_str()});
@@ -323,7 +323,7 @@ fn with_caller(value: Value) -> Value {
     }
 }
 
-/// JSON is YAML.
+/// Writes the values as JSON, which is valid YAML.
 fn document(kind: &str, spec: &Value, place: &str) -> String {
     let mut text = format!("kind: {kind}  # {place}\nspec:\n");
     for (key, value) in spec.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {

@@ -1,4 +1,4 @@
-//! The time that schedules go by: the shell's last reading of the wall clock, and whether it is trusted.
+//! The time that schedules use: the shell's last reading of the wall clock, and whether it is trusted.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::{ClockSource, WallClock};
@@ -16,12 +16,12 @@ pub enum Trust {
 pub(super) struct Clock {
     reading: WallClock,
     pub(super) is_trusted: bool,
-    /// Since when the node goes by this clock. Earlier ticks were missed.
+    /// Since when the node has used this clock. Earlier ticks were missed.
     pub(super) since_ms: u64,
 }
 
 impl Clock {
-    /// Takes a new reading. A guess never goes back behind `reached_ms`, or behind the guess before.
+    /// Applies a new reading. A guessed time is never earlier than `reached_ms` or the previous guess.
     pub(super) fn follow(
         before: Option<Self>,
         mut reading: WallClock,

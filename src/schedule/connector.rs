@@ -1,8 +1,8 @@
 //! The schedules of one document as a [`Connector`]: it turns due ticks into records.
 //!
-//! A schedule's progress is a key of kind `Accepted`, which earlier versions carry along unread. It goes
-//! on by itself for each target, at that function's speed: so a function that is down misses its own ticks,
-//! and does not collect them in its mailboxes.
+//! A schedule's progress is a key of kind `Accepted`, which earlier versions keep without reading it. Each
+//! target has separate progress, which advances at that function's speed. So a function that is down misses
+//! its ticks, instead of collecting them in its mailboxes.
 
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ struct Schedules {
     /// Whether a lane is still counting the ticks that it has missed.
     is_counting: bool,
     is_intake_open: bool,
-    /// Whether ticks would gather for functions that have moved, and are out of reach.
+    /// Whether the functions have moved to Flink and are unreachable, so that ticks would pile up.
     are_functions_away: bool,
     is_stopping: bool,
     due: Option<Instant>,
@@ -154,7 +154,7 @@ impl Schedules {
         let schedule = &config.schedules[*schedule];
         let clock = moment.clock;
         if ticks.overdue_ms(schedule, clock, moment.now_ms).is_some_and(|time_ms| !moment.releases(time_ms)) {
-            // The worker's next hold is an input, so the lane needs no timeout.
+            // The worker reports each change of its hold on ticks as an input, so the lane needs no timeout.
             return None;
         }
         match (std::mem::replace(query, Query::Asked), ticks.progress.sending.as_ref().map(|it| it.tick)) {
@@ -401,5 +401,6 @@ const TARGET: &str = "target";
 const ID: &str = "id";
 /// The pause before a lane goes on with overdue work, so that other records get their turn.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A tick for all ids passes a few that fail, but not half a page of them. Chosen: a quarter of a full page.
+/// A tick for all ids continues past a few failing ids, but waits if more than this many fail. Chosen: a
+/// quarter of a full page.
 const FAILING_IDS_MAX: usize = 64;

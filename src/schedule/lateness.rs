@@ -1,4 +1,4 @@
-//! Decides which ticks count as missed, and excuses the time for which the worker has held them.
+//! Decides which ticks count as missed, not counting the time for which the worker held them back.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::Hold;
@@ -12,7 +12,7 @@ pub(super) struct Lateness {
     excuse: Option<Excuse>,
 }
 
-/// A time in which no tick becomes late.
+/// A period that does not count towards a tick's lateness.
 #[derive(Clone, Copy)]
 struct Excuse {
     from: Instant,

@@ -47,7 +47,7 @@ pub struct SchedulesConfig {
 pub struct Schedule {
     /// The `schedule` of its messages.
     pub name: String,
-    /// A hash of name, rule and id. A schedule with another number begins anew.
+    /// A hash of name, rule and id. If it changes, the schedule starts without its stored progress.
     pub number: u64,
     pub rule: Rule,
     pub targets: Vec<TypeName>,

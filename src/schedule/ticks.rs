@@ -21,7 +21,7 @@ pub(super) struct Progress {
     /// The missed ticks that no message has counted yet.
     #[n(1)]
     skipped: u64,
-    /// Whether the schedule began by a guessed time, so that it has missed nothing when the clock is set.
+    /// Whether the schedule started on a guessed time. If so, setting the clock causes no missed ticks.
     #[n(2)]
     began_by_guess: bool,
     /// The tick that is on its way to all ids.
@@ -33,7 +33,7 @@ pub(super) struct Progress {
 pub(super) struct TickInProgress {
     #[n(0)]
     pub(super) tick: Tick,
-    /// The cursor behind the ids that have the tick.
+    /// The cursor after the last id that has received the tick.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub(super) after: Vec<u8>,
 }
@@ -56,7 +56,7 @@ pub(super) struct Ticks {
     next_ms: Option<u64>,
 }
 
-/// A tick that is due apart from the rule: at a start, or by the operator.
+/// An extra tick outside the rule: at the node's start, or on the operator's command.
 #[derive(Clone, Copy)]
 enum Request {
     None,
@@ -128,7 +128,8 @@ impl Ticks {
         self.progress.last_ms > now_ms + SET_BACK_MS
     }
 
-    /// Begins the schedule once the clock allows it. An interval also begins anew if it would stand still.
+    /// Begins the schedule once the clock allows it. An interval also restarts if the clock was set back so
+    /// far that it would stall.
     pub(super) fn follow(&mut self, schedule: &Schedule, zone: &Zone, clock: Clock, now_ms: u64) {
         if matches!(self.request, Request::New) {
             self.request = Request::At(now_ms);

@@ -1,7 +1,8 @@
 //! Time zones: the system's file if it has one, and else a table that `build.rs` has made.
 //!
-//! The table lets a zone be named in an image without files. It has each zone's present rule, and the whole
-//! TZif file of a zone with irregular changes ahead. An entry is name · 0 · length (u16 LE) · rule or file.
+//! The table lets a zone be named in a container image without zone files. It has each zone's present rule,
+//! and the whole TZif file of a zone with irregular changes ahead. An entry is name · 0 · length (u16 LE) ·
+//! rule or file.
 
 use std::fmt;
 use std::io::Read as _;

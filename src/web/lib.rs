@@ -5,7 +5,7 @@
 //! GET /v1/…        ─→ asked: an admin request     ─→ answers: JSON, with Unix times
 //! PUT, POST …      ─→ access: token, origin, user ─→ asked ─→ answers
 //! ```
-//! docs/reference/page-api.md is the contract. `host::operator::page` owns the sockets and
+//! docs/reference/page-api.md specifies the API. `host::operator::page` owns the sockets and
 //! queries the node. The page's HTML, CSS and JavaScript are in this folder.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]

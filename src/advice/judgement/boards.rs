@@ -1,6 +1,7 @@
 //! Problems of a cluster: boards that are unreachable, differ, or cannot join.
 //!
-//! A member without an active board may be the outdated one, so it never advises to empty another board.
+//! A member that cannot reach an active board may itself be outdated, so its advice never says to empty
+//! another board's data directory.
 
 use fogfun_core::admin::reasons::{Exclusion, LinkFailure};
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Replacement, TwinStatus};
@@ -28,7 +29,7 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem>
         let text = format!("This board was removed from the cluster: {why}");
         let problem = |advice| Problem::new(AlarmKind::LeftOut, text, advice).halting();
         let has_nothing_to_save = matches!(why, Exclusion::NothingToSave(_));
-        // A board that still takes itself for a member cannot make a snapshot without an active board.
+        // A board that still considers itself a member cannot make a snapshot without an active board.
         let should_save = !has_nothing_to_save && !cluster.is_removed();
         return Some(match platform {
             Platform::Pod if should_save => problem(pod::SAVE_AND_REJOIN),
@@ -241,10 +242,10 @@ fn advise_on_replacement(replacement: &Replacement) -> &'static str {
     }
 }
 
-/// Reports the boards that have another state than the active one.
+/// Reports the boards whose state differs from the active board's, so that they cannot join.
 pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
-    let text = format!("{} cannot join, because it already has a different \
-        state", cluster.refused.join(", "));
+    let text =
+        format!("{} cannot join, because it already has a different state", cluster.refused.join(", "));
     let advice =
         "A cluster has only one state. Restart that board with an empty data directory, so that it copies \
          the cluster's state.";
@@ -252,7 +253,7 @@ pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
         .then(|| Problem::new(AlarmKind::SecondCluster, text, advice))
 }
 
-/// Reports each board that is shut out because it has another board's identity.
+/// Reports each board that the cluster refuses because it has another board's identity.
 pub(super) fn of_twins(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.twins.iter().map(|TwinStatus { name, of }| {
         let text = format!("{name} has the same identity as {of}, so the cluster refuses it");
@@ -270,7 +271,7 @@ pub(super) fn of_takeovers(cluster: &ClusterStatus) -> Option<Problem> {
     Some(Problem::new(AlarmKind::TakeoversRepeat, text, advice).halting())
 }
 
-/// Reports the boards whose copy stands still for a cause that no other rule knows.
+/// Reports the boards whose copy of the state has stopped advancing for an unknown reason.
 pub(super) fn of_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Problem> {
     cluster.boards.iter().filter(|board| is_stuck(board)).map(|board| {
         let text = format!("The copy of the state on {} has stopped following the active board", board.name);
@@ -281,7 +282,8 @@ pub(super) fn of_stuck(cluster: &ClusterStatus) -> impl Iterator<Item = Problem>
     })
 }
 
-/// Whether the board's copy stands still, although the board is in reach and reports no fault of its storage.
+/// Whether the board's copy has stopped advancing, although the board is reachable and reports no storage
+/// fault.
 pub(crate) fn is_stuck(board: &BoardStatus) -> bool {
     let is_away = board.away_ms.is_some_and(|away| away >= GRACE_MS);
     board.is_stuck && !is_away && !keeps_no_copy(board) && !is_damaged(board)

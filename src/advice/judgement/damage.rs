@@ -1,4 +1,4 @@
-//! Judges what waits because key groups of the base are damaged.
+//! Reports the ids, ingresses and egresses that are blocked by damaged key groups in the base.
 
 use fogfun_core::admin::{LISTENER_NAME, Status, Stopped};
 use fogfun_core::limits::KEY_GROUPS;
@@ -41,7 +41,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     };
     let problem = (!groups.is_empty())
         .then(|| Problem { halts, ..Problem::new(AlarmKind::KeyGroupsStopped, text, advice) })?;
-    // A board of a cluster is repaired by a copy.
+    // A cluster member repairs itself by copying another board's state, so it needs no command.
     let is_alone = status.node.cluster.is_none() && status.node.needs_copy().is_none();
     Some(if is_alone { problem.with_command("fogfun doctor --accept") } else { problem })
 }

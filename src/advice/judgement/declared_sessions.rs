@@ -46,7 +46,7 @@ pub(super) fn of_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Problem> 
     by_cause("At the listener,", problems.collect())
 }
 
-/// Leaves out the sessions of the pattern's sites, which are problems of those.
+/// Reports undeclared sessions, except those of sites, which `of_sites` reports.
 pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Problem> {
     let is_of_site =
         |client: &ClientStatus| listener.declared.iter().any(|it| it.is_site && it.user == client.user);
@@ -87,8 +87,8 @@ fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<SessionProblem>)>) -> Vec<
     causes.into_iter().map(problem).collect()
 }
 
-/// Chosen: a problem has a few lines.
+/// Chosen so that a problem's text fits into a few lines.
 const DESCRIBED_MAX: usize = 3;
 const NAMED_MAX: usize = 10;
-/// Chosen: a daily result keeps the problem alive, and a single wrong id does not stay for ever.
+/// How long a lost result is reported. Chosen: a daily loss stays visible, and a single loss clears.
 const LOST_SHOWN_MS: u64 = 25 * 3_600_000;

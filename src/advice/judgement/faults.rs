@@ -58,7 +58,7 @@ pub(super) fn of_own_damage(node: &HostStatus) -> Option<Problem> {
     Some(Problem::new(AlarmKind::Degraded, text, if node.cluster.is_some() { GETS_COPY } else { START_IT }))
 }
 
-/// Whether `board` is damaged, and a sound board is there to repair it.
+/// Whether `board` is damaged, and can copy the state of a reachable, undamaged board.
 pub fn gets_copy(cluster: &ClusterStatus, board: &BoardStatus) -> bool {
     is_damaged(board) && cluster.boards.iter().any(|other| other.away_ms.is_none() && !is_damaged(other))
 }

@@ -7,7 +7,7 @@ use super::{AlarmKind, Clock, Problem, Status};
 pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
     let mut problems = Vec::new();
-    // A Kafka that is away has an alarm of its own, which names the cause.
+    // If Kafka is unreachable, a separate alarm reports that cause.
     let has_kafka =
         status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
     let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
@@ -32,7 +32,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
                  Kafka. After an outage of `serve`, Flink may take minutes to retry."
             }
         };
-        // A hello also waits behind a backlog that Flink is working off, as in any large move.
+        // The node's test record (hello) is also late while Flink works through a backlog, as in any large
+        // move.
         let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
         let problem = match is_working {
             true => Problem::new(AlarmKind::FlinkBehind, "Flink is more than 20 s behind".to_owned(), BEHIND),
@@ -65,8 +66,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     }
     if flink.is_outdated {
         let text =
-            "This node's data was rolled back and Flink's was not, so the node forwards no \
-             messages".to_owned();
+            "This node's data was rolled back and Flink's was not, so the node forwards no messages"
+                .to_owned();
         let advice = "Results since the time of that data will be sent again, and records may count twice. \
             Switch off devices that must not get old commands, then continue with";
         let problem =
@@ -75,8 +76,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     }
     if flink.has_missed_move {
         let text =
-            "The application has moved to Flink, but this node runs it on data from before the \
-             move".to_owned();
+            "The application has moved to Flink, but this node runs it on data from before the move"
+                .to_owned();
         let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data instead, \
                       stop Flink's job, and remove the document for Flink or change its `name`.";
         problems.push(Problem::new(AlarmKind::FlinkMovedOn, text, advice));
@@ -84,7 +85,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     problems
 }
 
-/// How long a move waits for Flink's first answer without an alarm (chosen: twice a start on two cores).
+/// How long a move waits for Flink's first answer without an alarm (chosen: twice Flink's startup time on two
+/// cores).
 const START_MS: u64 = 90_000;
 const AFTER_DISCARD: &str = "Unless the job is starting already, run `start.sh --from CHECKPOINT` with its last \
     checkpoint before the wrong start. `start.sh --from` alone lists the checkpoints.";

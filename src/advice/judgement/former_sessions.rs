@@ -1,4 +1,4 @@
-//! Sessions that module.yaml no longer names, and that have results to send or cannot be ended.
+//! Sessions that were removed from module.yaml, but still have results to send or remain at the broker.
 
 use fogfun_core::admin::status::{FormerSessionStatus, HostStatus};
 

@@ -21,10 +21,10 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         if down.is_some() && explains_outage(&status.node, endpoint) {
             continue;
         }
-        // Only a node of an earlier version does not name the functions that fail.
+        // This covers nodes of earlier versions, whose status does not list the failing functions.
         let failing =
             if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };
-        // A function that hangs for every id has a problem of its own, and so has a stalled program.
+        // Other rules report a function that hangs for every id, and a stalled program.
         let address = endpoint.unanswered.as_deref();
         let is_reported = endpoint.failing.iter().any(|function| {
             lasting(Some(function.since_ms), GRACE_MS).is_some()
@@ -82,7 +82,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
 pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
-    // A function that ends its server takes the endpoint down for a moment, again and again.
+    // Ignore short outages: a function that crashes its server keeps taking the endpoint down briefly.
     let is_down = |since| clock.age_ms(since) >= GRACE_MS;
     for endpoint in endpoints.filter(|endpoint| !endpoint.down_since_ms.is_some_and(is_down)) {
         for function in endpoint.failing.iter().filter(|function| clock.age_ms(function.since_ms) >= GRACE_MS)

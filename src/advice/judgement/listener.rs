@@ -38,7 +38,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
     problems
 }
 
-/// Adds to each problem that stops all input that the listener's clients are spared.
+/// Appends a note to each problem that stops all input: QoS 0 still passes between the listener's clients.
 pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
     if !status.listener().is_some_and(|listener| listener.is_serving) {
         return;
@@ -51,7 +51,8 @@ pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
     }
 }
 
-/// Returns one problem per board that cannot pass clients on. Only that board itself is stalled.
+/// Returns one problem per board that cannot forward clients to the active board. Only that board itself is
+/// stalled.
 pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
     let problem = |name: &str, why: &str| {
         let text =
@@ -121,7 +122,7 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
     Some(advice)
 }
 
-/// Fewer slow commits may be one stall of the disk.
+/// The fewest slow commits that are reported. Fewer may all come from a single stall of the disk.
 const SLOW_COMMITS_MIN: u64 = 5;
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use fogfun_core::admin::{FaultKind, ProgramState, Status};
 
 use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, because, judge, of_programs, pod};
 
-/// The obstacles that a board's own programs and calls show.
+/// Returns the faults of this board's programs and calls that would keep it from serving.
 pub fn seen(status: &Status) -> Vec<FaultStatus> {
     let Some(replica) = status.node.replicas.first() else { return of_own_functions(status) };
-    // All boards call the same replicas, so only the way to them can be this board's fault.
+    // All boards call the same replicas, so this board is at fault only if it cannot reach any of them.
     let mut own = status.clone();
     own.workers.iter_mut().for_each(|worker| worker.endpoints.retain(|endpoint| endpoint.program.is_none()));
     let mut obstacles = of_own_functions(&own);
@@ -26,7 +26,8 @@ pub fn seen(status: &Status) -> Vec<FaultStatus> {
 fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
     let node = &status.node;
     let problems = if node.serving { judge(status, 0).problems } else { of_programs(node, &[]) };
-    // The next board would meet the same message, and count its attempts from zero.
+    // If a message crashed the program, a takeover does not help: the next board would get the same message,
+    // and count its attempts from zero.
     let mut absent = node.programs.iter().filter(|program| program.state != ProgramState::Serving);
     let is_slow_start_excused = absent.all(|program| program.restarts_after_message);
     let obstacle = |problem: Problem| {

@@ -18,7 +18,7 @@ pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Proble
     node.programs.iter().filter_map(problem).collect()
 }
 
-/// Returns one problem per trouble of replicas, however many have it.
+/// Returns one problem per distinct replica error, however many replicas have it.
 pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
     let mut urls = BTreeMap::<&str, Vec<&str>>::new();
     for replica in node.replicas.iter().filter(|replica| replica.trouble_ms >= GRACE_MS) {
@@ -34,7 +34,7 @@ pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
     urls.into_iter().map(problem).collect()
 }
 
-/// Returns a problem if a proxy before the replicas refuses a call.
+/// Returns a problem if a proxy in front of the replicas refuses a call.
 pub(super) fn of_refused_call(status: &Status) -> Option<Problem> {
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let refused = endpoints.find_map(|endpoint| endpoint.refused.as_ref())?;
@@ -68,7 +68,7 @@ pub(super) fn explains_outage(node: &HostStatus, endpoint: &EndpointStatus) -> b
     program.and_then(ProgramFault::of).is_some_and(|fault| fault != ProgramFault::KeepsEnding)
 }
 
-/// Whether the command is that with which the node starts an application of Python classes.
+/// Whether `program` is the command that runs an application of Python classes.
 pub(super) fn serves_classes(program: &str) -> bool {
     program.starts_with("python3 -m fogfun ")
 }
@@ -79,7 +79,7 @@ enum ProgramFault {
     DoesNotRun,
     Hangs,
     Silent,
-    /// The program serves between its ends.
+    /// The program keeps exiting, but answers calls in between.
     KeepsEnding,
 }
 
@@ -140,7 +140,7 @@ impl ProgramFault {
     }
 }
 
-/// Appends why the program last ended. The program's own words may be shortened, but never the remedy.
+/// Appends why the program last exited. The program's own words may be shortened, but never the remedy.
 fn with_cause(what: String, program: &ProgramStatus) -> String {
     let why = program.ended.as_deref().or(program.keeps_ending.as_deref()).unwrap_or_default();
     let (cause, remedy) = cause_and_remedy(why, &program.remedy);

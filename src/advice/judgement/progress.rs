@@ -1,18 +1,18 @@
-//! Judges by the outcome, whatever its cause: do clients get in, and do results get out?
+//! Judges by the outcome, whatever its cause: can clients connect, and are results sent?
 //!
-//! The other rules each know one cause. This rule knows none, so an obstacle that no rule has foreseen still
-//! changes the first line. It reads three observations, each taken outside the part that may be at fault:
+//! Each other rule looks for one cause. This rule looks only at progress, so an unforeseen fault still
+//! changes the headline. It reads three observations, each taken outside the part that may be at fault:
 //!
 //! | observation | taken by | stalled after |
 //! |---|---|---|
 //! | an epoch waits for its commit | the node | 10 s |
-//! | the listener takes no connection, or answers no CONNECT | the listener's sockets | 5 s, 10 s |
+//! | the listener accepts no connection, or answers no CONNECT | the listener's sockets | 5 s, 10 s |
 //! | results wait at an egress, and none leaves or moves along a slow link | the worker | 30 s |
 //!
 //! Invariants:
 //! - Something must wait, or the listener must be closed. An idle node is not stalled.
 //! - A refused login is an answer, and a record in a subscriber's queue has left its egress. So a wrong
-//!   password and an absent subscriber are no stall.
+//!   password and an absent subscriber do not count as stalls.
 //! - A stall that another problem explains is not reported twice.
 
 use fogfun_core::admin::ConnectorStatus;
@@ -23,7 +23,7 @@ use super::{
 
 /// Reports a stall that none of the `reported` problems explains.
 pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Problem]) -> Vec<Problem> {
-    // A stalled program holds up no commit, no client and no result that exists.
+    // A stalled program does not explain these stalls: it blocks no commit, client or finished result.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
@@ -35,7 +35,7 @@ pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Problem]) 
     of_clients(status, clock).into_iter().chain(results).collect()
 }
 
-/// Names what has stood still for a while, although not for long enough to need the operator.
+/// Describes what has made no progress for a while, but not yet long enough to count as a problem.
 pub(super) fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let has_lasted = |since: Option<u64>| since.is_some_and(|since| clock.age_ms(since) >= GRACE_MS);
     if has_lasted(committing_since_ms(status)) {
@@ -115,7 +115,7 @@ pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &Clock) ->
 }
 
 /// How long results may wait while none leaves. Chosen: longer than a connection takes to time out and
-/// return.
+/// reconnect.
 const RESULTS_STUCK_AFTER_MS: u64 = 30_000;
 
 #[cfg(test)]

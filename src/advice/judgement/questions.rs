@@ -1,4 +1,4 @@
-//! Questions that have ended in a failure. They leave no dead letter and no waiting result.
+//! Reports failed questions, which other rules miss because they leave no dead letter or waiting result.
 
 use std::collections::BTreeMap;
 
@@ -54,5 +54,6 @@ const OF_OVERLOAD: &str = "The questions were not sent, and their callers were t
     `rate` or `requestsMax` (`requests_max` in Python and Rust). This notice clears after an hour.";
 const OF_UNREAD: &str = "The callers got a failure instead, and `fogfun why` shows each answer. Correct the \
     type of the answer, or ask for less data. This notice clears after an hour, or with a restart.";
-/// Chosen: a monitor that polls `status` sees it, and one failure does not stay for days.
+/// How long a failed question is reported. Chosen: a monitor that polls `status` sees it, and one failure
+/// does not stay for days.
 const SHOWN_MS: u64 = 3_600_000;

@@ -4,8 +4,8 @@ use super::{AlarmKind, Problem, Status};
 
 pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
     let waiting = status.schedules().find(|schedule| schedule.waits_for_clock).map(|schedule| {
-        let text = format!("The clock is not set, so time-of-day schedules such as `{}` do not \
-            fire", schedule.name);
+        let text =
+            format!("The clock is not set, so time-of-day schedules such as `{}` do not fire", schedule.name);
         let advice = "They fire once a time server has set the clock. If the clock is right without a time \
             server, add `clock: trusted` to the schedules in module.yaml.";
         Problem::new(AlarmKind::ClockNotSet, text, advice)

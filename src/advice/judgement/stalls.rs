@@ -1,6 +1,7 @@
 //! Finds the programs that answer none of several waiting ids, whatever the cause.
 //!
-//! One id that waits may only be slow, and so may several whose methods have taken that long before.
+//! A single waiting id does not count, because its call may just be slow. Neither do ids whose methods have
+//! taken that long before.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use fogfun_core::admin::{EndpointStatus, MethodStatus};
 use super::{AlarmKind, Clock, Problem, Status};
 use crate::methods::joined;
 
-/// A program that has stopped all its ids.
+/// A program that answers no calls, so that all its ids wait.
 pub(super) struct Stall<'a> {
     pub(super) program: &'a str,
     /// Since when an id has waited and none was answered, in runtime time.
@@ -85,7 +86,7 @@ fn patience_ms(method: &MethodStatus) -> u64 {
     method.longest_ms.unwrap_or(0).saturating_mul(2).max(STALLED_AFTER_MS)
 }
 
-/// Chosen: as long as results may wait at an egress.
+/// Chosen: equal to the time after which waiting results count as stuck.
 const STALLED_AFTER_MS: u64 = 30_000;
 
 #[cfg(test)]

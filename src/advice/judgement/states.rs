@@ -1,4 +1,4 @@
-//! Problems of stored states: those that no function uses, and a migration or rename that does not go on.
+//! Problems of stored states: those that no function uses, and a migration or rename that is stuck.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub(super) fn of_states(status: &Status) -> Vec<Problem> {
     }
     let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
     for unused in &status.node.unused_states {
-        // A node with replicas has no process of its own.
+        // A node with replicas lists no programs, so also check the program recorded with the states.
         problems
             .push(of_unused(unused, has_classes || unused.program.as_deref().is_some_and(serves_classes)));
     }
@@ -34,9 +34,10 @@ fn of_rename(
 ) -> Problem {
     let kind = AlarmKind::MigrationUnfinished;
     if !is_declared {
-        let text =
-            format!("{} does not run, because the module does not declare the rename of \
-                {rename}", rename.function_type);
+        let text = format!(
+            "{} does not run, because the module does not declare the rename of {rename}",
+            rename.function_type
+        );
         let advice = "Its messages wait, because old code would find no state. Install the version with the rename, or declare the opposite rename. If the old code is gone for good, free the former name with `fogfun state delete TYPE [NAME] --all-ids --yes`.";
         return Problem::new(kind, text, advice);
     }

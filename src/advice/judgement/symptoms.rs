@@ -1,8 +1,10 @@
-//! Two rules that know no cause: work that is a minute late and not catching up, and work that is mostly
-//! refused. The owners of the queues, entrances and exits measure both with [`fogfun_core::watch`].
+//! Reports two symptoms, whatever their cause: work that is late, and work that is mostly refused.
+//!
+//! Late means a minute behind and not catching up. The owners of the queues, ingresses and egresses measure
+//! both symptoms with [`fogfun_core::watch`].
 //!
 //! Invariants:
-//! - Neither halts. So they never fail `--healthy`, and cause no takeover.
+//! - Neither symptom counts as a stall. So they never fail `--healthy`, and cause no takeover.
 //! - A symptom that another problem explains is not reported twice.
 
 use fogfun_core::admin::wording::{duration, grouped};
@@ -129,5 +131,5 @@ impl Causes<'_> {
     }
 }
 
-/// Fewer refusals are too few for a share.
+/// The fewest refusals that are reported. With fewer, their percentage means little.
 const REFUSALS_MIN: u64 = 10;

@@ -16,7 +16,7 @@ use super::Application;
 use crate::BoardProfile;
 
 impl Application {
-    /// Describes the application as it runs on Flink. The error names all that cannot.
+    /// Describes the application as it runs on Flink. The error lists every part that cannot run there.
     pub fn deployment(&self) -> Result<Deployment, UnfitForFlink> {
         let mut outline = self.outline();
         let (name, edge) = match self.of_kind::<FlinkConfig>().pop() {

@@ -1,5 +1,6 @@
-//! Warns of records that a function's handlers would all refuse. Such programs have always started, so these
-//! are no errors.
+//! Warns of records that a function's handlers would all refuse.
+//!
+//! These are not errors, because earlier versions start such programs.
 
 use fogfun_core::connector::format::Format;
 use fogfun_core::function::Handlers;

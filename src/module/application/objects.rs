@@ -16,7 +16,7 @@ pub struct Objects {
     /// Each of these texts, and of the warnings, begins with a file and a line.
     pub mistakes: Vec<String>,
     pub warnings: Vec<String>,
-    /// The topics with placeholders, each after the id of its egress. The wiring lacks them.
+    /// The topics with placeholders, as pairs of egress id and topic. They are not in the wiring.
     pub topics: Vec<(String, String)>,
 }
 

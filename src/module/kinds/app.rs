@@ -1,8 +1,8 @@
 //! `fogfun.python.v1/app`: a Python file that prints further documents, its *wiring*.
 //!
-//! The caller asks the file, and [`OwnDocuments::join`] appends the answer to the module's text. So all later
+//! The caller runs the file, and [`OwnDocuments::join`] appends its output to the module's text. So all later
 //! steps read one ordinary module, and errors find their [`origin`] in that text. The wiring of objects in
-//! Rust takes the same way.
+//! Rust is appended in the same way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl App {
     }
 
     /// Looks for the application in a module's text. [`Specification::parse`] reports the mistakes there.
-    /// A text that is joined already has no application to ask.
+    /// Returns `None` if the text already contains the application's wiring.
     pub fn named_in(text: &str) -> Option<Self> {
         if origin::separator_line(text).is_some() {
             return None;
@@ -139,7 +139,8 @@ fn is_same(one: &Yaml, other: &Yaml) -> bool {
     kind_of(one) == kind_of(other) && NAMING_KEYS.iter().all(|key| name(one, key) == name(other, key))
 }
 
-/// The module's keys win, except over a list: methods would silently lose their topics or schedules.
+/// The module's keys override the wiring's, except lists: methods would otherwise silently lose their topics
+/// or schedules.
 fn add_keys(own: &mut Vec<Entry>, printed: &[Entry], report: &mut Report) {
     for entry in printed {
         match own.iter().find(|other| other.key == entry.key) {

@@ -27,7 +27,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<MetricsC
     let client_id = fields.optional("clientId").and_then(|node| mqtt::client_id(node, report));
     let user = mqtt::login(&mut fields, broker.protocol, &mut files, report);
     let user_at_named_broker = fields.optional("broker").and(user.as_deref());
-    // The default has the host name, which sites often share.
+    // Prefer an id based on the user: the default id contains the host name, which sites often share.
     let client_id = client_id.or(user_at_named_broker.map(|user| format!("{user}-fogfun-metrics")));
     let keep_alive = mqtt::keep_alive(&mut fields, report);
     let interval = fields.duration("interval", INTERVAL_MIN, INTERVAL_MAX, report).unwrap_or(INTERVAL);

@@ -170,7 +170,7 @@ fn session_expiry(fields: &mut Fields<'_>, protocol: Protocol, report: &mut Repo
 }
 
 /// Returns `north-example-fridges` for the user `north` and the id `example/fridges`. The user tells sites
-/// with one module apart, and a new card finds the session of the old one.
+/// with one module apart, and a site with a new SD card resumes its old session.
 fn client_id_of_user(user: &str, name: &TypeName) -> String {
     format!("{user}-{}-{}", name.namespace(), name.name())
 }

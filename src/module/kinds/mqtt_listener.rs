@@ -229,7 +229,7 @@ impl Specification {
         }
         config.stored_bytes_max = board.mapped_base_bytes() / 4;
         config.receive_maximum = board.receive_maximum;
-        // A packet is in the buffer that reads it and in its record, and a queue holds two.
+        // Memory must fit four packets: one in the read buffer, one in its record, and two in a queue.
         let bytes_max = PACKET_BYTES_DEFAULT.max(config.memory_bytes / 4);
         if bytes_max < config.packet_bytes_max {
             let message = format!("the listener's memory has room for packets of at most {bytes_max} bytes");

@@ -1,7 +1,7 @@
 //! The key `oneSession` of a broker: its ingresses and egresses share the session of the first ingress.
 //!
-//! A broker without an ingress gets one without topics. That has the id which a Python application gives its
-//! ingress there, so the client id stays when outputs or inputs come and go.
+//! For a broker without an ingress, an ingress without topics is added. It has the id that a Python
+//! application would give its ingress, so the client id stays the same when inputs or outputs change.
 
 use std::sync::Arc;
 
@@ -133,7 +133,8 @@ fn check_member(member: &Declared<SessionConfig>, owner: &Declared<SessionConfig
     }
 }
 
-/// A broker may send one copy of a record or several, so the owner could not tell which ingresses it is for.
+/// Rejects overlapping topics of ingresses that share a session. A broker may send one copy of a record or
+/// several, so the node could not tell which ingresses a copy is for.
 fn check_topics(party: &[Declared<SessionConfig>], report: &mut Report) {
     for (index, ingress) in party.iter().enumerate() {
         for (topic, node) in ingress.subscriptions().iter().zip(ingress.spec.items_of("topics")) {

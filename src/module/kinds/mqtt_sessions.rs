@@ -125,7 +125,7 @@ fn user(fields: &mut Fields<'_>, listener: &ListenerConfig, report: &mut Report)
 
 fn topic(node: &Yaml, report: &mut Report) -> Option<String> {
     let text = fields::text(node, report)?;
-    // A capture is valid MQTT, but would match only its own braces.
+    // Refuse a capture such as `{id}`: it is a valid filter, but would match only that literal text.
     if !is_filter(text) || text.starts_with('$') || text.contains(['{', '}']) {
         let help = "write `+` for one level and `#` for all the rest, as in `to/north/#`".to_owned();
         return report.reject(node.place, format!("a session cannot have the topic `{text}`"), help);

@@ -12,7 +12,7 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
         return fields::boolean(node, report)?.then(WebSocketConfig::default);
     }
     let mut fields = Fields::of(node, "`webSocket`", report)?;
-    // The listener's own ports take WebSocket anyway.
+    // The listener's own ports accept WebSocket anyway.
     let port = fields.number("port", 1, u16::MAX, report).filter(|port| !listener.ports().contains(port));
     let origins = fields.optional("origins").and_then(|node| fields::items(node, report)).unwrap_or_default();
     let origins = origins.iter().filter_map(|node| origin(node, report)).collect();

@@ -284,7 +284,7 @@ const CRON_FIELDS: [(&str, u16, u16); 7] = [
 ];
 /// Schedules of one document. Each may send a tick in the same turn.
 const SCHEDULES_MAX: usize = 256;
-/// Each tick is a write to the disk.
+/// The shortest interval. It is limited because each tick causes a disk write.
 const EVERY_MIN: Duration = Duration::from_millis(10);
 const EVERY_MAX: Duration = Duration::from_secs(366 * 86_400);
 const OFFSET_MAX: Duration = Duration::from_secs(86_400);

@@ -1,4 +1,4 @@
-//! Compares the place of a document's schedules with its time zone, which reveals a forgotten minus.
+//! Compares the schedules' latitude and longitude with their time zone, to find a forgotten minus sign.
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_schedule::rule::Rule;

@@ -142,7 +142,8 @@ fn city_of(name: &str) -> &str {
 const EXAMPLE: &str = "such as `Europe/Berlin` or `America/Los_Angeles`; on a machine with systemd, `timedatectl list-timezones` lists them";
 /// The length of `CEST`.
 const ABBREVIATION_BYTES_MAX: usize = 4;
-/// Chosen: a Raspberry Pi takes in some ten thousand records in this time, and an alarm is still of use.
+/// Chosen: a Raspberry Pi handles some ten thousand records in this time, and a timer this late is still
+/// useful.
 const CATCH_UP: Duration = Duration::from_secs(30);
 const CATCH_UP_MAX: Duration = Duration::from_secs(86_400);
 

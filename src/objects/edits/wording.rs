@@ -76,7 +76,7 @@ impl Language {
         }
     }
 
-    /// A dataclass keeps the stored attributes that it lacks, and a struct does not.
+    /// A Python dataclass keeps stored attributes that it no longer declares, but a Rust struct erases them.
     pub(super) fn lost_attribute(self, name: &str, key: &str, path: &str) -> String {
         match self {
             Python => format!(

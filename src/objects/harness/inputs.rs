@@ -87,8 +87,8 @@ pub(super) fn next_tick_ms(application: &Application, after_ms: u64) -> Option<u
     configs.iter().filter_map(|(_, config)| of_config(config)).min()
 }
 
-/// Returns the ticks that are due at `now_ms`, unless that is `before_ms`. `stored` are the objects with
-/// state.
+/// Returns the ticks that are due at `now_ms`, or none if `now_ms` equals `before_ms`. `stored` are the
+/// objects with state.
 pub(super) fn ticks(
     application: &Application,
     before_ms: u64,

@@ -21,8 +21,8 @@ use crate::outputs::QuestionTarget;
 
 /// The answers that one id may wait for. Chosen: that many open questions with small arguments fit a state.
 const AWAITED_MAX: usize = 1000;
-/// An egress ends its own questions, with the reason and in the commit that ends their retries. The timer is
-/// for an egress that cannot, so it leaves the egress this much time.
+/// An egress normally times out its own questions: it reports the reason in the commit that stops their
+/// retries. The asker's timer is only a fallback, so it fires this much later.
 const EGRESS_GRACE: Duration = Duration::from_secs(2);
 const TEXT_CHARACTERS_MAX: usize = 200;
 
@@ -72,8 +72,8 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     questions.store(context)
 }
 
-/// A ticket needs no stored counter, and a replay gives the same one. The function types of an id share
-/// their tokens, so the type has a part in it.
+/// Derives a ticket from the time and a checksum, so that it needs no stored counter and a replay gets the
+/// same ticket. The checksum includes the function type, because all types of an id share their timer tokens.
 fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &StoredQuestion) -> Result<String> {
     let time_us = context.now().timestamp().as_microsecond();
     let of_type = crc32c::crc32c(context.self_address().function_type().as_str().as_bytes());

@@ -20,7 +20,7 @@ use crate::encoding::{json_value, pack};
 
 pub(crate) const QUESTIONS_STATE: &str = "_questions";
 const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
-/// What the longest failure that the asker itself writes needs beyond `null`.
+/// The bytes reserved for each pending answer: enough to replace `null` by the asker's longest failure.
 const FAILURE_BYTES: usize = 100;
 
 pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
@@ -29,7 +29,7 @@ pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
 pub(crate) struct StoredQuestion {
     /// The continuation, without its first argument.
     pub(crate) then: StoredCall,
-    /// One entry for each that was asked, which is `None` until that has answered.
+    /// One entry for each object, service or task that was asked. It is `None` until the answer arrives.
     pub(crate) answers: Vec<Option<RawAnswer>>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_list: bool,

@@ -5,7 +5,8 @@
 //! Invariants:
 //! - The first task stays until its outcome has come, even after its timeout, since no timeout frees a
 //!   thread.
-//! - Any other task leaves at its timeout. So none begins later, and the open questions bound the list.
+//! - Any other task is removed at its timeout. So no task starts after its timeout, and the open questions
+//!   bound the list.
 
 use fogfun_core::admin::questions::TASKS_TYPENAME;
 use fogfun_core::{Context, FunctionError, TypeName};

@@ -150,7 +150,8 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
         deserialize_string => Form::Scalar("str"),
     }
 
-    /// No sample tells these two of jiff's times from the others. The name of the visitor does.
+    /// Recognises jiff's `DateTime` and `ZonedDateTime` by the visitor's name, because no sample value
+    /// distinguishes them from its other time types.
     fn deserialize_str<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
         let is_of = |owner: &str| type_name::<V>().contains(&format!("::deserialize::{owner}Visitor"));
         let name = ["DateTime", "ZonedDateTime"].into_iter().find(|name| is_of(name));
@@ -260,7 +261,7 @@ impl<'a> de::EnumAccess<'a> for Access<'a> {
     }
 }
 
-/// The content of a variant is no type of its own, unless it is a newtype.
+/// The content of a variant is not a separate type, unless it is a newtype.
 impl<'a> de::VariantAccess<'a> for Probe<'a> {
     type Error = Error;
 
