@@ -128,6 +128,8 @@ def _merged(entries: _Entries) -> _Entries:
         if entry["format"] != first["format"]:
             raise place.error(f"{first_place} reads this topic as {first['format']}: use the same type here")
         first["valueType"] = first["valueType"] or entry["valueType"]
+        if entry["ignoreTombstones"]:
+            first["ignoreTombstones"] = True
         first["targets"] = list(dict.fromkeys(first["targets"] + entry["targets"]))
     return list(merged.values())
 

@@ -142,6 +142,13 @@ class Kafka(unittest.TestCase):
             [ingress] = documents("kafka", KAFKA, edit, more=BILL)
             self.assertIn("format: number, valueType: fogfun.types/json,", ingress[-1])
 
+    def test_a_topic_skips_tombstones_if_any_of_its_methods_asks_for_that(self) -> None:
+        skipping = 'on_kafka("readings", ignore_tombstones=True)'
+        [of_first] = documents("kafka", ("INPUT", skipping), more=BILL)
+        [of_second] = documents("kafka", KAFKA, more=BILL.replace('on_kafka("readings")', skipping))
+        self.assertIn("ignoreTombstones: true", of_first[-1])
+        self.assertIn("ignoreTombstones: true", of_second[-1])
+
     def test_two_classes_cannot_read_a_topic_in_different_formats(self) -> None:
         with self.assertRaisesRegex(TypeError, ":10: support.py:6 reads this topic as number"):
             documents("kafka", KAFKA, ("value: float)", "value: str)"), more=BILL)
