@@ -142,6 +142,9 @@ mod tests {
         let cluster = json!({ "boards": boards, "damaged_logs": ["barn"], "refused": ["cellar"] });
         let status = Status::from(json!({ "node": { "cluster": cluster } }));
         let flaws: Vec<_> = copies(&status.node).into_iter().map(|copy| copy.flaw).collect();
-        assert_eq!(flaws, [Some("is damaged"), Some("has a damaged log"), Some("has a different state"), None]);
+        assert_eq!(
+            flaws,
+            [Some("is damaged"), Some("has a damaged log"), Some("has a different state"), None]
+        );
     }
 }

@@ -67,8 +67,11 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
             && (skipped.is_kept || site.skipping.is_none())
         {
             let title = methods::title(method);
-            site.skipping = Some(format!("sends records that {title} skips, for example on \
-                {}", skipped.reason));
+            site.skipping = Some(format!(
+                "sends records that {title} skips, for example on \
+                {}",
+                skipped.reason
+            ));
             site.is_filtered = !skipped.is_kept;
         }
         // The listener lists these by name.

@@ -44,18 +44,17 @@ pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<Str
     }
     let is_denied = service.read_dir().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     let refuse = |exit, remedy: &str| {
-        let text = format!(
-            "this folder has no data, and {remedy}. For a node in this folder, add `--data {local}`"
-        );
+        let text =
+            format!("this folder has no data, and {remedy}. For a node in this folder, add `--data {local}`");
         Err(Failure(exit, text))
     };
     let remedy = platform().remedy_to_ask();
     let sudo = platform().unless_contained("sudo and ");
     match (using, is_denied) {
         (Use::Optional, true) => Ok(Some(format!("To include the service's data in {shown}, {remedy}."))),
-        (Use::Keeps, true) => refuse(Exit::Failed, &format!(
-            "the service's data in {shown} is private: {remedy}"
-        )),
+        (Use::Keeps, true) => {
+            refuse(Exit::Failed, &format!("the service's data in {shown} is private: {remedy}"))
+        }
         (Use::Destroys, _) => refuse(
             Exit::Usage,
             &format!("this command cannot be undone: for the service, run it with {sudo}`--data {shown}`"),

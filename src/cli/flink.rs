@@ -110,9 +110,10 @@ fn watch(data: &Path) -> Result<FlinkStatus, Failure> {
                 heard_at = Instant::now();
             }
             Err(Failure(exit, text)) if heard_at.elapsed() > Duration::from_secs(60) => {
-                return Err(Failure(exit, format!(
-                    "{text}. The move continues as soon as a board is active again"
-                )));
+                return Err(Failure(
+                    exit,
+                    format!("{text}. The move continues as soon as a board is active again"),
+                ));
             }
             Err(_) => {}
         }

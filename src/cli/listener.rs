@@ -117,9 +117,9 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
         let records = count(listener.unrouted, "record");
         let topic = &listener.unrouted_topic;
         let advice = match &listener.nearest_topic {
-            Some(nearest) => format!(
-                "if that is a mistake: the most similar topic of an ingress is `{nearest}`"
-            ),
+            Some(nearest) => {
+                format!("if that is a mistake: the most similar topic of an ingress is `{nearest}`")
+            }
             None => "no ingress has `address: listener`".to_owned(),
         };
         report.push(CheckResult::warn(

@@ -141,11 +141,10 @@ fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
     follow(begin, &command, &|request| match ask::running(data, &request) {
         Ok(Some(line)) => Ok(line),
         Ok(None) => Err(format!("the node has stopped. {GOES_ON}").into()),
-        Err(Failure(exit, text)) => {
-            Err(Failure(exit, format!(
-                "{text}. If the change has started, the node continues it without this command"
-            )))
-        }
+        Err(Failure(exit, text)) => Err(Failure(
+            exit,
+            format!("{text}. If the change has started, the node continues it without this command"),
+        )),
     })
 }
 

@@ -169,10 +169,9 @@ impl Preview {
         let mut staying: Vec<_> =
             other_topics.iter().map(|topic| format!("the retained topic {topic}")).collect();
         staying.extend(
-            of_others.iter().map(|timer| format!(
-                "a timer of {}, which will call this object again",
-                timer.caller
-            )),
+            of_others
+                .iter()
+                .map(|timer| format!("a timer of {}, which will call this object again", timer.caller)),
         );
         if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
             staying.push("the requests of its open questions, which may still be sent".to_owned());

@@ -412,7 +412,10 @@ mod tests {
             });
             describe_skips(&serde_json::json!({ "workers": workers }).into())
         };
-        assert_eq!(with_record_at(9), ["the last 100 records for `m` of a/f, for example on t: it needs `a`"]);
+        assert_eq!(
+            with_record_at(9),
+            ["the last 100 records for `m` of a/f, for example on t: it needs `a`"]
+        );
         assert!(with_record_at(11).is_empty());
     }
 

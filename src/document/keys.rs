@@ -125,9 +125,9 @@ pub fn login(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
     let user = fields.optional("user").and_then(|node| fields::text(node, report)).map(str::to_owned);
     file(fields.optional("passwordFile"), FileUse::Password, files, report);
     if let Some(node) = fields.optional("password") {
-        let help =
-            "write it into a file that only FogFun can read, and refer to it with `passwordFile: \
-             …`".to_owned();
+        let help = "write it into a file that only FogFun can read, and refer to it with `passwordFile: \
+             …`"
+        .to_owned();
         // Point to the key: a value on its own line would be printed unmasked.
         let place = fields.key_place("password").unwrap_or(node.place);
         report.add(place, "a password must not be written in module.yaml", help);

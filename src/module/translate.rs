@@ -221,8 +221,11 @@ fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
     if system.name == "Kafka" {
         yaml.comment(2, "A Kafka record is published to its own topic; its key is not used.");
         if !own_topics.is_empty() {
-            yaml.comment(2, "Except for these topics, which the module reads: the key becomes their last \
-                level.");
+            yaml.comment(
+                2,
+                "Except for these topics, which the module reads: the key becomes their last \
+                level.",
+            );
             yaml.line(2, "keyedTopics:");
             own_topics.iter().for_each(|topic| yaml.line(4, &format!("- {}", scalar(topic))));
         }

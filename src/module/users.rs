@@ -267,8 +267,7 @@ pub enum InvalidUsers {
     Malformed { line: usize },
 }
 
-const REMEDY: &str =
-    "if this is the users file, remove that line, and set its password with `fogfun passwd`";
+const REMEDY: &str = "if this is the users file, remove that line, and set its password with `fogfun passwd`";
 
 /// Why a name and a password cannot be stored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

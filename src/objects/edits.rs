@@ -227,8 +227,10 @@ fn of_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<S
     if let Some(topic) = &now.topic
         && now.topic != before.topic
     {
-        problems.push(format!("the stored values of {title} are published to `{topic}` only when they \
-            change"));
+        problems.push(format!(
+            "the stored values of {title} are published to `{topic}` only when they \
+            change"
+        ));
     }
     if let (Some(topic), None) = (&before.topic, &now.topic) {
         problems.push(format!(

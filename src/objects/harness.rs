@@ -259,8 +259,7 @@ impl Harness {
             };
             outcome = outcome.and(self.deliver(&message));
         }
-        Err(format!("more than {MESSAGES_MAX} messages resulted from one step, so they seem to loop")
-            .into())
+        Err(format!("more than {MESSAGES_MAX} messages resulted from one step, so they seem to loop").into())
     }
 
     fn deliver(&mut self, message: &Message) -> Result {
@@ -293,8 +292,13 @@ impl Harness {
         let function_type = target.function_type();
         if !self.functions.contains_key(function_type) {
             let made = self.application.make_function(function_type);
-            self.functions.insert(function_type.clone(), made.ok_or("this object was not added to the \
-                `App`")?);
+            self.functions.insert(
+                function_type.clone(),
+                made.ok_or(
+                    "this object was not added to the \
+                `App`",
+                )?,
+            );
         }
         let state = self.states.entry(target.clone()).or_default();
         state.expire(self.now_ms);

@@ -126,8 +126,13 @@ impl Wiring {
     ) {
         let Some(id) = class.id_of_topic(topic, &keys) else {
             let remedy = "write `{id}` in it, or add `id = \"…\"` here or to `#[function]`";
-            return self.add_mistake(place, &format!("the topic does not say which object gets the record: \
-                {remedy}"));
+            return self.add_mistake(
+                place,
+                &format!(
+                    "the topic does not say which object gets the record: \
+                {remedy}"
+                ),
+            );
         };
         let (format, value_type) = if id.contains("{/") { ("json", None) } else { decoding(payload) };
         let mut entry =

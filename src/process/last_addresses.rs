@@ -112,8 +112,11 @@ impl KnownAddresses {
         let _one_at_a_time = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         let text = self.lock().text();
         if let Err(error) = std::fs::write(file, text) {
-            log::warn!("{}: {error}; after a restart, this board cannot resolve host names while \
-                DNS is down", file.display());
+            log::warn!(
+                "{}: {error}; after a restart, this board cannot resolve host names while \
+                DNS is down",
+                file.display()
+            );
         }
     }
 

@@ -58,8 +58,15 @@ async fn check_files(supervisor: &Supervisor, reload: Option<Reload>) {
         log::warn!("reload: {line}");
     }
     let unchanged = "no file has changed since the start; certificates are reloaded for each connection";
-    log::info!("reload: {}", if words.is_empty() { unchanged } else { "the running application was \
-        not changed" });
+    log::info!(
+        "reload: {}",
+        if words.is_empty() {
+            unchanged
+        } else {
+            "the running application was \
+        not changed"
+        }
+    );
     supervisor.status(words.first().map_or("serving", String::as_str));
     supervisor.ready();
 }

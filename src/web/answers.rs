@@ -283,10 +283,10 @@ fn hint(kind: DeadLetterKind) -> Option<&'static str> {
         DeadLetterKind::NotUtf8 | DeadLetterKind::NotJson | DeadLetterKind::NotNumber => Some(
             "The payload does not match the `format` in module.yaml. Change the format or the device, then send them again.",
         ),
-        DeadLetterKind::Topic | DeadLetterKind::Id => {
-            Some("module.yaml does not map these messages to a function and an id. Fix it, then send them \
-                again.")
-        }
+        DeadLetterKind::Topic | DeadLetterKind::Id => Some(
+            "module.yaml does not map these messages to a function and an id. Fix it, then send them \
+                again.",
+        ),
         _ => None,
     }
 }

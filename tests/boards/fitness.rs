@@ -54,7 +54,10 @@ fn a_board_whose_program_is_broken_is_reported_and_does_not_serve() {
     boards[second].write_file("f.py", &format!("{LISTENS}# another\n"));
     boards[second].start();
     wait_until("the other program is reported, and nothing else", 2 * PATIENCE, || {
-        boards.iter().map(status).all(|(text, code)| code == Some(0) && text.contains("runs a different f.py"))
+        boards
+            .iter()
+            .map(status)
+            .all(|(text, code)| code == Some(0) && text.contains("runs a different f.py"))
     });
     boards.iter_mut().for_each(Node::kill);
 }

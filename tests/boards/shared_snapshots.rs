@@ -67,7 +67,8 @@ fn every_board_names_the_newest_backup_and_the_board_that_cannot_store_one() {
         wait_until("the board knows", node::PATIENCE, || {
             let said = String::from_utf8(board.command(&["cluster", "status"]).stdout).unwrap();
             let name = said.split_whitespace().find(|word| word.ends_with(".snapshot"));
-            name.is_some_and(|name| directory.path().join(name).exists()) && said.contains("cannot store snapshots")
+            name.is_some_and(|name| directory.path().join(name).exists())
+                && said.contains("cannot store snapshots")
         });
     }
     boards.iter_mut().for_each(Node::kill);

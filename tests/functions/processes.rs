@@ -93,7 +93,9 @@ fn a_python_script_from_windows_runs() {
 
 #[test]
 fn a_script_that_cannot_start_names_the_cause() {
-    for (script, cause) in [("#!/bin/sh\r\nsleep 1\r\n", "CRLF"), ("#!/no/python\n", "interpreter `/no/python`")] {
+    for (script, cause) in
+        [("#!/bin/sh\r\nsleep 1\r\n", "CRLF"), ("#!/no/python\n", "interpreter `/no/python`")]
+    {
         let stage = with_script(script);
         wait_until(cause, PATIENCE, || stage.program()["ended"].to_string().contains(cause));
     }

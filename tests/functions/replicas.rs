@@ -308,7 +308,9 @@ fn messages_wait_for_a_replica_with_the_code_and_the_secret_of_the_node() {
     stage.send("counter/a", "count");
     wait_until("both are named", PATIENCE, || {
         let said = stage.says(&["status", "--all"]);
-        said.contains("does not use the replica") && said.contains("other code") && said.contains("another secret")
+        said.contains("does not use the replica")
+            && said.contains("other code")
+            && said.contains("another secret")
     });
     replicas[2].start(&[]);
     assert_eq!(stage.ask("counter/a", "count"), "2");

@@ -261,7 +261,10 @@ fn a_restore_says_which_disk_is_full() {
     let Some(_disk) = SmallDisk::mount(&other.data(), "256k") else { return };
     let restored = other.command(&["snapshot", "restore", snapshot.to_str().unwrap()]);
     let said = String::from_utf8(restored.stderr).unwrap();
-    assert!(said.starts_with(other.data().to_str().unwrap()) && said.ends_with("is the disk full?\n"), "{said}");
+    assert!(
+        said.starts_with(other.data().to_str().unwrap()) && said.ends_with("is the disk full?\n"),
+        "{said}"
+    );
 }
 
 #[test]

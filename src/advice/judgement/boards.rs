@@ -157,8 +157,7 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Proble
             "This board ran alone while the cluster was still active. Its changes were set aside in {}",
             cluster.set_aside.join(", ")
         );
-        let advice =
-            "Inspect that directory with `fogfun state list --data DIRECTORY`, and delete it when you no \
+        let advice = "Inspect that directory with `fogfun state list --data DIRECTORY`, and delete it when you no \
              longer need it.";
         return Some(Problem::new(AlarmKind::SetAside, text, advice));
     }
@@ -171,8 +170,7 @@ fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
     let wanted = cluster.wanted;
     if there > 0 && there * 2 <= wanted && cluster.joining.is_empty() && cluster.serves.is_some() {
         let text = format!("The state is on only {there} of {wanted} boards: one failure can lose all of it");
-        let advice =
-            "Start the other boards with empty data directories. They copy the state once all of them are \
+        let advice = "Start the other boards with empty data directories. They copy the state once all of them are \
              running.";
         return Some(Problem::new(AlarmKind::BoardsMissing, text, advice));
     }
@@ -246,8 +244,7 @@ fn advise_on_replacement(replacement: &Replacement) -> &'static str {
 pub(super) fn of_refused(cluster: &ClusterStatus) -> Option<Problem> {
     let text =
         format!("{} cannot join, because it already has a different state", cluster.refused.join(", "));
-    let advice =
-        "A cluster has only one state. Restart that board with an empty data directory, so that it copies \
+    let advice = "A cluster has only one state. Restart that board with an empty data directory, so that it copies \
          the cluster's state.";
     (cluster.serves.is_some() && !cluster.refused.is_empty())
         .then(|| Problem::new(AlarmKind::SecondCluster, text, advice))
@@ -342,7 +339,10 @@ mod tests {
     #[test]
     fn a_copy_that_stands_still_is_reported_unless_its_cause_is_known() {
         let judgement = with(json!([{ "name": "cellar", "is_stuck": true }]));
-        assert_eq!(only(&judgement), "The copy of the state on cellar has stopped following the active board");
+        assert_eq!(
+            only(&judgement),
+            "The copy of the state on cellar has stopped following the active board"
+        );
         assert!(judgement.problems[0].is_of_board() && !judgement.is_stalled());
         let away = json!({ "name": "cellar", "is_stuck": true, "away_ms": 6_000 });
         let full = json!({ "name": "cellar", "is_stuck": true, "faults": [{ "kind": "disk-full" }] });
@@ -380,10 +380,16 @@ mod tests {
     #[test]
     fn a_board_that_cannot_join_says_why() {
         let judgement = of(json!({ "waits": "the others let in two", "joins": true }));
-        assert_eq!(judgement.headline, "This board is waiting to join the cluster, and 1 problem needs attention");
+        assert_eq!(
+            judgement.headline,
+            "This board is waiting to join the cluster, and 1 problem needs attention"
+        );
         assert_eq!(only(&judgement), "The others let in two");
         let judgement = of(json!({ "waits": "the others are complete", "spare": true, "joins": true }));
-        assert_eq!(judgement.headline, "This board is waiting to join the cluster, and 1 problem needs attention");
+        assert_eq!(
+            judgement.headline,
+            "This board is waiting to join the cluster, and 1 problem needs attention"
+        );
         let refused = format!("10.0.0.3:7077: {OTHER_KEY}");
         let not_reached = json!({ "attic": "10.0.0.2:7077: refused", "cellar": refused });
         let judgement = of(json!({ "waits": "1 of 3 are there", "links": { "not_reached": not_reached } }));
@@ -402,7 +408,10 @@ mod tests {
     #[test]
     fn a_board_that_has_just_started_is_not_stalled_and_advises_no_recovery() {
         let judgement = of(json!({ "waits": "1 of 3 are there", "boards": [{}, {}, {}], "starting": true }));
-        assert_eq!(judgement.headline, "This board has not found an active board, and is looking for the others");
+        assert_eq!(
+            judgement.headline,
+            "This board has not found an active board, and is looking for the others"
+        );
         assert_eq!(judgement.problems, []);
     }
 
@@ -453,8 +462,7 @@ mod tests {
         }));
         let spare = of(json!({ "spare": true, "joins": true, "replacement": replacement(THIS_BOARD) }));
         for judgement in [member, spare] {
-            let words =
-                "cellar came back with an empty data directory, and will rejoin in 20 seconds";
+            let words = "cellar came back with an empty data directory, and will rejoin in 20 seconds";
             assert!(only(&judgement).ends_with(words), "{judgement:?}");
             assert!(judgement.problems[0].advice.starts_with("If its data is lost, just wait"));
         }

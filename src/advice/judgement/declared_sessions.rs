@@ -33,8 +33,7 @@ pub(super) fn of_lost_results(listener: &ListenerStatus, now_ms: u64) -> Option<
     if topics.is_empty() {
         return None;
     }
-    let text =
-        format!("Results reached no site and no subscriber, most recently on {}", topics.join(", "));
+    let text = format!("Results reached no site and no subscriber, most recently on {}", topics.join(", "));
     let advice = "Compare the topic with `topics` under `sites`, with `usersFile` and with the access list, \
         and then send these results again. If they are not meant for a site, retain them or give them QoS 0.";
     Some(Problem::new(AlarmKind::ResultsUnheard, text, advice))

@@ -65,9 +65,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
         ));
     }
     if flink.is_outdated {
-        let text =
-            "This node's data was rolled back and Flink's was not, so the node forwards no messages"
-                .to_owned();
+        let text = "This node's data was rolled back and Flink's was not, so the node forwards no messages"
+            .to_owned();
         let advice = "Results since the time of that data will be sent again, and records may count twice. \
             Switch off devices that must not get old commands, then continue with";
         let problem =
@@ -75,9 +74,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
         problems.push(Problem { halts: true, ..problem });
     }
     if flink.has_missed_move {
-        let text =
-            "The application has moved to Flink, but this node runs it on data from before the move"
-                .to_owned();
+        let text = "The application has moved to Flink, but this node runs it on data from before the move"
+            .to_owned();
         let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data instead, \
                       stop Flink's job, and remove the document for Flink or change its `name`.";
         problems.push(Problem::new(AlarmKind::FlinkMovedOn, text, advice));

@@ -54,7 +54,8 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
                 Problem::new(AlarmKind::EndpointDown, text, advice)
             }
             None if failing.is_none() => {
-                let mut text = format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
+                let mut text =
+                    format!("{} has not answered a call yet (at {url})", address.unwrap_or("A function"));
                 if endpoint.program.is_some() {
                     text += &slow_replicas(&status.node);
                 }
@@ -145,8 +146,7 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
         if !smaller.is_empty() {
             text += &format!(". These boards have less memory or an older FogFun: {}", smaller.join(", "));
         }
-        let advice =
-            "Other ids keep running, and nothing is lost. `state delete` or `messages drop` also unblocks an \
+        let advice = "Other ids keep running, and nothing is lost. `state delete` or `messages drop` also unblocks an \
              id.";
         Problem::new(AlarmKind::ValueTooLarge, text, advice)
     };

@@ -11,8 +11,7 @@ pub(super) fn of_helpers(node: &HostStatus) -> Vec<Problem> {
     let problem = |(name, compute): (&str, &Option<ComputeStatus>)| {
         let why = compute.as_ref()?.failure.as_ref()?;
         let text = because(format!("Helper processes do not start on {name}"), why);
-        let advice =
-            "See that board's log, or run with `--compute leader`. Messages wait until a board has working \
+        let advice = "See that board's log, or run with `--compute leader`. Messages wait until a board has working \
              helpers.";
         Some(Problem::new(AlarmKind::HelperFailed, text, advice))
     };

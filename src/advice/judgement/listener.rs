@@ -55,9 +55,10 @@ pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
 /// stalled.
 pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
     let problem = |name: &str, why: &str| {
-        let text =
-            format!("Clients cannot connect through {name}, because it cannot reach a listener port of the \
-                active board");
+        let text = format!(
+            "Clients cannot connect through {name}, because it cannot reach a listener port of the \
+                active board"
+        );
         let advice = "Open that port between the boards. If they are linked over IPv6, listen at `address: \"::\"`. Until then, devices must use the active board.";
         Problem::new(AlarmKind::RelayFailed, because(text, why), advice)
     };

@@ -118,7 +118,10 @@ mod tests {
         let obstacles = json!([{ "kind": "no-broker", "text": "No broker" }]);
         let with = |name: &str| json!({ "name": name, "obstacles": obstacles });
         let boards = json!([with(THIS_BOARD), { "name": "attic", "other_code": ["f.py"] }, with("cellar")]);
-        assert_eq!(texts(&boards), ["This board, cellar cannot serve. No broker", "attic runs a different f.py"]);
+        assert_eq!(
+            texts(&boards),
+            ["This board, cellar cannot serve. No broker", "attic runs a different f.py"]
+        );
     }
 
     #[test]

@@ -65,10 +65,7 @@ fn each_fault_makes_a_site_sick_for_as_long_as_it_lasts() {
         (rival(4_000, 0), "well All is well"),
         (rival(60_000, 30_000), "sick runs on two boards, at 10.0.0.1 and 10.0.0.2"),
         (rival(60_000, 45_000), "well All is well"),
-        (
-            taken(599_000),
-            "sick ran on two boards, at 10.0.0.1 and 10.0.0.2, and both used its session",
-        ),
+        (taken(599_000), "sick ran on two boards, at 10.0.0.1 and 10.0.0.2, and both used its session"),
         (taken(600_000), "well All is well"),
         (json!({ "report": { "skipping": "`m` of a/f" } }), "skipping skips the records for `m` of a/f"),
         (
@@ -129,7 +126,10 @@ fn a_site_whose_records_the_hub_skips_needs_the_owner_unless_another_method_take
     assert_eq!(headline, "Running, and waiting for a record of the site `north` that is not skipped");
     status.workers[0].endpoints[0].methods[0].skipped_ids[0].is_kept = true;
     let problems = judge(&status, 0).problems;
-    assert_eq!(problems[0].text, "The site `north` sends records that `m` of a/f skips, for example on t: why");
+    assert_eq!(
+        problems[0].text,
+        "The site `north` sends records that `m` of a/f skips, for example on t: why"
+    );
 }
 
 #[test]
@@ -140,7 +140,10 @@ fn the_worst_sites_come_first_and_are_named_among_thousands() {
     sessions.push(session("y", &json!({ "away_since_ms": 0 })));
     let status = hub(&sessions, &[json!({ "user": "z", "why": "no room" })]);
     let sites = of(&status).unwrap();
-    assert_eq!(summary(&sites), "2,000 of 2,004 sites are well, 1 is unknown, 3 need attention: `z`, `y`, `x`");
+    assert_eq!(
+        summary(&sites),
+        "2,000 of 2,004 sites are well, 1 is unknown, 3 need attention: `z`, `y`, `x`"
+    );
     assert_eq!(sites[3].name, "new");
     let texts: Vec<_> = judge(&status, 0).problems.into_iter().map(|problem| problem.text).collect();
     assert_eq!(

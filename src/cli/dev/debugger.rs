@@ -53,9 +53,9 @@ impl Debugger {
         match lines.recv_timeout(TICK) {
             Ok(line) => drop(writeln!(prompt, "{line}")),
             Err(RecvTimeoutError::Timeout) => self.prompt = Some(prompt),
-            Err(RecvTimeoutError::Disconnected) => print(
-                "The call continues, because the standard input of `dev` is closed.",
-            ),
+            Err(RecvTimeoutError::Disconnected) => {
+                print("The call continues, because the standard input of `dev` is closed.")
+            }
         }
         true
     }

@@ -160,9 +160,9 @@ fn check_directory(directory: &Path, deployment: &Deployment) -> Result<(), Fail
     let own = format!("fogfun/{}\"", deployment.own_topic());
     if read_small_text(&directory.join(MODULE)).is_ok_and(|before| !before.contains(&own)) {
         let directory = directory.display();
-        return Err(format!(
-            "{directory} contains the files of another `name`: choose a new directory"
-        ).into());
+        return Err(
+            format!("{directory} contains the files of another `name`: choose a new directory").into()
+        );
     }
     Ok(())
 }

@@ -70,11 +70,10 @@ impl<'a> Conversion<'a> {
                 let is_unheard = header(record, "qos").is_some()
                     && self.all.iter().all(|it| it.pattern_of(topic).is_none());
                 if is_unheard && self.notes.iter().all(|note| !note.starts_with(UNHEARD)) {
-                    note =
-                        Some(format!(
-                            "{UNHEARD} `{topic}`; the replay still delivers those records, but a running \
+                    note = Some(format!(
+                        "{UNHEARD} `{topic}`; the replay still delivers those records, but a running \
                              node would not."
-                        ));
+                    ));
                 }
                 None
             }

@@ -40,11 +40,10 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
     });
     if let Some(first) = report.busy.first.first() {
         let others = if report.busy.count > 1 { " and other ids" } else { "" };
-        let line =
-            format!(
-                "Gap: the journal is missing calls of {first}{others}, because they were too many or too \
+        let line = format!(
+            "Gap: the journal is missing calls of {first}{others}, because they were too many or too \
                  large."
-            );
+        );
         lines.push(fit(&line, usize::MAX));
     }
     if report.gaps.count + report.busy.count > 0 {

@@ -100,8 +100,10 @@ async fn copy(
             && ready_since.elapsed() > time_max
             && time_since_last_receive(from.get_ref()) > time_max
         {
-            return Err(io::Error::other(format!("the client's data was not read for more than \
-                {time_max:?}")));
+            return Err(io::Error::other(format!(
+                "the client's data was not read for more than \
+                {time_max:?}"
+            )));
         }
         chunk = next;
     }

@@ -126,8 +126,11 @@ impl Connector for StandIn {
         }
         while self.held.len() > HELD_MAX {
             self.held.pop_front();
-            worker.event(AlarmKind::Qos0Dropped, "dropped a record, because the node is not accepting \
-                records right now");
+            worker.event(
+                AlarmKind::Qos0Dropped,
+                "dropped a record, because the node is not accepting \
+                records right now",
+            );
         }
     }
 

@@ -49,8 +49,11 @@ impl Subscriber {
             let error = with_remedy(&error);
             if self.reported.as_ref() != Some(&error) {
                 let place = self.session.broker.place();
-                log::warn!("`{}` receives only the records that you type, none from its broker: \
-                    {place}: {error}", self.session.name);
+                log::warn!(
+                    "`{}` receives only the records that you type, none from its broker: \
+                    {place}: {error}",
+                    self.session.name
+                );
                 self.reported = Some(error);
             }
             self.post(Parcel::new(Connection::Failed));

@@ -332,8 +332,12 @@ impl Shell {
         let data = data.to_owned();
         let start =
             PageStart { address, application, data, clock: &self.clock, inbox: &self.paths.main, commits };
-        page::listen(start, &self.executor).unwrap_or_else(|why| log::warn!("cannot serve the live \
-            page: {why}"));
+        page::listen(start, &self.executor).unwrap_or_else(|why| {
+            log::warn!(
+                "cannot serve the live \
+            page: {why}"
+            )
+        });
         committed
     }
 

@@ -219,8 +219,10 @@ pub(crate) fn assemble(
     if let Some(why) = &found.needs_copy
         && purpose != Purpose::Status
     {
-        log::error!("degraded: {why}; this board belongs to a cluster, and copies the state from another \
-            board when you start it");
+        log::error!(
+            "degraded: {why}; this board belongs to a cluster, and copies the state from another \
+            board when you start it"
+        );
     } else if let Some(lost) = found.lost()
         && purpose != Purpose::Status
     {

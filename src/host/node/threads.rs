@@ -348,9 +348,10 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
         let now = self.store.status();
         match (std::mem::replace(&mut self.was_blocked, now.write_blocked.is_some()), &now.write_blocked) {
             (false, Some((_, why))) => {
-                let text =
-                    format!("cannot write to storage: {why}; this board keeps retrying, and acknowledges no \
-                        messages until a write succeeds");
+                let text = format!(
+                    "cannot write to storage: {why}; this board keeps retrying, and acknowledges no \
+                        messages until a write succeeds"
+                );
                 self.main
                     .push(Event::Alarm { kind: AlarmKind::Latched, text: EventText::new("storage", &text) });
             }
@@ -371,8 +372,10 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
 /// Closes the store. A failure loses nothing: the next start is like one after a power cut.
 pub fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
     if let Err(error) = store.close() {
-        log::warn!("cannot record the end of the log: {error}; the next start will recover as after \
-            a power cut");
+        log::warn!(
+            "cannot record the end of the log: {error}; the next start will recover as after \
+            a power cut"
+        );
     }
 }
 

@@ -93,8 +93,10 @@ fn start(program: &str, arguments: &[&str]) -> Result<Child, String> {
 fn cannot_start(program: &str, script: Option<&Script>, error: &io::Error) -> String {
     match (error.kind(), script) {
         (io::ErrorKind::NotFound, Some(Script { interpreter, .. })) => {
-            format!("the first line of `{program}` specifies the interpreter `{interpreter}`, which \
-                does not exist")
+            format!(
+                "the first line of `{program}` specifies the interpreter `{interpreter}`, which \
+                does not exist"
+            )
         }
         (io::ErrorKind::NotFound, None) if program.contains('/') => format!("there is no file `{program}`"),
         (io::ErrorKind::NotFound, None) => format!("there is no program `{program}` in PATH"),

@@ -58,7 +58,10 @@ impl Partial {
         }
         let under_way = self.under_way.get() + bytes;
         if under_way > self.budget {
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "too many bodies are arriving at once"));
+            return Err(Refusal::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "too many bodies are arriving at once",
+            ));
         }
         self.under_way.set(under_way);
         self.held += bytes;

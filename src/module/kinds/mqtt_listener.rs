@@ -56,8 +56,12 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     {
         let help =
             "add `usersFile: users`, which `fogfun passwd --file users NAME` writes, or `anonymous: true`";
-        report.add(node.place, "every device in the network could publish and subscribe without a \
-            login", help.to_owned());
+        report.add(
+            node.place,
+            "every device in the network could publish and subscribe without a \
+            login",
+            help.to_owned(),
+        );
     } else if let Some(node) = spec.find("anonymous")
         && is_open
         && is_anonymous == Some(false)
@@ -127,10 +131,13 @@ fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: 
                 }
                 for name in &sites.except {
                     if !names.iter().any(|user| SitePattern::fits(name, user)) {
-                        let message = format!("`{path}` has no user `{name}`, which is listed under \
-                            `except`");
+                        let message = format!(
+                            "`{path}` has no user `{name}`, which is listed under \
+                            `except`"
+                        );
                         let help = "correct the name, because every user that is not listed there is a \
-                            site".to_owned();
+                            site"
+                            .to_owned();
                         report.warn(file.place, message, help);
                     }
                 }

@@ -21,8 +21,14 @@ pub(super) fn check(fields: &mut Fields<'_>, report: &mut Report) {
             && has_one == Some(false)
         {
             let help = format!("add `{KEY}: true`, or move `{key}` to an ingress or egress");
-            report.add(node.place, format!("a broker document can set `{key}` only if all its ingresses and \
-                egresses share one session"), help);
+            report.add(
+                node.place,
+                format!(
+                    "a broker document can set `{key}` only if all its ingresses and \
+                egresses share one session"
+                ),
+                help,
+            );
         }
     }
 }

@@ -117,8 +117,12 @@ fn user(fields: &mut Fields<'_>, listener: &ListenerConfig, report: &mut Report)
     let node = if needs_login { fields.required("user", "north") } else { fields.optional("user") }?;
     if !has_users {
         let help = "add `usersFile: users`, or leave `user` out".to_owned();
-        return report.reject(node.place, "the session has a user, but the listener does not check \
-            logins", help);
+        return report.reject(
+            node.place,
+            "the session has a user, but the listener does not check \
+            logins",
+            help,
+        );
     }
     fields::text(node, report).map(str::to_owned)
 }

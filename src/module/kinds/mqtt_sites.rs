@@ -25,16 +25,23 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
     fields.finish(report);
     if listener.users_file.is_none() {
         let help = "add `usersFile: users`".to_owned();
-        report.add(node.begin(), "each site is identified by its user, but the listener does not check \
-            logins", help);
+        report.add(
+            node.begin(),
+            "each site is identified by its user, but the listener does not check \
+            logins",
+            help,
+        );
     }
     if listener.access_file.is_none() {
         let help = "add `accessFile: access`, with lines such as `pattern write from/%u/#` and `pattern read to/%u/#`";
         report.warn(node.begin(), "each site may read and write the topics of all others", help.to_owned());
     }
     if listener.packet_bytes_max < SiteReport::PACKET_BYTES_MAX {
-        let message = format!("a site's status report can be {} bytes, which exceeds the packet size \
-            limit", SiteReport::PACKET_BYTES_MAX);
+        let message = format!(
+            "a site's status report can be {} bytes, which exceeds the packet size \
+            limit",
+            SiteReport::PACKET_BYTES_MAX
+        );
         report.add(node.begin(), message, "raise `packetBytesMax`".to_owned());
     }
     let list = list?;
@@ -124,8 +131,12 @@ impl Specification {
                 }
                 None => {
                     let help = "give an ingress or egress this `broker`".to_owned();
-                    report.warn(node.place, "the site cannot send reports, because no ingress or egress uses \
-                        this broker", help);
+                    report.warn(
+                        node.place,
+                        "the site cannot send reports, because no ingress or egress uses \
+                        this broker",
+                        help,
+                    );
                 }
             }
         }

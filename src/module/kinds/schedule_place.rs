@@ -19,8 +19,10 @@ pub(super) fn check(config: &SchedulesConfig, declared: &Declared<dyn ConnectorC
     let standard_hours = january_hours.min(july_hours);
     let hours_apart = hours_from_sun(longitude, standard_hours);
     if hours_apart > HOURS_APART_MAX {
-        let message = format!("solar time at this longitude is {hours_apart:.0} hours away from the time \
-            zone");
+        let message = format!(
+            "solar time at this longitude is {hours_apart:.0} hours away from the time \
+            zone"
+        );
         let help = if hours_from_sun(-longitude, standard_hours) <= HOURS_APART_MAX {
             format!("did you mean `longitude: {}`? West is negative", -longitude)
         } else {

@@ -179,7 +179,10 @@ fn settings_that_home_assistant_would_drop_get_a_warning() {
         ("sensor, discovery: {entity_category: config}", "only be `diagnostic`"),
         ("sensor, discovery: {options: [a, b]}", "add `deviceClass: enum`"),
         ("sensor, discovery: {object_id: hall}", "add `default_entity_id: sensor.hall`"),
-        ("number, deviceClass: date, discovery: {command_topic: a}", "does not create a `number` with this `device_class`"),
+        (
+            "number, deviceClass: date, discovery: {command_topic: a}",
+            "does not create a `number` with this `device_class`",
+        ),
     ] {
         let found = warnings(&egress("a", &format!("{{component: {settings}}}")));
         assert!(found.starts_with("module.yaml:4:") && found.contains(expected), "{settings}: {found}");

@@ -68,7 +68,9 @@ impl SitePattern {
     pub(super) fn sessions_of(&self, user: &str) -> Result<Vec<DeclaredSession>, &'static str> {
         // Such a name would widen a filter to the topics of others.
         if user.contains(['/', '+', '#']) || user.starts_with('$') || refused_character(user).is_some() {
-            return Err("its name is not valid as a topic level, so choose one without `/`, `+`, `#` and `$`");
+            return Err(
+                "its name is not valid as a topic level, so choose one without `/`, `+`, `#` and `$`",
+            );
         }
         let session = |pattern: &DeclaredSession| DeclaredSession {
             client_id: pattern.client_id.replace(Self::USER, user),

@@ -253,8 +253,10 @@ fn fits_memory(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext
     let fits = context.state.retained.unwritten_bytes + record.bytes().len() <= unwritten_bytes_max(context);
     if !fits {
         let topic = quoted_excerpt(parts.topic);
-        let text = format!("cannot store retained values, and memory is full; {topic} is not \
-            retained");
+        let text = format!(
+            "cannot store retained values, and memory is full; {topic} is not \
+            retained"
+        );
         context.event(AlarmKind::RetainedUnwritten, &text);
     }
     fits

@@ -31,8 +31,10 @@ pub(super) fn problems(
             new
         } else {
             let count = position + 1;
-            problems.push(format!("{failing}, because they have {count} positional arguments. Keep those \
-                parameters"));
+            problems.push(format!(
+                "{failing}, because they have {count} positional arguments. Keep those \
+                parameters"
+            ));
             return problems;
         };
         if new.key != old.key && by_key(&old.key).is_some() {

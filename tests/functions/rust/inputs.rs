@@ -240,7 +240,10 @@ fn a_mistake_in_a_declaration_names_its_line_and_its_remedy() {
         ("shared: u32", "all ids publish this field on `a`"),
         ("#[on(\"a/{id}/{sensor}", "no parameter of Mistaken::two_payloads takes `{sensor}`"),
         ("fn unfilled", "Mistaken::unfilled gets no `count` from a schedule"),
-        ("#[function(\"home/room\")]", "Room never runs, because it is not in the `App`: add `.with::<Room>()`"),
+        (
+            "#[function(\"home/room\")]",
+            "Room never runs, because it is not in the `App`: add `.with::<Room>()`",
+        ),
     ] {
         assert_says(&printed, &format!("inputs.rs:{}: {words}", line_of(code)));
     }

@@ -41,8 +41,7 @@ fn installation(checks: &mut Checks<'_>, board: &Facts) {
         checks.add(board, text, &format!("sudo docker stack rm {name}"));
     }
     if board.has_other_mode {
-        let text =
-            "has the state of a service, which a Swarm would not use. Leave out --swarm, or move the state \
+        let text = "has the state of a service, which a Swarm would not use. Leave out --swarm, or move the state \
              aside:";
         checks.add(board, text, SET_ASIDE);
     }
@@ -54,11 +53,10 @@ fn machines(checks: &mut Checks<'_>) {
     let up = || manager.swarm.machines.iter().filter(|machine| machine.is_up);
     for board in boards.iter().filter(|board| board.swarm.id.is_some()) {
         if !up().any(|machine| machine.is(board)) {
-            let text =
-                format!(
-                    "is in a Swarm, but it is down, or {} does not manage that Swarm. To see its state:",
-                    manager.login
-                );
+            let text = format!(
+                "is in a Swarm, but it is down, or {} does not manage that Swarm. To see its state:",
+                manager.login
+            );
             checks.add(board, &text, "sudo docker node ls");
         }
     }

@@ -114,7 +114,8 @@ impl View<'_> {
             },
             Refusal::EvenNumber => {
                 "remove two boards: an even number of boards tolerates no more failures than the odd \
-                 number below it".to_owned()
+                 number below it"
+                    .to_owned()
             }
             Refusal::HasLeader => format!("no recovery is needed: {state}"),
             Refusal::MajorityMayRun => {

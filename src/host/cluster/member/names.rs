@@ -48,8 +48,11 @@ impl Names {
         let save = move || {
             let texts = unwritten.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(Err(error)) = texts.try_iter().last().map(|text| std::fs::write(&file, text)) {
-                log::warn!("{}: {error}; after a restart, the names of offline boards \
-                    will be unknown", file.display());
+                log::warn!(
+                    "{}: {error}; after a restart, the names of offline boards \
+                    will be unknown",
+                    file.display()
+                );
             }
         };
         detach(save);

@@ -103,9 +103,10 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
         if begin.elapsed() < LISTEN_TIME {
             continue;
         }
-        let source =
-            source_for_lost_base(&table, &members).ok_or("no board of the cluster with intact data \
-                is reachable")?;
+        let source = source_for_lost_base(&table, &members).ok_or(
+            "no board of the cluster with intact data \
+                is reachable",
+        )?;
         if table.of(source).is_some_and(|row| row.folded >= needed) {
             return Ok(source.0);
         }

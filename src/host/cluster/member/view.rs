@@ -63,9 +63,16 @@ impl<'m> View<'m> {
                 None => "no board is active yet".to_owned(),
             },
         };
-        let refused =
-            self.refused().iter().map(|name| format!("; {name} has separate state and \
-                cannot join")).collect::<String>();
+        let refused = self
+            .refused()
+            .iter()
+            .map(|name| {
+                format!(
+                    "; {name} has separate state and \
+                cannot join"
+                )
+            })
+            .collect::<String>();
         let away = self.away(&member.members);
         let not_found = self.links.not_found().join(", ");
         let not_found = match not_found.is_empty() || !away.is_empty() {

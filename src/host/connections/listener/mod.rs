@@ -140,8 +140,12 @@ impl ConnectorDriver for ListenerSockets {
     fn start(&mut self) -> Result<(), String> {
         let ports = self.ports.take().map_or_else(|| Ports::bind(&self.config), Ok)?;
         let epoll = epoll::create(CreateFlags::CLOEXEC).map_err(io::Error::from).and_then(Async::new);
-        self.epoll = Some(Rc::new(epoll.map_err(|error| format!("the listener cannot create an epoll \
-            instance: {error}"))?));
+        self.epoll = Some(Rc::new(epoll.map_err(|error| {
+            format!(
+                "the listener cannot create an epoll \
+            instance: {error}"
+            )
+        })?));
         self.watch_users()?;
         self.watch_access_list()?;
         self.watch_certificate()?;
@@ -489,9 +493,10 @@ impl ListenerSockets {
             frees_place(socket).then_some((connection, socket.peer.ip()))
         });
         let Some((connection, address)) = oldest else { return false };
-        let text =
-            format!("disconnected a client at {address} that had not completed its CONNECT, to make room for \
-                a new client");
+        let text = format!(
+            "disconnected a client at {address} that had not completed its CONNECT, to make room for \
+                a new client"
+        );
         self.inputs.push(Input::Trouble { kind: AlarmKind::ConnectLate, text });
         self.remove(connection);
         true

@@ -168,8 +168,10 @@ impl Relay {
                     if self.passed.load(Ordering::Relaxed) >= connections_max as u64
                         && let Some((closed, _)) = silent.pop_front()
                     {
-                        let text = format!("this standby is at its limit of {connections_max} clients, and \
-                            disconnected {closed}");
+                        let text = format!(
+                            "this standby is at its limit of {connections_max} clients, and \
+                            disconnected {closed}"
+                        );
                         self.report(AlarmKind::ListenerFull, text);
                     }
                     if !displaced.is_closed() {
@@ -216,9 +218,13 @@ impl Slot {
     async fn serve(self, accepted: AcceptedConnection, route: Route, displaced: Receiver<()>) {
         let address = accepted.peer.ip();
         if let Err(error) = pass(accepted, route, displaced).await {
-            self.0
-                .report(AlarmKind::RelayFailed, format!("cannot forward a client at {address} to the active \
-                    board: {error}"));
+            self.0.report(
+                AlarmKind::RelayFailed,
+                format!(
+                    "cannot forward a client at {address} to the active \
+                    board: {error}"
+                ),
+            );
         }
     }
 }

@@ -211,7 +211,8 @@ fn describe_failure(error: &rustls::Error) -> String {
         }
         rustls::Error::AlertReceived(BadCertificate | CertificateUnknown) => {
             "it refuses the certificate; check that the certificate contains the host name that the \
-             client uses".to_owned()
+             client uses"
+                .to_owned()
         }
         rustls::Error::PeerIncompatible(_) => {
             let error = describe(error);

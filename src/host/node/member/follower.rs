@@ -182,9 +182,9 @@ impl Follower {
             if !cluster.boards.iter().any(|board| board.name == THIS_BOARD && gets_copy(&cluster, board)) {
                 return jobs.push(StoreJob::AcceptDegraded { answer });
             }
-            let text =
-                "there is nothing to accept: this board copies the state from another board \
-                 automatically".to_owned();
+            let text = "there is nothing to accept: this board copies the state from another board \
+                 automatically"
+                .to_owned();
             admin::replier(answer)(AdminReply::Error { text });
         };
         self.orders.push(Order::Status(Box::new(asked)));

@@ -65,9 +65,7 @@ pub(super) fn open(
     let mut found =
         MemberStart::new(&recovered, store.shared_log(), entropy()?).ok_or(RunError::NewerMembers)?;
     if found.raft.lost_end.is_some() {
-        log::warn!(
-            "log-damaged: this board lost log entries, and fetches them again from the active board"
-        );
+        log::warn!("log-damaged: this board lost log entries, and fetches them again from the active board");
     }
     // A board that is shut out gossips under its random id, so that it does not overwrite the gossip of its
     // twin, which keeps the real id.

@@ -68,8 +68,11 @@ fn check_combinations(entity: &Entity, warn: &mut Warn<'_>) {
         ("device_class", is("number") && has(NOT_NUMERIC, class), "use `component: sensor`"),
     ] {
         if is_refused && entity.discovery.contains_key(key) {
-            let message = format!("Home Assistant does not create a `{}` with this \
-                `{key}`", entity.component);
+            let message = format!(
+                "Home Assistant does not create a `{}` with this \
+                `{key}`",
+                entity.component
+            );
             warn(key, message, help.to_owned());
         }
     }

@@ -213,11 +213,8 @@ impl Server {
 
     fn report_replaced(&self, session_number: u64, how: &str, context: &mut ListenerContext<'_>) {
         if let Some(old) = self.sessions.get(session_number).filter(|old| old.queue.records() > 0) {
-            let text = format!(
-                "{} connected {how}, and lost {} queued records",
-                old.name(),
-                old.queue.records()
-            );
+            let text =
+                format!("{} connected {how}, and lost {} queued records", old.name(), old.queue.records());
             context.event(AlarmKind::ClientSessionReplaced, &text);
         }
     }

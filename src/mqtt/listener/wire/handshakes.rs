@@ -130,8 +130,7 @@ impl Handshakes {
             Ok(Some(read)) => read,
             Err(Refusal { code, text }) => {
                 self.0.remove(&connection);
-                context
-                    .event(AlarmKind::ClientRefused, &format!("a client at {} sent {text}", peer.ip()));
+                context.event(AlarmKind::ClientRefused, &format!("a client at {} sent {text}", peer.ip()));
                 return turn_away(connection, version, code, &mut context.state.wire);
             }
         };

@@ -486,6 +486,8 @@ fn a_topic_without_an_id_that_is_created_again_and_refilled_is_reported() {
         books.written.remove("skipped");
         books.count(0, "new", 2);
         books.assert_balanced();
-        assert!(books.problems().concat().starts_with("partition 0 of `in` has a different record at offset 2"));
+        assert!(
+            books.problems().concat().starts_with("partition 0 of `in` has a different record at offset 2")
+        );
     }
 }
