@@ -35,7 +35,7 @@ pub enum Feature {
     Questions,
     /// Requests for the named placeholders of an HTTP egress.
     Parameters,
-    /// The posts of a [shared session](crate::connector::shared).
+    /// The posts of a [shared session](crate::connector::shared_session).
     SharedSessions,
     /// The built-in messages of [objects](crate::admin::objects).
     Objects,

@@ -114,7 +114,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress posts its results to the owner of a [shared session](shared). The worker then
+    /// Whether the egress posts its results to the owner of a [shared session](shared_session). The worker then
     /// always bounds its part of the outbox, and passes it the owner's posts ahead of its backlog.
     fn shares_outbox(&self) -> bool {
         false

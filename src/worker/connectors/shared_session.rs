@@ -1,4 +1,4 @@
-//! Carries the posts and the news of a [shared session](fogfun_core::connector::shared) between its
+//! Carries the posts and the news of a [shared session](fogfun_core::connector::shared_session) between its
 //! connectors.
 //!
 //! Neither needs credit. A worker whose backlog is full grants no credit, so two such workers could otherwise
