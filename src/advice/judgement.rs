@@ -392,8 +392,8 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
         text: followed_by(summary, &reason),
         advice: match (halts, is_function) {
             (true, _) => {
-                "The node accepts no messages until there are fewer dead letters. Fix the cause, then retry \
-                 or drop them."
+                "The node is not accepting messages until there are fewer dead letters. Fix the cause, then \
+                 retry or drop them."
             }
             (false, true) => "Fix the cause and retry, or drop the messages if they are bad or late.",
             (false, false) => "Fix the cause, then retry or drop them.",

@@ -146,7 +146,7 @@ impl<'s> Site<'s> {
             _ if !parts.is_empty() => parts.join("; "),
             Some((report, _)) if self.health() == Health::Well => report.headline.clone(),
             Some((_, age_ms)) => format!("has not reported for {}", duration(age_ms)),
-            None if self.has_invalid_report => format!("has sent {}", SiteReport::INVALID),
+            None if self.has_invalid_report => format!("sent {}", SiteReport::INVALID),
             None => "has not reported".to_owned(),
         }
     }

@@ -64,8 +64,8 @@ fn begin(FlinkMove { yes, data, .. }: &FlinkMove) -> Result<Exit, Failure> {
         }
     } else if flink.is_here() {
         print(
-            "From step 2 on, the node accepts no messages. Until step 3 is done, you can cancel with `fogfun \
-             flink move --cancel`.",
+            "From step 2 on, the node does not accept messages. Until step 3 is done, you can cancel with \
+             `fogfun flink move --cancel`.",
         );
         give(data, if *yes { order::MOVE_ANYWAY } else { order::MOVE })?;
     }

@@ -154,7 +154,7 @@ impl Handoff {
         recovered.is_alone = self.members.is_alone();
         if self.is_degraded {
             let next = recovered.epoch.next();
-            let text = "what other boards had confirmed last may be missing";
+            let text = "the last records that the boards confirmed may be missing";
             recovered.degraded.get_or_insert_with(|| Degraded::new(next, next, text.to_owned()));
         }
     }

@@ -255,7 +255,7 @@ impl LmdbBase {
         self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
             if is_damage(&error) {
                 // The next fold diverts its changes, and the audit searches for the damaged key groups.
-                shared.checks.note_structure(format!("a fold has met a damaged page: {error}"));
+                shared.checks.note_structure(format!("a compaction found a damaged page: {error}"));
                 shared.passes.push(());
             }
             base_error(error)

@@ -151,7 +151,7 @@ impl<'n> Fields<'n> {
             if let Some(place) = self.key_place(key) {
                 report.add(place, format!("`{key}` has no value"), format!("for example `{key}: {example}`"));
             } else if !misspelt.contains(key) {
-                let message = format!("{} lacks `{key}`", self.what);
+                let message = format!("{} is missing `{key}`", self.what);
                 report.add(self.place, message, format!("for example `{key}: {example}`"));
             }
         }

@@ -28,7 +28,7 @@ pub fn value_type(fields: &mut Fields<'_>, format: Option<Format>, report: &mut 
     let node = match format {
         Some(Format::Raw) if says_nothing => {
             let help = "add `format: number`, `json` or `text`; for bytes, `valueType: example/reading`";
-            report.add(fields.place(), "a topic lacks `format`", help.to_owned());
+            report.add(fields.place(), "a topic is missing `format`", help.to_owned());
             fields.optional("valueType")
         }
         Some(Format::Raw) => fields.required("valueType", "example/reading"),

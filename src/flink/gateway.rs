@@ -278,7 +278,7 @@ impl Connector for Gateway {
         value: Outgoing<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        let unfit = || SendError::Unfit("this is no message for the application on Flink".to_owned());
+        let unfit = || SendError::Unfit("this is not a message for the application on Flink".to_owned());
         if !self.steps.has_left() {
             return Err(unfit());
         }

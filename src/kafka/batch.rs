@@ -51,7 +51,7 @@ pub enum BatchError {
     Malformed,
     #[error("has the record format of Kafka 0.10 or older")]
     OldFormat,
-    #[error("takes more than {0} bytes of memory")]
+    #[error("needs more than {0} bytes of memory")]
     TooLarge(usize),
 }
 

@@ -426,7 +426,9 @@ impl Brokers {
         let cause = match &self.sockets.config.cluster.bootstrap[..] {
             [only] if *only == channel.address => cause.to_owned(),
             all if all.contains(&channel.address) => format!("at {}, {cause}", channel.address),
-            _ => format!("the cluster advertises broker {id} as {}; there, {cause}", channel.address),
+            _ => {
+                format!("the cluster advertises broker {id} as {}; at that address, {cause}", channel.address)
+            }
         };
         self.events.push((AlarmKind::KafkaAway, format!("no connection to Kafka: {cause}")));
         self.failure = Some(cause.clone());

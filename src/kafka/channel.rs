@@ -216,9 +216,9 @@ impl BrokerChannel {
         });
         let bytes = bytes.ok_or_else(|| {
             if is_controller {
-                "the port is a controller's; use that of a broker".to_owned()
+                "this is a controller's port; use a broker's port".to_owned()
             } else {
-                format!("the broker has no version of {} that FogFun knows", api.name)
+                format!("the broker and FogFun have no version of {} in common", api.name)
             }
         })?;
         sockets.requests.push(SocketRequest::Transmit { connection: connection.number, bytes });
@@ -333,7 +333,7 @@ impl Connection {
     }
 }
 
-const NOT_KAFKA: &str = "the port does not answer like Kafka";
+const NOT_KAFKA: &str = "the server on this port does not speak Kafka's protocol";
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 const RECONNECT: Backoff = Backoff::millis(100, 10_000);
 /// How long a broker may take to begin an answer. Java's clients wait as long.

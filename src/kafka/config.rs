@@ -160,7 +160,7 @@ pub fn check_topic(name: &str) -> Result<(), InvalidTopic> {
 
 /// A broker would refuse this name, which is shortened and escaped.
 #[derive(Debug, thiserror::Error)]
-#[error("`{name}` is not a Kafka topic: a name has 1 to 249 letters, digits, `.`, `_` and `-`")]
+#[error("`{name}` is not a Kafka topic: a name must have 1 to 249 letters, digits, `.`, `_` and `-`")]
 pub struct InvalidTopic {
     name: String,
 }

@@ -323,7 +323,7 @@ impl Consumer {
                 partition.held_up = (part.offset < part.high_watermark).then_some((part.offset, since));
                 if part.records.is_empty() && partition.held_up.is_some() && now >= since + TRANSACTION_TIME {
                     let text = format!(
-                        "an open transaction holds up partition {} of `{}` at offset {}",
+                        "an open transaction blocks partition {} of `{}` at offset {}",
                         part.of.partition, part.of.topic, part.offset
                     );
                     self.brokers.report(now, &part.of, AlarmKind::KafkaTransaction, text);

@@ -299,8 +299,9 @@ impl Producer {
                         format!("Kafka refuses the record for `{}`: {}", of.topic, describe(error));
                     if error == code::MESSAGE_TOO_LARGE {
                         let bytes = record.wire_bytes();
-                        text +=
-                            &format!(". It takes about {bytes} bytes; raise the topic's `max.message.bytes`");
+                        text += &format!(
+                            ". Its size is about {bytes} bytes; raise the topic's `max.message.bytes`"
+                        );
                     }
                     worker.dead_letter(record.letter(&of.topic), Reason::new(DeadLetterKind::Refused, text));
                     self.refused += 1;

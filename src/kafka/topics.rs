@@ -101,7 +101,7 @@ pub enum TopicRefusal {
     Code(i16),
     #[error("{}: {}", describe(*code), why.escape_debug())]
     Explained { code: i16, why: String },
-    #[error("the broker has not answered the request to create it")]
+    #[error("the broker did not answer the request to create it")]
     Unanswered,
 }
 

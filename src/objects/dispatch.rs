@@ -285,7 +285,7 @@ impl Dispatcher {
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));
         match (self.call(context, self.named(&then.method)?, message, source, reply.clone()), reply) {
             (Err(Stop::Error(error)), None) if is_rejection(&error) => {
-                Err(Stop::Skipped(format!("its rejection has no asker: {error}")))
+                Err(Stop::Skipped(format!("rejected, but no caller is waiting: {error}")))
             }
             (Err(Stop::Error(error)), Some(reply)) if reply.is_client() && is_rejection(&error) => {
                 Ok(reply.send_refusal(context, &error.to_string())?)

@@ -112,10 +112,7 @@ impl ServedClass {
         let mut states = BTreeSet::from([QUESTIONS_STATE, TASKS_STATE]);
         for (state, place) in of_fields.chain(of_windows) {
             if !(1..=STATE_NAME_BYTES_MAX).contains(&state.len()) {
-                mistakes.push(format!(
-                    "{place}: the name of a state must have 1 to {STATE_NAME_BYTES_MAX} \
-                    bytes"
-                ));
+                mistakes.push(format!("{place}: a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"));
             } else if !states.insert(state) {
                 mistakes.push(format!("{place}: the state `{state}` exists already: choose another name"));
             }

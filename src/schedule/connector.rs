@@ -111,9 +111,10 @@ impl Schedules {
             if let Some(Key::Accepted { incarnation: INCARNATION, number, .. }) = Key::decode(key) {
                 match minicbor::decode(value) {
                     Ok(progress) => removed.push((number, progress)),
-                    Err(_) => {
-                        events.push((AlarmKind::SessionValueUnreadable, "a schedule begins anew".to_owned()))
-                    }
+                    Err(_) => events.push((
+                        AlarmKind::SessionValueUnreadable,
+                        "a schedule's stored progress is unreadable, so it starts over".to_owned(),
+                    )),
                 }
             }
         }
@@ -129,7 +130,7 @@ impl Schedules {
             removed.iter().filter_map(|(_, progress)| progress.sending.as_ref())
         {
             let time = config.zone.format(tick.time_ms);
-            let text = format!("a schedule was changed or removed before all ids had its tick of {time}");
+            let text = format!("a schedule was changed or removed before its tick of {time} reached all ids");
             events.push((AlarmKind::TickIncomplete, text));
         }
         Self {
@@ -297,7 +298,7 @@ impl Connector for Schedules {
         let (Some(target), Some(id), Some(schedule)) = (target, header(ID), header(SCHEDULE)) else {
             return worker.dead_letter(
                 undecoded.clone(),
-                Reason::new(DeadLetterKind::Id, "the record is no tick of a schedule"),
+                Reason::new(DeadLetterKind::Id, "the record is not a schedule's tick"),
             );
         };
         accept(&target, id, &Message::new(schedule, undecoded.value.bytes().to_vec()), worker);

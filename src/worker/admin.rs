@@ -292,10 +292,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let [function_type, id, name] = state;
         let address = parse_address(function_type, id)?;
         if name.is_empty() || name.len() > STATE_NAME_BYTES_MAX {
-            return Err(format!("a state's name must be 1 to {STATE_NAME_BYTES_MAX} bytes long"));
+            return Err(format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"));
         }
         if !self.storage.owns(address.key_group()) {
-            return Err(format!("{address} lives on another worker"));
+            return Err(format!("{address} belongs to another worker"));
         }
         if self.instances.is_paused(address.function_type()) {
             return Err(format!(
@@ -425,7 +425,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return Err(format!("no function is bound to the type `{function_type}`"));
         }
         if !self.storage.owns(target.key_group()) {
-            return Err(format!("{target} lives on another worker"));
+            return Err(format!("{target} belongs to another worker"));
         }
         self.check_takes_messages()?;
         let value = set::decode_value(value)?;
@@ -450,7 +450,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     fn check_takes_messages(&self) -> Result<(), String> {
         if self.intake_status().is_some() || self.lifecycle.is_stopping() {
-            return Err("the node accepts no messages at the moment: see `fogfun status`".to_owned());
+            return Err("the node is not accepting messages right now: see `fogfun status`".to_owned());
         }
         Ok(())
     }

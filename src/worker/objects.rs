@@ -81,7 +81,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else if !self.connectors.features().has(Feature::Objects) {
             Some(OLDER_BOARD)
         } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
-            Some("the node accepts no messages at the moment")
+            Some("the node is not accepting messages right now")
         } else if self.instances.has_pause_or_detour() {
             Some("states are being renamed or deleted")
         } else {
@@ -203,5 +203,5 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// How long to wait for an object's answer. Chosen: a healthy object answers in milliseconds, and a person is
 /// waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-const UNANSWERED: &str = "the object has not answered within 5 s";
+const UNANSWERED: &str = "the object did not answer within 5 s";
 const NOT_WITHDRAWN: &str = "the object did not answer, and the message to it was dropped or moved";

@@ -222,5 +222,5 @@ impl Operation {
 
 /// Why a blocked address gets no further operation.
 pub(crate) const BLOCKED: &str =
-    "it has not begun: too many operations wait, and none of this id's has ended for a minute";
+    "it was not started: too many operations are waiting, and this id has finished none for a minute";
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);

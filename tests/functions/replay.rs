@@ -189,9 +189,12 @@ fn records_that_nothing_handled_are_explained_and_replayed_as_the_new_code_reads
     ] {
         ingress::send(plug.port, topic, payload, false);
     }
-    for text in
-        ["is not a decimal number", "refused: an empty payload", "skipped: ", "seen has expired; it was true"]
-    {
+    for text in [
+        "is not a decimal number",
+        "refused: the payload is empty",
+        "skipped: ",
+        "seen has expired; it was true",
+    ] {
         plug.wait_for(&["home/plug", "a"], text);
     }
     plug.wait_for(&["--find", "skipped"], "needs `mode`");

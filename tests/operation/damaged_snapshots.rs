@@ -37,7 +37,7 @@ fn a_snapshot_says_what_it_lacks_and_a_restore_withholds_it() {
     let (code, said) = restored.command(&["snapshot", "restore", file]);
     assert!(code == Some(0) && said.contains(&group), "{said}");
     let (_, said) = restored.command(&["status"]);
-    assert_eq!(said.matches("was not whole").count(), 1, "{said}");
+    assert_eq!(said.matches("was incomplete").count(), 1, "{said}");
     restored.node.start();
     let (status, code) = restored.node.status();
     assert!(code == Some(4) && status["node"]["degraded"].as_str().unwrap().contains(&group), "{status}");

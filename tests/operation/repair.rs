@@ -136,7 +136,7 @@ fn a_damaged_base_starts_no_cluster_and_a_member_never_removes_entries() {
         node["serving"] == true && node["degraded"].is_string()
     });
     let (code, said) = worn.command(&["doctor", "--accept"]);
-    assert!(code == Some(1) && said.contains("gets a copy from a sound board"), "{said}");
+    assert!(code == Some(1) && said.contains("gets a copy from an undamaged board"), "{said}");
     assert_eq!(worn.command(&["state", "get", "visitors/greeter", "id-007", "visits"]).0, Some(4));
 }
 

@@ -25,7 +25,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
                  late, Flink may take minutes to retry; restarting the job is quicker."
             }
             FlinkStep::Rest | FlinkStep::States | FlinkStep::Timers => {
-                "Check Flink's job and `serve`. The node accepts no messages until the move is finished."
+                "Check Flink's job and `serve`. The node is not accepting messages until the move is \
+                 finished."
             }
             _ => {
                 "Check that Flink's job runs, completes checkpoints and reaches `serve`. Messages wait in \

@@ -70,7 +70,7 @@ fn each_fault_makes_a_site_sick_for_as_long_as_it_lasts() {
         (json!({ "report": { "skipping": "`m` of a/f" } }), "skipping skips the records for `m` of a/f"),
         (
             json!({ "report": null, "has_invalid_report": true }),
-            "unknown has sent a report that is not JSON of at most 4 KiB with a `headline`",
+            "unknown sent a report that is not JSON of at most 4 KiB with a `headline`",
         ),
     ] {
         assert_eq!(judged(&[changes]), expected);

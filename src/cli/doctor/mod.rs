@@ -369,7 +369,7 @@ fn ports(specification: &Specification, is_running: bool) -> Vec<CheckResult> {
     });
     let advice = |_, _: &_| {
         let how = platform().unless_contained(" (see `ss -ltnp`)");
-        format!("stop the program that uses the port{how}, or choose another `port`")
+        format!("stop the program that is using the port{how}, or choose another `port`")
     };
     let http =
         specification.http_ports().into_iter().map(|(name, address)| of(name.as_str(), address, advice));

@@ -446,7 +446,7 @@ pub enum SendError {
 }
 
 /// Why an ingress refuses a function's value.
-pub const NOT_AN_EGRESS: &str = "an ingress takes no records from functions";
+pub const NOT_AN_EGRESS: &str = "a function cannot send records to an ingress";
 
 /// What the worker needs to know about a connector. The default describes a stateless connector.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

@@ -115,7 +115,7 @@ impl Router for AutoRouter {
         record: &IngressRecord,
         downstream: &mut Downstream<'_>,
     ) -> Result<(), FunctionError> {
-        let id = record.id.as_ref().map(SmolStr::as_str).ok_or("the record names no id")?;
+        let id = record.id.as_ref().map(SmolStr::as_str).ok_or("the record has no id")?;
         for target in &self.targets {
             downstream.forward(Address::new(target.clone(), id)?, record.value.clone())?;
         }

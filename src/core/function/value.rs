@@ -172,7 +172,7 @@ pub(super) fn encode<T: Value>(name: &str, value: &T) -> Result<Payload, Functio
 
 /// Checks that the name fits into a storage key.
 pub(crate) const fn state_name(name: &'static str) -> SmolStr {
-    assert!(!name.is_empty() && name.len() <= STATE_NAME_BYTES_MAX, "a state's name has 1 to 64 bytes");
+    assert!(!name.is_empty() && name.len() <= STATE_NAME_BYTES_MAX, "a state's name must have 1 to 64 bytes");
     SmolStr::new_static(name)
 }
 

@@ -169,7 +169,7 @@ impl<A> Windows<A> {
         let lateness_ms = milliseconds(lateness);
         assert!(
             self.calendar.size_ms() + lateness_ms <= STEPS_MAX * self.calendar.step_ms(),
-            "size and lateness together may span at most 300 steps; take a longer step"
+            "size and lateness together may span at most 300 steps; use a longer step"
         );
         Self { lateness_ms, ..self }
     }
@@ -445,7 +445,7 @@ fn changed<A: Default>(value: Option<A>, change: impl Fn(&mut A)) -> A {
 
 #[expect(clippy::cast_possible_truncation, reason = "the assertion bounds the duration")]
 const fn milliseconds(duration: Duration) -> i64 {
-    assert!(duration.as_millis() <= DURATION_MS_MAX as u128, "a duration of windows is at most 366 days");
+    assert!(duration.as_millis() <= DURATION_MS_MAX as u128, "a window's durations must be at most 366 days");
     duration.as_millis() as i64
 }
 

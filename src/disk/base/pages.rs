@@ -123,7 +123,7 @@ impl Walk<'_> {
             ControlFlow::Continue(())
         })?;
         is_whole &= free.iter().all(|page| *page <= roots.last_page);
-        is_whole.then_some(free).ok_or_else(|| "it names pages that do not exist".to_owned())
+        is_whole.then_some(free).ok_or_else(|| "it refers to pages that do not exist".to_owned())
     }
 
     /// Visits the entries below a page. Without `wanted` it visits all, and ignores their order.
@@ -196,7 +196,7 @@ impl Walk<'_> {
         }
         let page = self.read(number, 1)?;
         if page.page().number() != Some(number) {
-            return Err(format!("page {number} is blank, or holds the content of another place"));
+            return Err(format!("page {number} is blank, or contains another page's data"));
         }
         self.used.push(number);
         Ok(page)

@@ -498,9 +498,8 @@ impl Move {
             Step::Check | Step::Rest | Step::States if self.is_outdated() => {
                 self.refuse(Refusal::Other(refusal::WENT_BACK))
             }
-            Step::Check if let Some(why) = lagging => self.refuse(Refusal::Other(&format!(
-                "{why}, but every board must be able to go on with the move"
-            ))),
+            Step::Check if let Some(why) = lagging => self
+                .refuse(Refusal::Other(&format!("{why}, but every board must be able to continue the move"))),
             Step::Check if self.step.is_refused && cursor.is_none() => self.refuse(Refusal::Findings),
             Step::Check if is_complete && !left.is_empty() && !may_leave => {
                 self.refuse(Refusal::Other(refusal::LEAVE_THEM))

@@ -36,13 +36,13 @@ impl Survey {
             self.address.2 += entry_bytes(name, subkey, &value);
             if (before..self.address.2).contains(&ADDRESS_BYTES_MAX.get()) {
                 findings.push(format!(
-                    "{function_type}/{id} has more than {ADDRESS_BYTES_MAX} bytes of state, and on Flink all of it \
-                     travels with each call: spread `{name}` over several ids"
+                    "{function_type}/{id} has more than {ADDRESS_BYTES_MAX} bytes of state, and Flink sends \
+                     all of it with each call: spread `{name}` over several ids"
                 ));
             }
             if value.value.len() > VALUE_BYTES_DEFAULT {
                 findings.push(format!(
-                    "`{name}` of {function_type}/{id} has {} bytes, and on Flink a value may have \
+                    "`{name}` of {function_type}/{id} has {} bytes, but the limit on Flink is \
                      {VALUE_BYTES_DEFAULT}: spread it over several states",
                     value.value.len()
                 ));

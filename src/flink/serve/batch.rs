@@ -94,7 +94,7 @@ impl<'a> Batch<'a> {
                 Item::Invalid(message, "the effects of its batch are too large: retry it".to_owned())
             }
             Ok(Item::Message(message)) if self.is_late => {
-                Item::Invalid(message, "its batch has taken too long: retry it".to_owned())
+                Item::Invalid(message, "its batch took too long: retry it".to_owned())
             }
             Ok(item) => item,
             Err(why) => Item::Invalid(envelope, why),

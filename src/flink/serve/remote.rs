@@ -348,7 +348,7 @@ impl Remote {
         };
         match registered {
             Ok(0) if version == function.specs.version() => {
-                Err("it asks for states that it was given".to_owned())
+                Err("it asks for states that it was sent".to_owned())
             }
             Ok(_) => Ok(None),
             Err(why) => {

@@ -119,7 +119,10 @@ impl State {
         self.bytes = size(&self.copy);
         if self.bytes > ADDRESS_BYTES_MAX.get().max(size(&before)) {
             self.copy = before;
-            return Err(format!("on Flink the state of an address may have {ADDRESS_BYTES_MAX} bytes").into());
+            return Err(format!(
+                "on Flink the state of an address must not exceed {ADDRESS_BYTES_MAX} bytes"
+            )
+            .into());
         }
         Ok(())
     }

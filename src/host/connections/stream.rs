@@ -73,7 +73,9 @@ impl Stream {
         loop {
             match self.read(&mut buffer).await? {
                 0 => {
-                    return Err(io::Error::other("the server closed the connection, and may lack WebSocket"));
+                    return Err(io::Error::other(
+                        "the server closed the connection; it may not support WebSocket",
+                    ));
                 }
                 count => answer.extend_from_slice(&buffer[..count]),
             }

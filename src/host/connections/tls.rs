@@ -77,13 +77,16 @@ pub(crate) fn with_late_refusal(error: io::Error) -> io::Error {
         AlertDescription::CertificateExpired => "the node's certificate has expired",
         AlertDescription::CertificateRevoked => "the node's certificate is revoked",
         AlertDescription::CertificateRequired => "it needs a client certificate",
-        AlertDescription::UnknownCA => "it does not trust the authority of the node's certificate",
+        AlertDescription::UnknownCA => "it does not trust the CA of the node's certificate",
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnsupportedCertificate => "it does not accept the node's certificate",
         _ => return error,
     };
-    io::Error::new(error.kind(), TlsError::Handshake(format!("the server refuses, because {why}")))
+    io::Error::new(
+        error.kind(),
+        TlsError::Handshake(format!("the server refused the connection, because {why}")),
+    )
 }
 
 /// Returns the rustls error inside a stream's I/O error, if any.
@@ -192,7 +195,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 fn describe_pem(error: &pem::Error) -> String {
     match error {
         pem::Error::MissingSectionEnd { .. } => {
-            "it is cut short, and lacks a line `-----END …-----`".to_owned()
+            "it is truncated: the line `-----END …-----` is missing".to_owned()
         }
         pem::Error::IllegalSectionStart { .. } => "its line `-----BEGIN …-----` is damaged".to_owned(),
         pem::Error::Base64Decode(_) => "its Base64 is damaged".to_owned(),
@@ -206,7 +209,7 @@ pub enum TlsError {
     #[error("{path}: {text}")]
     File { path: String, text: String },
     #[error(
-        "no certificate authority to trust: the system has none, and neither has the file that module.yaml names"
+        "no certificate authority to trust: found none on the system, and none in the file set in module.yaml"
     )]
     NoRoots,
     #[error("`{0}` is not a valid TLS server name")]

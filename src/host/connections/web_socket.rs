@@ -23,7 +23,7 @@ impl WebSocket {
     pub(super) fn new(behind_answer: &mut [u8]) -> io::Result<Self> {
         let mut decoder = Decoder::new(Side::Server);
         if decoder.decode(behind_answer) > 0 {
-            return Err(invalid("a packet before it had the CONNECT"));
+            return Err(invalid("a packet before it had received CONNECT"));
         }
         Ok(Self { decoder, unwritten: VecDeque::new() })
     }
@@ -94,7 +94,7 @@ fn take_payload(queue: &mut VecDeque<Bytes>) -> Vec<u8> {
 }
 
 fn invalid(what: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("the broker has sent {what}"))
+    io::Error::new(ErrorKind::InvalidData, format!("the broker sent {what}"))
 }
 
 /// The most bytes in one frame, each of which is copied for its mask (chosen: a record of TLS).

@@ -201,9 +201,9 @@ impl Egress {
             Some(Ok(response)) => self.judge(request, response, &mask),
             Some(Err(failure)) => Outcome::of_failure(failure, &mask),
             None if has_left.get() => {
-                Outcome::failed(Cause::Unanswered, "the server has not answered".to_owned())
+                Outcome::failed(Cause::Unanswered, "the server did not answer".to_owned())
             }
-            None => Outcome::failed(Cause::Unreachable, "no connection has opened".to_owned()),
+            None => Outcome::failed(Cause::Unreachable, "could not connect to the server".to_owned()),
         };
         let response = answer.and_then(Result::ok);
         if let Some(line) = line {
@@ -253,7 +253,7 @@ impl Egress {
                 // The client would repeat a request whose idle connection has broken, but the egress must
                 // learn that the server may have carried that question out.
                 if has_left.replace(true) && request.is_question() {
-                    return Err(Failure::new(CallFailure::Broken, "the server has closed the connection"));
+                    return Err(Failure::new(CallFailure::Broken, "the server closed the connection"));
                 }
                 filled.request().map_err(|error| Failure::new(CallFailure::BadResponse, error.to_string()))
             };

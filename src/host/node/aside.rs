@@ -56,7 +56,10 @@ fn move_state(data: &Path, aside: &Path, log: &mut FileDisk) -> io::Result<()> {
     let names = log.list()?;
     if !aside.join("base").exists() {
         create_directory(&new_log)?;
-        replace_file(&aside.join(LEFT_BEHIND), "the other boards have lost entries that this data has")?;
+        replace_file(
+            &aside.join(LEFT_BEHIND),
+            "the other boards lost log entries that this data directory contains",
+        )?;
         for name in names.iter().filter(|name| name.starts_with("manifest-")) {
             fs::copy(old_log.join(name), new_log.join(name))?;
             fs::File::open(new_log.join(name))?.sync_all()?;

@@ -45,9 +45,9 @@ impl DamagedBaseReply {
                  this command"
             }
             Self::GetsCopy => {
-                "this board belongs to a cluster, so its damaged base is not rebuilt: it gets a copy from a \
-                 sound board by itself. If no board is sound, run `fogfun snapshot create`, restore the \
-                 snapshot into an empty data directory, and repeat this command there"
+                "this board belongs to a cluster, so its damaged base is not rebuilt: it gets a copy from \
+                 an undamaged board automatically. If all boards are damaged, run `fogfun snapshot create`, \
+                 restore the snapshot into an empty data directory, and repeat this command there"
             }
         }
     }

@@ -233,7 +233,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
     let done =
         reserved.map_err(failed).and_then(|()| fill(incoming, file, &base, &mark)).and_then(|restored| {
             let noted =
-                restored.lacks.as_ref().map(|lacks| format!("the restored snapshot was not whole: {lacks}"));
+                restored.lacks.as_ref().map(|lacks| format!("the restored snapshot was incomplete: {lacks}"));
             found(&mut disk, identity, noted).map(|()| restored).map_err(failed)
         });
     if done.is_err() {

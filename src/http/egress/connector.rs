@@ -280,7 +280,7 @@ impl Egress {
             return self.give_up(
                 vec![skipped],
                 DeadLetterKind::Expired,
-                |_| "too little time is left",
+                |_| "too little time is left for a retry",
                 worker,
             );
         }
@@ -500,7 +500,7 @@ impl Connector for Egress {
         let failing =
             records.iter().find(|(number, _)| self.search.has_failed_alone(*number)).unwrap_or(&records[0]).0;
         let removed = self.lanes.remove(self.now, &mut |_, (number, _)| *number == failing);
-        self.give_up(removed, DeadLetterKind::Refused, |_| "the operator has set it aside", worker);
+        self.give_up(removed, DeadLetterKind::Refused, |_| "the operator set it aside", worker);
         self.expiry.on_request_ended(self.now);
         true
     }
@@ -508,7 +508,7 @@ impl Connector for Egress {
     fn drop_unsent(&mut self, _: Instant) -> u64 {
         let mut count = 0;
         for RemovedRecords { records, .. } in self.lanes.remove(self.now, &mut |_, _| true) {
-            self.delete(&records, End::GivenUp("the operator has dropped it"));
+            self.delete(&records, End::GivenUp("the operator dropped it"));
             count += records.len() as u64;
         }
         self.undelivered += count;
@@ -539,11 +539,7 @@ impl Connector for Egress {
 
 /// Says what has happened to a record that is too old.
 fn expired(record: &Record) -> &'static str {
-    if record.is_question() {
-        "the timeout has passed"
-    } else {
-        "it has waited for longer than `giveUpAfter`"
-    }
+    if record.is_question() { "the timeout has passed" } else { "it waited longer than `giveUpAfter`" }
 }
 
 fn with_failure(what: &str, failure: Option<&String>) -> String {

@@ -49,7 +49,7 @@ impl Point {
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
         // serde would also read a list as the four keys in their order.
         if !json.trim_ascii_start().starts_with(b"{") {
-            return Err(format!("{NO_POINT}, and this value is no object"));
+            return Err(format!("{NO_POINT}, but this value is not an object"));
         }
         let Json { measurement, tags, fields, time } =
             serde_json::from_slice(json).map_err(|error| format!("{NO_POINT}: {error}"))?;
@@ -136,7 +136,7 @@ fn push_name(what: &str, name: &str, escaped: &[char], line: &mut String) -> Res
     } else if name.contains(char::is_control) {
         "has a line break or another control character"
     } else if name.split('\\').skip(1).any(is_ambiguous) {
-        "has a backslash at its end, or before a blank, a comma, `=` or a backslash"
+        "has a backslash at its end, or before a space, a comma, `=` or a backslash"
     } else {
         push_escaped(name, escaped, line);
         return Ok(());

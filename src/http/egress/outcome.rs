@@ -145,7 +145,7 @@ impl Outcome {
         let text = mask.quote(&failure.text);
         match failure.kind {
             CallFailure::Unreachable => Self::failed(Cause::Unreachable, text),
-            _ => Self::failed(Cause::Unanswered, format!("the request gets no valid answer: {text}")),
+            _ => Self::failed(Cause::Unanswered, format!("the request got no valid answer: {text}")),
         }
     }
 }

@@ -202,7 +202,7 @@ impl Questions {
     }
 }
 
-const TOO_LATE: &str = "it has waited so long for its turn that the answer would come too late";
+const TOO_LATE: &str = "it waited so long in the queue that the answer would arrive too late";
 /// How long after an overload further timeouts are blamed on it. Chosen: longer than a typical polling
 /// interval.
 const CROWDED_FOR: Duration = Duration::from_secs(60);

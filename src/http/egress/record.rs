@@ -282,7 +282,7 @@ const VERSION: u8 = 1;
 const QUESTION_VERSION: u8 = 2;
 const PARAMETERS_VERSION: u8 = 3;
 const NO_PARAMETERS: &str = "`format: influx` has no named placeholders: send the plain value";
-const NO_ANSWER: &str = "only a function can ask, and not with `format: influx`";
+const NO_ANSWER: &str = "only a function can ask a question, and `format: influx` does not support questions";
 const HAS_TOPIC: &str = "the record names a topic, but an HTTP egress has none: send the plain value";
 
 #[cfg(test)]

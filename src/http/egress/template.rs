@@ -318,7 +318,7 @@ pub enum TemplateError {
 /// Why a record does not fit a template.
 #[derive(Debug, thiserror::Error)]
 pub enum FillError {
-    #[error("`{{caller.…}}` needs a sender, and no function has sent this record")]
+    #[error("`{{caller.…}}` needs a sender, but no function sent this record")]
     NoCaller,
     #[error("the record has no value for `{{{0}}}`")]
     NoParameter(String),

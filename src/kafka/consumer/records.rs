@@ -86,7 +86,7 @@ fn decode<'a>(
     headers: &Arc<Headers>,
 ) -> Result<Decoded<'a>, Undecodable> {
     let topic =
-        topic.ok_or_else(|| invalid(DeadLetterKind::Topic, "the ingress no longer names the topic"))?;
+        topic.ok_or_else(|| invalid(DeadLetterKind::Topic, "the ingress no longer lists the topic"))?;
     let value = value.ok_or_else(|| invalid(DeadLetterKind::NoValue, TOMBSTONE))?;
     let id = match key.filter(|key| !key.is_empty()) {
         None if topic.targets.is_empty() => None,
@@ -125,7 +125,8 @@ fn invalid(kind: DeadLetterKind, text: &str) -> Undecodable {
     Undecodable::Invalid(Reason::new(kind, text))
 }
 
-const TOMBSTONE: &str = "the record has no value: it is a tombstone. `ignoreTombstones: true` in the topic's entry passes over those";
+const TOMBSTONE: &str = "the record has no value: it is a tombstone. `ignoreTombstones: true` in the \
+    topic's entry skips tombstones";
 /// The header in which a dead letter keeps the record's key.
 const KEY: &str = "key";
 /// The bytes of a record's key and headers: as many as an MQTT record has for its topic and properties.

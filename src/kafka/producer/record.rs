@@ -180,7 +180,7 @@ pub enum RecordError {
     Topic(#[from] InvalidTopic),
     #[error("Flink's egress cannot write a record without a value")]
     TombstoneOnFlink,
-    #[error("Flink's egress takes only keys that are UTF-8")]
+    #[error("Flink's egress accepts only keys that are UTF-8")]
     BinaryKeyOnFlink,
 }
 

@@ -16,8 +16,8 @@ fn load(spec: &str) -> Result<Specification, String> {
 #[test]
 fn each_mistake_is_named_without_quoting_a_secret() {
     for (spec, words) in [
-        ("format: text", "lacks `url`"),
-        ("url: http://h/", "lacks `format`"),
+        ("format: text", "is missing `url`"),
+        ("url: http://h/", "is missing `format`"),
         ("format: text; url: h/${S}", "must begin with `http://`"),
         ("format: text; url: http://{caller.id}/${S}", "not in the host"),
         ("format: text; url: http://me:${S}@h/", "must not contain user or password"),
@@ -35,7 +35,7 @@ fn each_mistake_is_named_without_quoting_a_secret() {
         ("format: text; url: http://h/; headers: {Idempotency-Key: k}", "the same `Idempotency-Key`"),
         ("format: text; url: http://h/; delivered: []", "expected a status"),
         ("format: text; url: http://h/; refused: [600]", "expected a status"),
-        ("format: text; url: http://h/; delivered: {equals: 1}", "lacks `field`"),
+        ("format: text; url: http://h/; delivered: {equals: 1}", "is missing `field`"),
         ("format: text; url: http://h/; delivered: 2xx; refused: 202", "is both"),
         ("format: text; url: http://h/; rate: 0/s", "requests per time"),
         ("format: text; url: http://h/; rate: 1/5", "requests per time"),

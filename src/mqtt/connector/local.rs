@@ -179,7 +179,9 @@ impl Connector for ConnectorAtListener {
         let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
             .map_err(|error| SendError::Unfit(error.to_string()))?;
         if record.topic.starts_with('$') {
-            return Err(SendError::Unfit("the listener takes no topic that begins with `$`".to_owned()));
+            return Err(SendError::Unfit(
+                "the listener does not accept topics that begin with `$`".to_owned(),
+            ));
         }
         if let Some(announcer) = &mut self.announcer {
             let before =

@@ -228,7 +228,7 @@ impl Connector for ListenerConnector {
         _: Outgoing<'_>,
         _: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
-        Err(SendError::Unfit("the listener takes records only from its egresses".to_owned()))
+        Err(SendError::Unfit("the listener accepts records only from its egresses".to_owned()))
     }
 
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {

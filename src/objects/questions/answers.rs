@@ -14,7 +14,7 @@ use crate::Result;
 
 const TIMED_OUT: &str = "the timeout has passed";
 const NOT_BEGUN: &str = "an earlier task of this object is still running";
-const INTERRUPTED: &str = "the node has stopped before the task's result was stored";
+const INTERRUPTED: &str = "the node stopped before the task's result was stored";
 
 pub(crate) fn on_answer(context: &mut Context<'_>, caller: &Address, message: &TypedValue) -> Result {
     let mut answer =
@@ -71,7 +71,7 @@ fn take(context: &mut Context<'_>, asked: &str, mut answer: RawAnswer) -> Result
     let Some(slot @ None) = slot_of(&mut questions, ticket, number) else {
         let question = if quote.is_empty() { "a question" } else { &quote };
         context.note_skipped(format!(
-            "the answer of {asked} to {question} has come after its timeout, or after its object was removed"
+            "the answer of {asked} to {question} arrived after its timeout, or after its object was removed"
         ));
         return Ok(());
     };

@@ -180,7 +180,7 @@ fn without_json<T: DeserializeOwned>(answer: &RawAnswer) -> Option<T> {
 
 pub(super) fn too_large(bytes: usize) -> String {
     format!(
-        "the answer has {bytes} bytes, and no longer fits into the state of the id that has asked. Ask for less \
+        "the answer has {bytes} bytes, and no longer fits into the state of the id that asked. Ask for less \
          at a time, or raise the board's limits on sizes"
     )
 }

@@ -144,7 +144,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 backlog.remove(&record);
                 self.delete_from_backlog(now, of, &record);
                 if let Some(envelope) = &record.envelope {
-                    self.reject_question(now, of.key_group(), of, envelope, "the operator has dropped it");
+                    self.reject_question(now, of.key_group(), of, envelope, "the operator dropped it");
                 }
             }
             backlog.take_lost();

@@ -53,7 +53,7 @@ impl Slot {
 }
 
 pub(super) fn reason() -> Reason {
-    Reason::new(DeadLetterKind::Expired, "it has waited for longer than `giveUpAfter`")
+    Reason::new(DeadLetterKind::Expired, "it waited longer than `giveUpAfter`")
 }
 
 /// The interval between checks of a record that has not expired. It is short because the clock may jump.

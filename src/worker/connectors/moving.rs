@@ -210,7 +210,7 @@ fn damage(storage: &Storage<impl BaseRead>) -> Option<String> {
 fn unbound(instances: &Instances) -> Option<String> {
     let (_, instance) = instances.iter().find(|(_, instance)| instance.status() == Status::Unbound)?;
     let name = instance.address.function_type();
-    Some(format!("messages wait for {name}, which the module lacks: run `fogfun messages drop {name}`"))
+    Some(format!("messages wait for {name}, which is not in the module: run `fogfun messages drop {name}`"))
 }
 
 /// Wraps a message for a function into one for the gateway.

@@ -211,5 +211,5 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
 /// The egresses and function types whose failures are kept. Chosen: more than `status` can usefully show.
 const FAILURES_MAX: usize = 16;
-pub(crate) const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not been heard since its upgrade: \
-                           see `fogfun status`, and upgrade or remove that board";
+pub(crate) const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not connected \
+    since its upgrade: see `fogfun status`, and upgrade or remove that board";

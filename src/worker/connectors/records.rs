@@ -148,7 +148,7 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 .route(self.now, self.index, self.via, record)
                 .unwrap_or_else(|reason| Taken::Refused(reason.text))
         } else {
-            Taken::Refused("the node accepts no records at the moment".to_owned())
+            Taken::Refused("the node is not accepting records right now".to_owned())
         };
         match taken {
             Taken::Accepted => {
@@ -451,7 +451,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Some(id) = id else { return };
         let addressees = targets.iter().filter_map(|target| Address::new(target.clone(), &id).ok()).collect();
         let record = Envelope { caller: None, value, headers };
-        self.record_refusal(now, addressees, &record, Refusal::Ignored, "its message id has come before");
+        self.record_refusal(now, addressees, &record, Refusal::Ignored, "its message id was seen before");
     }
 
     pub(super) fn count_record(&mut self, now: Instant, index: usize) {
@@ -518,8 +518,7 @@ impl Slot {
     ) -> Result<(), Reason> {
         let Decoded { targets, id, value, headers, reply_to, .. } = record;
         for target in targets {
-            let id =
-                id.as_deref().ok_or_else(|| Reason::new(DeadLetterKind::Id, "the record names no id"))?;
+            let id = id.as_deref().ok_or_else(|| Reason::new(DeadLetterKind::Id, "the record has no id"))?;
             let target =
                 Address::new(target.clone(), id).map_err(|error| Reason::new(DeadLetterKind::Id, error))?;
             messages.push(Message {
@@ -549,8 +548,8 @@ impl Slot {
 /// Returns `None` for a record that was never meant for the application.
 fn why_ignored(kind: Counter) -> Option<&'static str> {
     match kind {
-        Counter::RecordsEmpty => Some("an empty payload is no number and no JSON"),
-        Counter::RecordsRetainedIgnored => Some("the topic's settings leave retained records out"),
+        Counter::RecordsEmpty => Some("the payload is empty, but the format requires a number or JSON"),
+        Counter::RecordsRetainedIgnored => Some("the topic is configured to ignore retained records"),
         _ => None,
     }
 }

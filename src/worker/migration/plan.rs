@@ -84,7 +84,7 @@ impl Scope {
             return Err(format!("the namespace `{RESERVED_NAMESPACE}` is reserved for FogFun"));
         }
         if name.is_some_and(|name| name.is_empty() || name.len() > STATE_NAME_BYTES_MAX) {
-            return Err(format!("a state's name must be 1 to {STATE_NAME_BYTES_MAX} bytes long"));
+            return Err(format!("a state's name must have 1 to {STATE_NAME_BYTES_MAX} bytes"));
         }
         Ok(Self { function_type, name: name.map(str::to_owned) })
     }

@@ -135,7 +135,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
             match self.worker.instances.at(index).status() {
                 Status::Idle => break,
                 Status::Queued => _ = self.worker.run(self.now, 1),
-                Status::Retrying { .. } => self.give_up(index, "the call has failed"),
+                Status::Retrying { .. } => self.give_up(index, "the call failed"),
                 Status::WaitingForLimit { .. } => self.give_up(index, "a value exceeds the limits on sizes"),
                 Status::Unbound => self.give_up(index, "the application has no such function"),
                 _ => return Err(ReplayError::Stuck { address: target.to_string() }),

@@ -134,7 +134,7 @@ fn a_message_that_is_reported_as_unanswered_is_never_delivered() {
     bench.pass_time(Duration::from_secs(6));
     assert_eq!(bench.answer(), None, "the withdrawal is not committed");
     bench.live();
-    assert!(answer_of(bench.answer()).unanswered.unwrap().contains("has not answered"));
+    assert!(answer_of(bench.answer()).unanswered.unwrap().contains("did not answer within"));
 
     bench.calls.clear();
     bench.restart(1);

@@ -145,7 +145,7 @@ fn the_blocked_operations_of_one_id_do_not_fill_the_memory() {
     }
     assert_eq!(bench.counter(0, "intake-closed"), 0);
     let refused = ear.take();
-    assert!(refused[0].starts_with("silent read: failed: it has not begun"), "{refused:?}");
+    assert!(refused[0].starts_with("silent read: failed: it was not started"), "{refused:?}");
     assert_eq!(refused.len() as u64 + bench.status(0).operations_waiting + 3, 1_000);
 }
 

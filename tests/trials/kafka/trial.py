@@ -89,7 +89,7 @@ class Trial:
             (text, "ok    kafka counting/out"),
             (text, "the topic `missing`: it does not exist"),
             (text.replace("passwordFile: password", "passwordFile: wrong"), "the broker refuses the login"),
-            (module(f"127.0.0.1:{web.server_port}", is_large=False), "does not answer like Kafka"),
+            (module(f"127.0.0.1:{web.server_port}", is_large=False), "does not speak Kafka's protocol"),
             *([(module(guarded, is_large=False), "TLS")] if self.is_large else []),
             (module(self.kafka.address, is_large=False), "the port offers no login"),
         ]:

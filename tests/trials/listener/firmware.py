@@ -87,7 +87,7 @@ class Firmware:
         assert "tls-failed" not in self.node.ask("status", "--json")
         with dial(self.node.ports["TLS"]) as stream:
             stream.sendall(HANDSHAKE)
-        until("the log names the handshake", lambda: "hung up during the handshake" in self.node.log())
+        until("the log names the handshake", lambda: "disconnected during the handshake" in self.node.log())
         claim("the log names a client that leaves its handshake, but no health check")
 
     def check_idle_connections(self) -> None:

@@ -38,16 +38,16 @@ impl Calendar {
         let is_days = step_ms > 0 && step_ms % DAY_MS == 0;
         assert!(
             is_seconds || is_hours || is_days,
-            "a step is whole seconds that divide an hour, whole hours that divide a day, or whole days"
+            "the step must be whole seconds that divide an hour, whole hours that divide a day, or whole days"
         );
-        assert!(size_ms > 0 && size_ms % step_ms == 0, "the size of windows is a multiple of their step");
+        assert!(size_ms > 0 && size_ms % step_ms == 0, "a window's size must be a multiple of its step");
         Self { step_ms, steps: size_ms / step_ms, shift_ms: 0 }
     }
 
     /// # Panics
     /// Unless the shift is whole seconds.
     pub(super) const fn shifted(self, shift_ms: i64) -> Self {
-        assert!(shift_ms % SECOND_MS == 0, "the offset of windows is whole seconds");
+        assert!(shift_ms % SECOND_MS == 0, "a window's offset must be whole seconds");
         Self { shift_ms: shift_ms % self.step_ms, ..self }
     }
 

@@ -186,7 +186,7 @@ impl Links {
         let barred = self.links.values().filter(|link| !self.twins.allows_link(link.start));
         let barred: Vec<u64> = barred.map(|link| link.connection).collect();
         for number in barred {
-            self.close(now, number, &io::Error::other("a twin is shut out"));
+            self.close(now, number, &io::Error::other("it has another board's identity"));
         }
     }
 

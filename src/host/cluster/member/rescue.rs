@@ -76,7 +76,7 @@ pub fn fetch_base(
 pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> Result<u64, String> {
     let needed = about.folded;
     let row =
-        PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "the base does not open")]), ..about };
+        PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "the base is unreadable")]), ..about };
     let mut table = Table::new(now(), BoardId(links.board()), 0, row);
     let mut members = BTreeSet::new();
     let begin = Instant::now();

@@ -226,8 +226,8 @@ fn describe_failure(error: &rustls::Error) -> String {
 }
 
 /// The reason that is reported if a client disconnects during the handshake. Many devices send no TLS alert.
-pub(super) const HUNG_UP: &str = "it hung up during the handshake; check that it trusts the certificate, \
-    that its clock is right, and that its buffer is large enough for the certificate";
+pub(super) const HUNG_UP: &str = "it disconnected during the handshake; check that it trusts the \
+    certificate, that its clock is right, and that its buffer is large enough for the certificate";
 /// The most bytes of MQTT in one record, because a device may have a small buffer without asking for a limit
 /// (chosen: the buffer of Tasmota on an ESP8266).
 const DATA_BYTES_MAX: usize = 1_024;

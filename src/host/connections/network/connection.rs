@@ -273,7 +273,7 @@ pub(crate) async fn open_peer(peer: &Peer) -> io::Result<Stream> {
         stream.follow_keep_alive(keep_alive);
     }
     let Some(path) = &peer.web_socket_path else { return Ok(stream) };
-    let late = || Err(io::Error::new(ErrorKind::TimedOut, "no answer to the request for WebSocket"));
+    let late = || Err(io::Error::new(ErrorKind::TimedOut, "no answer to the WebSocket upgrade request"));
     timeout(UPGRADE_TIME_MAX, stream.upgraded(&peer.host, peer.port, path)).await.unwrap_or_else(late)
 }
 

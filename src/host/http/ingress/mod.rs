@@ -223,9 +223,11 @@ impl Shared {
 fn refusal_to_listen(name: &str, listen: SocketAddr, error: &io::Error) -> String {
     let help = match error.kind() {
         ErrorKind::AddrInUse if platform().is_contained() => {
-            "choose another `port`, or stop the process that uses it"
+            "choose another `port`, or stop the program that is using it"
         }
-        ErrorKind::AddrInUse => "choose another `port`, or stop the process that uses it (see `ss -ltnp`)",
+        ErrorKind::AddrInUse => {
+            "choose another `port`, or stop the program that is using it (see `ss -ltnp`)"
+        }
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses",
         ErrorKind::PermissionDenied => "ports below 1024 need privileges: choose another `port`",
         _ => "choose another `address` or `port`",

@@ -78,7 +78,7 @@ def _egresses(app: App) -> Iterator[str]:
             yield _document(kind, spec, output.place)
         elif first.document(bool_topics) != output.document(bool_topics):
             raise output.place.error(
-                f"this output differs from that of {first.place}, but both would be the egress"
+                f"this output differs from the one at {first.place}, but both would be the egress"
                 f' {output.id}: make them equal, or give one `Output` a `name="…"`'
             )
 
@@ -141,7 +141,10 @@ def _default_id(members: Members, captures: list[str]) -> str:
         return members.id
     if len(captures) == 1:
         return f"{{{captures[0]}}}"
-    raise TypeError('the topic chooses no object: write `{id}` in it, or give `on` or the class an `id="…"`')
+    raise TypeError(
+        "the topic does not say which object gets the record:"
+        ' write `{id}` in it, or give `on` or the class an `id="…"`'
+    )
 
 
 def _schedule(members: Members, method: Method, mark: Mark) -> dict[str, Any]:

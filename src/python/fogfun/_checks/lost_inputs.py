@@ -57,17 +57,17 @@ def _marks_in(cls: type) -> Iterator[Mark]:
 def _cause(function: Any, mark: Mark, app: App) -> str:
     owner = _class_of(function, mark.place)
     if owner is None:
-        return "it is no method of a `Function`. Indent it into such a class"
+        return "it is not a method of a `Function`. Indent it into such a class"
     if not any(issubclass(members.cls, owner) for members in classes_of(app).values()):
         other = next((it for it in SERVED.values() if issubclass(it.cls, owner)), None)
         if other is None:
-            return "its class is in no application. Add `app=app` after its base class"
+            return "its class is not in an application. Add `app=app` after its base class"
         own = settings_of(app).place
         return f"its class is in the `App` of {other.app_place}. Use only the one of {own}, and import it"
     member = vars(owner).get(function.__name__)
     method = member.method if isinstance(member, WindowMethod) else member
     if not inspect.isfunction(method):
-        return "a decorator above it, or a later line with its name, makes it no method. Remove that"
+        return "a decorator above it, or a later line with its name, replaces the method. Remove it"
     later = inspect.unwrap(method)
     if later.__qualname__ == function.__qualname__ and later is not inspect.unwrap(function):
         return f"the method in line {later.__code__.co_firstlineno} has the same name. Rename one"

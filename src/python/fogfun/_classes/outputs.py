@@ -158,7 +158,7 @@ class Egress:
         self._levels = set() if self._is_http else set(placeholders(to)) - {"id"}
         self._parameters = Parameters(to, keys["headers"]) if self._is_http or not to else None
         if answer is not None and self._parameters and "timeout" in self._parameters.names:
-            raise self.place.error("`ask` has a `timeout` of its own: give that placeholder another name")
+            raise self.place.error("`ask` already has a parameter `timeout`: rename that placeholder")
         if self._levels and (entities or keys["format"]):
             raise self.place.error("with `home_assistant` or `format`, the only placeholder is `{id}`")
         if keys["broker"] and self._is_http:
@@ -168,7 +168,7 @@ class Egress:
         if type is None and answer is None and not (self._is_http and keys["method"]):
             raise self.place.error(f"an output needs the type of its values, as in `Output({to!r}, str)`")
         if answer is not None and to and not self._is_http:
-            raise self.place.error("only a web service has an `answer`. Take a device's with `@on`")
+            raise self.place.error("only a web service has an `answer`. Receive a device's answer with `@on`")
 
     def _bind(self, namespace: str, attribute: str, codec: Codec | None) -> None:
         # A URL may hold a secret, and its results must outlast a correction of it.

@@ -84,7 +84,7 @@ class KeyReader:
             if has_no_key and new and not remedy:
                 remedy = _remedy_for_nested(key, plain)
             if remedy:
-                warn(f"{self._owner}: `{name}` has its default, because a record lacks `{key}`. {remedy}")
+                warn(f"{self._owner}: `{name}` has its default, because a record has no `{key}`. {remedy}")
 
 
 def warn(text: str) -> None:

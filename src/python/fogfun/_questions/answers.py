@@ -94,7 +94,7 @@ class Answers:
         question = questions.take(ticket)
         if question is None or question["answers"][int(number)] is not None:
             which = f"the answer of {_name(context.caller)} to {quote}"
-            return Skipped(f"{which} has come after its timeout, or after its object was removed")
+            return Skipped(f"{which} arrived after its timeout, or after its object was removed")
         if context.caller.typename == EGRESS:
             answer["egress"] = context.caller.id
         question["answers"][int(number)] = answer

@@ -234,7 +234,7 @@ class Windows(ValueSpec):
         if not 0 <= self._silence <= _SIZE_MAX:
             return "`silence` must be between 0 and 366 days"
         if self._size + self._lateness > _STEPS_MAX * self._step:
-            return f"`size` and `lateness` together may span at most {_STEPS_MAX} steps: take a longer step"
+            return f"`size` and `lateness` together may span at most {_STEPS_MAX} steps: use a longer step"
         if not _takes_two_arguments(self._on_close):
             return "`on_close` must be a function that takes `(context, window)`"
         if self._reduce is None:

@@ -292,7 +292,7 @@ class Harness:
                 return total
             for _ in range(len(self._waiting)):
                 extend(total, self._pass_on(*self._waiting.pop(0)))
-        raise RuntimeError(f"the functions send each other messages without end: {_HOPS_MAX} in a row")
+        raise RuntimeError(f"the functions keep sending each other messages: {_HOPS_MAX} in a row")
 
     def advance(self, time: Union[timedelta, float, datetime], *, schedules: bool = False) -> Effects:
         """Lets time pass: messages are delivered, timers fire in order, and states expire.

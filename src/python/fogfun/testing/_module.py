@@ -135,7 +135,7 @@ def in_zone_of(schedule: Any, time: datetime) -> datetime:
     try:
         return in_zone(time, zone)
     except (KeyError, RuntimeError):
-        warnings.warn(f"this Python lacks the time zone {name}; the tick has the system's", stacklevel=3)
+        warnings.warn(f"this Python has no time zone {name}; the tick uses the system's", stacklevel=3)
         return in_zone(time, None)
 
 

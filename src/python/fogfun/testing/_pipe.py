@@ -46,7 +46,7 @@ class Pipe:
                 answer = json.loads(self._process.stdout.readline())
             except (OSError, ValueError):
                 raise RuntimeError(
-                    f"{self._process.args[0]} gives the harness no answer. That command is probably older"
+                    f"{self._process.args[0]} does not answer the harness. That command is probably older"
                     " than this Python module: update it, or set FOGFUN to a newer one"
                 ) from None
         if "error" in answer:

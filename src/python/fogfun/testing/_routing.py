@@ -79,7 +79,7 @@ def route(module: Module, record: Incoming, broker: str | None = None) -> Iterat
     matching = {position: captures for position, captures in found if captures is not None}
     if not matching:
         filters = [entry["topic"] for entry in module.topics]
-        raise ValueError(f"no ingress takes the topic `{record.topic}`; the application has {filters}")
+        raise ValueError(f"no ingress subscribes to `{record.topic}`; the application has {filters}")
     brokers = [module.topics[position].get("broker") for position in matching]
     if broker not in brokers:
         raise ValueError(f"`{record.topic}` comes from another broker: pass `broker={brokers[0]!r}`")

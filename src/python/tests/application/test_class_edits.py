@@ -94,7 +94,7 @@ class Declarations(unittest.TestCase):
             (("def still_open", "def __init__"), "never run"),
             (("event: str", "event"), ":6: Door.moved: the payload needs a type"),
             (("event: str", "a: str, b: str"), r":6: .* write `\*` before `a`"),
-            (("door/{id}", "door"), ":6: .*chooses no object"),
+            (("door/{id}", "door"), ":6: .*does not say which object"),
             (('on("door/{id}")', "on_schedule(every=1)"), ":6: .*cannot fill `event`"),
             (("count: int = 0", "other = Output('alert/{id}', int)"), ":5: .*differs"),
         ]:

@@ -33,7 +33,7 @@ class LostInputs(unittest.TestCase):
                 "",
                 "functools.wraps",
             ),
-            (DOOR.replace("    @on", "    @staticmethod\n    @on"), "", "makes it no method"),
+            (DOOR.replace("    @on", "    @staticmethod\n    @on"), "", "replaces the method"),
             (DOOR + "@on('a/{id}')\ndef loose(self): pass", "", "app.py:15: loose .*Indent it"),
             (DOOR + "    @on_window(60)\n    def hours(self, hour): pass\n" * 2, "", "app.py:15: Door.hours"),
             (

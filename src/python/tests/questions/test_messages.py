@@ -156,7 +156,7 @@ class Repeats(unittest.TestCase):
         node.call("pay")
         self.assertEqual(log_of(node.answer(0, BANK, status=200, body="paid")), ["'paid'"])
         self.assertEqual(log_of(node.answer(0, BANK, status=200, body="paid")), [])
-        self.assertIn(b"the answer of shop/bank to a question has come after", node.notes[1003])
+        self.assertIn(b"the answer of shop/bank to a question arrived after", node.notes[1003])
 
 
 class Limits(unittest.TestCase):

@@ -89,7 +89,7 @@ class Schedules(unittest.TestCase):
         self.assertEqual(logged(shop.fire(*shop.timeouts())), [TIMED_OUT])
         late = shop.deliver()
         self.assertEqual(logged(late), [])
-        self.assertRegex(*late.skipped, r"shop/stock/a to reserve\(2\) has come after its timeout")
+        self.assertRegex(*late.skipped, r"shop/stock/a to reserve\(2\) arrived after its timeout")
 
     def test_p1_a_late_answer_is_not_taken_for_that_of_the_next_question(self) -> None:
         shop = Shop()

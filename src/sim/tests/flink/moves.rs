@@ -458,7 +458,7 @@ fn m6_a_second_attempt_needs_new_topics_and_a_new_job() {
             rig.count_all();
             rig.assert_balanced();
         } else {
-            rig.assert_refused("have had another move");
+            rig.assert_refused("were used for another move");
         }
     }
 }
@@ -503,11 +503,11 @@ fn a_flink_that_is_silent_or_has_another_module_or_time_is_refused() {
     rig.assert_refused("has not answered");
 
     let egress = "---\nkind: io.statefun.kafka.v1/egress\nspec: {id: test/more, address: 'kafka:9092'}\n";
-    Rig::calm(egress).assert_refused("`serve` has other functions");
+    Rig::calm(egress).assert_refused("`serve` and this node have different functions");
 
     let mut rig = Rig::calm("");
     rig.skew_ms = 60_000;
-    rig.assert_refused("the time of `serve`");
+    rig.assert_refused("the time at `serve`");
 }
 
 #[test]

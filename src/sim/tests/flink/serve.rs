@@ -86,7 +86,7 @@ fn a_function_sees_no_time_before_its_last_write() {
 fn an_address_cannot_outgrow_its_bound() {
     let mut job = Job::new(application(""));
     send(&mut job, &COUNTER, "a", &["grow 9000", "grow 9000", "grow 10", "time 0"]);
-    assert_begin(&run(&mut job), &["dead: on Flink the state of an address may have", "0"]);
+    assert_begin(&run(&mut job), &["dead: on Flink the state of an address must not exceed", "0"]);
     assert!(job.state.values.values().all(|state| (9_010..9_300).contains(&state.value.len())));
 }
 
@@ -188,7 +188,7 @@ fn a_batch_that_would_outlast_flinks_patience_ends_with_dead_letters() {
     let mut job = Job::new(application(""));
     job.step_ms = 3_600_000;
     send(&mut job, &COUNTER, "a", &["time 0"; 9]);
-    assert_begin(&run(&mut job), &[&["0"; 8][..], &["dead: its batch has taken too long"]].concat());
+    assert_begin(&run(&mut job), &[&["0"; 8][..], &["dead: its batch took too long"]].concat());
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn a_batch_beyond_the_bound_stops_only_its_partition() {
         logs[1].write(&vec![("huge".to_owned(), "x".repeat(200_000)); records], None);
         books.count(0, "a", 3);
         books.assert_balanced();
-        let expected = "the batch at offset 0 in partition 1 of `in` takes more than 131072 bytes of memory";
+        let expected = "the batch at offset 0 in partition 1 of `in` needs more than 131072 bytes of memory";
         assert_eq!(books.problems(), [format!("{expected}{remedy}")]);
     }
 }
@@ -238,7 +238,7 @@ fn an_open_transaction_shows_as_lag_and_then_as_a_problem() {
     books.pass(Duration::from_secs(30));
     assert_eq!((books.connectors()[0].lag, books.problems().len()), (Some(3), 0));
     books.pass(Duration::from_secs(40));
-    assert_eq!(books.problems(), ["an open transaction holds up partition 0 of `in` at offset 0"]);
+    assert_eq!(books.problems(), ["an open transaction blocks partition 0 of `in` at offset 0"]);
     books.simulation.kafka().topic("in")[0].open_from = None;
     books.assert_balanced();
     assert!(books.problems().is_empty());

@@ -65,7 +65,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         } else if let Some(text) = damage(&self.storage) {
             return Report::Obstacle(text);
         } else if self.instances.awaits_migration() {
-            return Report::Obstacle("states are being renamed or deleted: wait for the end".to_owned());
+            return Report::Obstacle(
+                "states are being renamed or deleted: wait until that is finished".to_owned(),
+            );
         } else if let Some(text) = (phase == Phase::Here).then(|| unbound(&self.instances)).flatten() {
             return Report::Obstacle(text);
         }

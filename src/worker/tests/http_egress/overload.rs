@@ -83,7 +83,7 @@ fn an_overload_stays_in_status_although_other_questions_are_answered() {
     rig.wait(3_000);
     let next = rig.reply(&first[0], 200, "paid");
     rig.reply(&next[0], 200, "paid");
-    assert!(rig.heard("b")[0].starts_with("hasty rejected: it has waited so long"));
+    assert!(rig.heard("b")[0].starts_with("hasty rejected: it waited so long"));
     assert!(rig.alarms().concat().contains(&format!("A question to {WEB} failed")));
 }
 

@@ -256,7 +256,7 @@ fn q8_the_request_of_a_question_that_the_operator_drops_is_abandoned() {
     };
     let abandoned: Vec<_> = rig.bench.heard_over_http().into_iter().filter_map(abandoned).collect();
     assert_eq!(abandoned, [first[0].number]);
-    let dropped = ["1 unknown", "2 rejected"].map(|fate| format!("{fate}: the operator has dropped it"));
+    let dropped = ["1 unknown", "2 rejected"].map(|fate| format!("{fate}: the operator dropped it"));
     assert_eq!(rig.heard("a"), dropped);
 }
 
@@ -267,7 +267,7 @@ fn q8_a_question_that_the_operator_removes_has_one_answer() {
     let first = rig.requests();
     rig.end(&first[0], status(500));
     rig.set_aside();
-    assert!(rig.heard("a")[0].starts_with("0 unknown: the operator has set it aside"));
+    assert!(rig.heard("a")[0].starts_with("0 unknown: the operator set it aside"));
     let drop = AdminRequest::MessageDrop {
         function_type: crate::SESSION_TYPE.to_string(),
         id: Some(WEB.to_string()),

@@ -51,7 +51,7 @@ fn a_snapshot_from_before_the_end_of_the_move_is_noticed() {
         assert!(rig.simulation.restore_from(snapshot));
         let status = rig.until(|status| status.has_missed_move);
         assert!(status.is_here(), "{status:?}");
-        assert_eq!(status.findings.concat().contains("gone back in time"), is_moving);
+        assert_eq!(status.findings.concat().contains("was rolled back"), is_moving);
     }
 }
 
