@@ -7,7 +7,6 @@ By default all `EVENTS` happen. FOGFUN is a binary, or the release's image witho
 """
 
 import collections
-import json
 import os
 import shutil
 import subprocess
@@ -69,11 +68,6 @@ class ListenerStack(Stack):
         variables["FOGFUN_ACL"] = str(self.files / "listener.acl")
         options = ("--resolve-image", "never", "-c", ROOT / "cross/stack-listener.yaml")
         self.first.docker("stack", "deploy", *options, STACK, env=os.environ | variables)
-
-    def is_updated(self) -> bool:
-        time.sleep(1)
-        service = json.loads(self.first.docker("service", "inspect", f"{STACK}_fogfun"))[0]
-        return service.get("UpdateStatus", {}).get("State") == "completed"
 
 
 class Visitor:

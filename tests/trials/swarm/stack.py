@@ -21,7 +21,7 @@ import tempfile
 import threading
 import time
 
-from engines import ENVIRONMENT, Lan, run, until
+from engines import ENVIRONMENT, Engine, Lan, run, until
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 GUESTS = ("Ada", "Barbara", "Edsger", "Grace", "Hedy", "Konrad", "Leslie", "Radia")
@@ -156,6 +156,11 @@ class Stack:
         """Whether the ingress has reached the broker, which drops the knocks that come before."""
         workers = [worker for engine in self.engines for worker in self.status(engine, "workers") or []]
         return any((session["name"], session["connection"]) == (ingress, "connected") for worker in workers for session in worker["sessions"])
+
+    def is_updated(self) -> bool:
+        time.sleep(1)
+        service = json.loads(self.first.docker("service", "inspect", f"{STACK}_fogfun"))[0]
+        return service.get("UpdateStatus", {}).get("State") == "completed"
 
     def is_whole(self):
         """Whether every board is present and up to date, apart from frames in flight."""
@@ -346,7 +351,11 @@ class Events(Trial):
         return "the board that served was drained"
 
     def update(self):
-        self.stack.first.docker("service", "update", "--force", f"{STACK}_fogfun")
+        before = set(map(self.stack.container, self.stack.engines))
+        # Without `--detach`, Docker's command may return during the pause between two boards.
+        self.stack.first.docker("service", "update", "--detach", "--force", f"{STACK}_fogfun")
+        until("the Swarm has updated all boards", self.stack.is_updated, seconds=300)
+        assert before.isdisjoint(map(self.stack.container, self.stack.engines)), "the update left out a board"
         return "the service was updated, board by board"
 
     def broken_update(self) -> str:
@@ -415,6 +424,7 @@ def with_three_engines(trial, *arguments):
         print(f"FAILED: {error!r}\n{getattr(error, 'stderr', None) or ''}", file=sys.stderr)
         for engine in lan.engines:
             print(f"--- {engine.name}\n{stack_log(engine)}", file=sys.stderr)
+            print(f"--- Docker on {engine.name}\n{engine_log(engine)}", file=sys.stderr)
         sys.exit(1)
     finally:
         lan.end()
@@ -423,6 +433,12 @@ def with_three_engines(trial, *arguments):
 def stack_log(engine):
     command = f"docker -H unix://{engine.directory}/docker.sock logs --tail 15 $(docker -H unix://{engine.directory}/docker.sock ps -ql --filter label=com.docker.swarm.service.name={STACK}_fogfun) 2>&1"
     return subprocess.run(["bash", "-c", command], text=True, capture_output=True, check=False).stdout
+
+
+def engine_log(engine: Engine) -> str:
+    """The end of Docker's own log, which says why a board has no container."""
+    lines = (engine.directory / "log").read_text("utf-8", "replace").splitlines()
+    return "\n".join(lines[-15:])
 
 
 if __name__ == "__main__":
