@@ -128,7 +128,8 @@ impl NodeBuilder {
         let (name, text) = file.with("");
         let mut application = loading::link(module, &name, &text, &board, Some(&data))?;
         application.warnings.iter().for_each(|warning| log::warn!("{warning}"));
-        // The node starts a program through a hidden subcommand of this binary, which only `run` provides.
+        // A `program` cannot run here: a node starts it through a hidden subcommand of its own binary, and
+        // only `fogfun::run` provides that subcommand.
         if file.app.is_some()
             || application.endpoints.iter().any(|endpoint| matches!(endpoint.url, UrlTemplate::Program(_)))
         {

@@ -11,7 +11,8 @@ use super::{ask, print_error};
 /// The subcommand of `timers` that cancels a timer. It cannot be a function type, because it has no slash.
 pub(super) const CANCEL: &str = "cancel";
 
-/// Splits a `TYPE/ID`, as `status` prints it, into the words that the command takes. `why` reads both forms.
+/// Splits an argument `TYPE/ID`, as `status` prints it, into the separate type and id that `state`, `timers`
+/// and `messages drop` expect. Other commands are left unchanged; `why` parses both forms itself.
 pub(super) fn with_address_split<'w>(words: &[&'w str]) -> Vec<&'w str> {
     let (first, id_option) = match words {
         ["state", "get" | "set" | "delete", ..] | ["timers", CANCEL, ..] => (2, None),
@@ -36,15 +37,15 @@ pub(super) fn class_of(data: &Path, function_type: &str) -> Option<Class> {
     declarations::read(data).objects.remove(function_type)
 }
 
-/// For a command that has found nothing: says so if the application has no such function type.
+/// Prints a warning if the application has no such function type. A command calls this when it finds nothing.
 pub(super) fn warn_of_unknown_type(data: &Path, function_type: &str) {
     let declared = declarations::read(data);
     let known: Vec<&str> = declared.objects.keys().chain(&declared.functions).map(String::as_str).collect();
     if known.contains(&function_type) {
         return;
     }
-    // The node routes a Python application's whole namespace to it, so the node cannot tell which types exist
-    // there.
+    // The node routes every type in a Python application's namespace to that application, so only the stored
+    // declarations show which of these types exist.
     let is_of_application = !known.is_empty() && function_type.split('/').next() == Some(&declared.name);
     let binds = AdminRequest::Binds { function_type: function_type.to_owned() };
     let is_unbound = || {

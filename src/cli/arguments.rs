@@ -180,7 +180,7 @@ pub(super) struct Run {
     /// exit with code 1 when another board takes over, instead of restarting as a standby
     #[argh(switch)]
     pub(super) exit_when_deposed: bool,
-    /// be the node of `dev --dry-run`, on its temporary data
+    /// run as the child process of `dev --dry-run`, on its temporary data
     #[argh(switch, hidden_help)]
     pub(super) for_dry_run: bool,
 }
@@ -200,7 +200,8 @@ pub(super) struct Replica {
     pub(super) secret: Option<PathBuf>,
 }
 
-/// With this variable, `deploy.env` sets the interval for a service and for a Swarm.
+/// The environment variable with the interval between snapshots. It lets `deploy.env` set that interval, both
+/// for a systemd service and for a Docker Swarm.
 pub(super) const SNAPSHOT_INTERVAL_VARIABLE: &str = "FOGFUN_SNAPSHOTS_EVERY";
 
 fn snapshot_interval() -> String {

@@ -24,7 +24,7 @@ pub(super) enum Source {
 #[derive(Default)]
 pub(super) struct Lacks {
     groups: fogfun_core::admin::Lacks,
-    /// A reply came from a stopped node that has lost data.
+    /// Whether a reply was read from the data directory of a stopped node whose storage has lost data.
     is_degraded: bool,
 }
 
@@ -46,7 +46,7 @@ pub(super) fn line_and_source(data: &Path, question: &AdminRequest) -> Result<(S
 /// Asks the running node; `None` if no node runs.
 pub(super) fn running(data: &Path, question: &AdminRequest) -> Result<Option<String>, Failure> {
     let answer = admin::once_started(data, || match admin::ask(data, question) {
-        // A node that re-executes itself drops its connections.
+        // A node that re-executes itself drops its connections, so a read-only request is sent once more.
         Err(error) if question.only_reads() && ENDED.contains(&error.kind()) => admin::ask(data, question),
         answer => answer,
     });
@@ -100,7 +100,8 @@ pub(super) fn reply(data: &Path, question: &AdminRequest) -> Result<AdminReply, 
     whole(&Lacks { is_degraded: false, ..lacks }, reply)
 }
 
-/// Like [`reply`], and passes the reply to `show`. Then fails if a stopped node has lost data.
+/// Like [`reply`], and passes the reply to `show`. Fails after showing it if it was read from a stopped node
+/// whose storage has lost data.
 pub(super) fn shown(
     data: &Path,
     question: &AdminRequest,
@@ -112,8 +113,8 @@ pub(super) fn shown(
     whole(&lacks, shown)?
 }
 
-/// Like [`reply`], but returns the undamaged part of the reply. The caller shows it, and then calls
-/// [`whole`].
+/// Like [`reply`], but if some data is damaged, returns the intact part of the reply and notes the damage in
+/// `lacks`. The caller shows that part, and then calls [`whole`] to report the damage.
 pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Failure> {
     let (line, source) = line_and_source(data, question)?;
     if lacks.groups.commit_failure.is_none() {
@@ -163,7 +164,8 @@ pub(super) fn whole<T>(lacks: &Lacks, result: T) -> Result<T, Failure> {
     lacks.groups.text().or_else(lost).map_or(Ok(result), |text| Err(Failure(Exit::Degraded, text)))
 }
 
-/// Like [`whole`], for a command that has found all it asked for, so that damaged groups do not matter.
+/// Like [`whole`], but ignores damaged key groups, for a command that found everything it asked for. Fails
+/// only if the replies came from a stopped node that has lost data.
 pub(super) fn unless_degraded(lacks: &Lacks) -> Result<Exit, Failure> {
     whole(&Lacks { is_degraded: lacks.is_degraded, ..Lacks::default() }, Exit::Done)
 }
@@ -172,7 +174,8 @@ pub(super) fn unexpected() -> Failure {
     Failure(Exit::Failed, "the node's reply does not match the request".to_owned())
 }
 
-/// Encodes a list as JSON, with the field `more` that released versions have: whether there is a `next`.
+/// Encodes a reply as JSON. A list of dead letters also gets the field `more`, which says whether another
+/// page follows, because released versions print that field.
 pub(super) fn list(reply: &AdminReply) -> String {
     let mut line = admin::to_line(reply);
     if let AdminReply::DeadLetters { next, .. } = reply {
@@ -190,7 +193,8 @@ pub(super) fn count(data: &Path, question: &AdminRequest) -> Result<u64, Failure
     }
 }
 
-/// Repeats a request that works in portions, until `done` has reached `total` or nothing is left.
+/// Repeats a request that affects a limited number of items each time, and adds that number to `done`. Stops
+/// when `done` reaches `total`, or a request affects nothing.
 pub(super) fn repeat(
     data: &Path,
     question: &AdminRequest,
@@ -205,7 +209,7 @@ pub(super) fn repeat(
     Ok(())
 }
 
-/// Prints how many items the request affected. Zero is "not found".
+/// Sends the request, and prints `word` with the number of affected items. Fails with "not found" for zero.
 pub(super) fn done(data: &Path, question: &AdminRequest, word: &str) -> Result<Exit, Failure> {
     match count(data, question)? {
         0 => Err(Failure(Exit::NotFound, "not found".to_owned())),

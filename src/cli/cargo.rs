@@ -1,5 +1,6 @@
-//! Lets the stock binary pass `check`, `run` and `replay` on to the program of a project in Rust, and ask
-//! that program for its objects.
+//! Lets the plain `fogfun` binary delegate to a Rust project's own binary, through `cargo run`.
+//!
+//! It forwards `check`, `run` and `replay`, and asks that binary which objects the project defines.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
@@ -16,7 +17,7 @@ use super::load::module_text;
 use crate::loading::module_file::has_application;
 use crate::{Module, loading};
 
-/// The hidden command with which a program describes its objects.
+/// The hidden command that makes a Rust application print the description of its objects.
 pub(super) const OBJECTS_COMMAND: &str = "describe-objects";
 /// Marks the start of the objects' description in the output, because the program's `main` may print before
 /// it.
@@ -44,7 +45,8 @@ struct Binary {
     name: String,
 }
 
-/// Replaces this process by `cargo run`. Returns if the command needs no Rust, or cargo is missing.
+/// Replaces this process by `cargo run` with the same arguments, if the command needs the project's Rust
+/// code. Returns if it does not, or if cargo is missing.
 ///
 /// If cargo is missing and the project has objects, this fails: a node without those objects would delete
 /// their MQTT sessions.
@@ -85,7 +87,7 @@ pub(super) fn built_in(directory: &Path) -> Result<BuiltIn, String> {
     let output = cargo.stdin(Stdio::null()).stderr(Stdio::inherit()).output();
     let output =
         output.map_err(|error| format!("cannot run cargo: {error}; install Rust from https://rustup.rs"))?;
-    // A program with an older FogFun does not know the command.
+    // A usage error is tolerated, because a binary built with an older FogFun lacks `describe-objects`.
     if !output.status.success() && output.status.code() != Some(Exit::Usage as i32) {
         return Err("`cargo run` failed. Its messages are above.".to_owned());
     }
@@ -94,7 +96,8 @@ pub(super) fn built_in(directory: &Path) -> Result<BuiltIn, String> {
     Ok(BuiltIn { specification: None, objects })
 }
 
-/// Guesses from the sources, so that a program without objects needs no build for this computer.
+/// Guesses from the source text whether a Rust project defines objects. If it does not, it need not be built
+/// for this computer just to ask.
 fn names_objects(path: &Path) -> bool {
     has_code(path, &["objects::", FUNCTION_ATTRIBUTE])
 }

@@ -10,7 +10,7 @@ pub(super) struct CheckResult {
     pub(super) severity: Severity,
     pub(super) text: String,
     pub(super) advice: Option<String>,
-    /// Storage has lost or changed data.
+    /// Whether this check found that storage has lost or corrupted data.
     #[serde(skip)]
     pub(super) is_damage: bool,
 }

@@ -99,7 +99,7 @@ fn boards(data: &Path) -> Result<Exit, Failure> {
     let judgement = judge(&status, wall_ms());
     let lines = status::answer(&judgement, data, usize::MAX, size().0, Colour::choose());
     put(&format!("{}\n", lines.join("\n")));
-    // Boards that have not founded a cluster yet know of no members.
+    // The table is empty, and not printed, while the boards have not formed a cluster yet.
     if !rows.is_empty() {
         let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
         rows.iter_mut().for_each(|row| row.resize(columns, String::new()));
@@ -140,7 +140,7 @@ fn print_backups(reports: &[BackupStatus]) {
 fn recover_warning(boards: &[BoardCopy], links: &LinksStatus) -> String {
     let away = boards.iter().filter(|board| board.away_ms.is_some()).map(|board| &board.name);
     let mut away: Vec<&str> = away.map(String::as_str).collect();
-    // A board that already has state but has not formed a cluster yet knows no members.
+    // Before the cluster is formed there are no members, so the warning lists the unreachable peers.
     if boards.is_empty() {
         away.extend(links.not_reached.keys().map(String::as_str));
     }
@@ -179,14 +179,15 @@ fn recently_lost(boards: &[BoardCopy]) -> Option<&BoardCopy> {
     boards.iter().find(|board| !is_served && board.away_ms.is_some_and(|away| away < STARTS_MS_MAX))
 }
 
-/// The boot time of a slow board, including a file system check.
+/// A board that has been unreachable for less than this may still be booting. The time allows for a slow
+/// board with a file system check.
 const STARTS_MS_MAX: u64 = 300_000;
 
 /// Returns why `names` should not be removed. With `is_meant` (`--yes`), the remaining cluster need not
 /// survive another failure, but it still needs a reachable majority.
 fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Option<String> {
     let left: Vec<_> = copies.iter().filter(|copy| !names.contains(&copy.name)).collect();
-    // The node itself refuses an even number of boards, and names that it does not know.
+    // The node itself refuses an unknown name, and a removal that leaves an even number of boards.
     let is_known = |name: &String| copies.iter().any(|copy| copy.name == *name);
     if left.len().is_multiple_of(2) || !names.iter().all(is_known) {
         return None;
@@ -207,7 +208,8 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
     }
 }
 
-/// Describes a board. `version` is that of the board that was asked.
+/// Describes a board's state for `cluster status`. Adds the board's FogFun version if it differs from
+/// `version`, which is the version of the queried board.
 fn describe(copy: &BoardCopy, version: Option<&str>) -> String {
     let describe = match (copy.away_ms, copy.lacks) {
         (Some(away), _) if copy.heard_by.is_empty() => format!("unreachable for {}", duration(away)),

@@ -17,7 +17,8 @@ use super::{Exit, Failure};
 
 /// The data directory of the service and of the image.
 pub(super) const OF_SERVICE: &str = "/var/lib/fogfun";
-/// `--on` sets this variable on a board, to the login by which it has reached that board.
+/// The environment variable in which `--on` passes the board's SSH login to the remote command, so that this
+/// can add `--on LOGIN` to the commands that it suggests.
 const ADDRESSED_AS: &str = "FOGFUN_ON";
 /// `deploy` sets this variable for the commands that it runs as steps.
 const IN_DEPLOY: &str = "FOGFUN_IN_DEPLOY";
@@ -30,8 +31,8 @@ enum Use {
     Destroys,
 }
 
-/// Points `command` to the directory `service` if the user probably means it, and then returns a note for the
-/// user.
+/// Changes the data directory of `command` to the systemd service's directory `service`, if the user probably
+/// means that one. Returns a note that tells the user which data is used.
 pub(super) fn choose(command: &mut Command, service: &Path) -> Result<Option<String>, Failure> {
     let Some((data, using)) = data_of(command) else { return Ok(None) };
     if !service.is_dir() {

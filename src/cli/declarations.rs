@@ -14,7 +14,8 @@ use serde_json::{Map, Value};
 use super::print_error;
 use crate::loading::review::{keep_declarations, kept_declarations};
 
-/// Updates the declarations in `data`, once `migration` has left no state under the old name.
+/// Renames or removes the migrated class or field in the declarations that are stored in `data`, so that
+/// `check` stops warning of it. Call it once no state is left under the old name.
 pub(super) fn follow(data: &Path, migration: &Migration) {
     if let Err(error) = rewrite(data, migration) {
         print_error(&format!("warning: `check` may still warn about the old name: {error}"));
@@ -43,7 +44,8 @@ fn apply(migration: &Migration, declarations: &mut Value) {
     }
 }
 
-/// The entry of a renamed state stays under the new name, so that a change of its type is still noticed.
+/// Removes the declaration `name`. After a rename it is inserted under the new name, so that `check` still
+/// notices a change of its type.
 fn move_entry(entries: &mut Map<String, Value>, name: &str, migration: &Migration) {
     if let Some(entry) = entries.remove(name)
         && let Some(rename) = migration.rename()

@@ -10,7 +10,7 @@ use fogfun_core::value::topic_records;
 
 use super::span;
 
-/// Like [`show`], but describes the state of windows in words.
+/// Like [`show`], but the state of an aggregation over time windows is summarised in words.
 pub(super) fn tell(value: &AdminValue) -> String {
     let bytes = BASE64_STANDARD.decode(&value.bytes).unwrap_or_default();
     windows::text(&value.typename, &bytes, &span::time).unwrap_or_else(|| show(value))

@@ -77,7 +77,7 @@ pub(super) fn describe(module: &Specification, span: Option<&Range<u64>>) -> Val
 
 fn describe_schedules(config: &SchedulesConfig, span: Option<&Range<u64>>) -> Vec<Value> {
     let mut zone = config.zone.clone();
-    // As in a node, the system's rules replace the built-in ones.
+    // As in a node, the system's time zone file overrides the built-in rules of that zone.
     if let Some(content) = zone.file.as_deref().and_then(|path| std::fs::read(path).ok()) {
         zone.load(&content);
     }
@@ -122,7 +122,7 @@ fn mqtt_topic(ingress: &TypeName, topic: &Subscription) -> Value {
     entry
 }
 
-/// The parts whose values, joined, are the id.
+/// Describes how a record's id is built, as `[kind, text]` pairs whose values are concatenated.
 fn id_parts(source: &IdSource) -> Vec<Value> {
     let pair = |kind: &str, text: &str| json!([kind, text]);
     let of_part = |part: &IdPart| match part {

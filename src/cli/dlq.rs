@@ -78,8 +78,8 @@ fn retry_letters(retry: DlqRetry) -> Result<Exit, Failure> {
     let Some(count) = count(&retry.data, &letters, retry.yes, "send them again")? else {
         return Ok(Exit::Done);
     };
-    // Each round sends as many as there is room for. A message that fails again becomes a new dead
-    // letter, so only the count ends the loop.
+    // Each request retries as many dead letters as the node has room for. A message that fails again becomes
+    // a new dead letter, so the loop stops at the number that was counted first.
     let mut sent = 0;
     ask::repeat(&retry.data, &AdminRequest::DeadLetterRetry { letters }, count, &mut sent)?;
     print(&format!("sent again: {sent}"));
@@ -105,8 +105,8 @@ fn add_letters(DlqAdd { name, data }: DlqAdd) -> Result<Exit, Failure> {
     outcome
 }
 
-/// An id's next message can be set aside only after it has failed, so this goes on in rounds. It stops at
-/// `count_max`, because bad messages may keep coming.
+/// Turns a function's failing messages into dead letters. It polls, because an id's next message qualifies
+/// only after it has failed too. It stops at `count_max`, because bad messages may keep arriving.
 fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit, Failure> {
     let question = AdminRequest::MessageSetAside { function_type: function_type.to_owned() };
     let mut count = 0;
@@ -178,7 +178,7 @@ fn listed(reply: AdminReply) -> Result<(Vec<DeadLetterEntry>, Option<String>), F
 }
 
 fn row(letter: &DeadLetterEntry) -> Vec<String> {
-    // The id of a result is that of its egress, so only the sender tells such dead letters apart.
+    // An undeliverable result is stored under its egress's id, so the row shows its sender to tell it apart.
     let sender = if letter.function_type == SESSION_TYPE.as_str() { letter.caller.as_ref() } else { None };
     vec![
         letter.key.clone(),

@@ -12,8 +12,8 @@ use super::{Exit, Failure, ask, print_error, span};
 /// The file for `--save` that stands for the standard output.
 pub(super) const STANDARD_OUTPUT: &str = "-";
 
-/// Answers `replay --on` from another machine. A build without the feature `tools` supports no other form of
-/// `replay`.
+/// Writes the recorded calls to standard output, for a `replay --on` that runs on another machine. A build
+/// without the feature `tools` supports no other form of `replay`.
 #[cfg(not(feature = "tools"))]
 pub(super) fn send(arguments: &Replay) -> Result<Exit, Failure> {
     let is_sent = arguments.save.as_ref().is_some_and(|path| path == STANDARD_OUTPUT);

@@ -161,8 +161,8 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-    // Waits for the commit. If a crash undid the discard, the node would hold back the next job's results
-    // too.
+    // Waits until the discard is committed. If a crash undid it, the node would also hold back the results of
+    // the next Flink job.
     give(data, order::COMMIT)?;
     print(
         "The held results are discarded. Now start the job from its last checkpoint before the faulty \
@@ -173,7 +173,7 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
     Ok(Exit::Done)
 }
 
-/// Returns once the gateway has committed what the order changes.
+/// Sends a command to the node's gateway to Flink, and returns once the gateway has committed its effects.
 fn give(data: &Path, order: &str) -> Result<u64, Failure> {
     ask::count(data, &AdminRequest::Trigger { ingress: GATEWAY.to_string(), name: order.to_owned() })
 }

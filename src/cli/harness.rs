@@ -25,14 +25,16 @@ type Answer = Result<Value, Box<dyn std::error::Error>>;
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Request {
-    /// The answer has the `typename` and the `value` of the record's message, and for MQTT its `id`.
+    /// Decodes a record as its ingress would. The answer has the resulting message's `typename` and `value`,
+    /// and for MQTT its `id`.
     Decode(InputRecord),
     Judge(EgressResult),
 }
 
 #[derive(Deserialize)]
 struct InputRecord {
-    /// The position of the matching topic among the description's `mqttTopics` and `kafkaTopics`.
+    /// The index of the matching topic in `mqttTopics` followed by `kafkaTopics`, as `check --describe`
+    /// prints them.
     entry: usize,
     topic: String,
     payload: String,
@@ -70,7 +72,7 @@ fn decode(module: &Specification, record: InputRecord) -> Answer {
     let Some(&subscription) = subscriptions.get(record.entry) else {
         return decode_from_kafka(module, record.entry - subscriptions.len(), &record.topic, &payload);
     };
-    // The harness drops no repeats, so its records need no message id.
+    // The test harness does not deduplicate, so its records need no message id.
     let subscription = Subscription { message_id: None, ..subscription.clone() };
     let publish = ReceivedPublish {
         topic: record.topic.into(),

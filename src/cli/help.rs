@@ -17,7 +17,7 @@ pub(super) fn parse(name: &str, words: &[&str]) -> Result<Program, EarlyExit> {
         Err(EarlyExit { output, status: Err(()) }) => output,
         parsed => return parsed,
     };
-    // The parser stops at the first word that it does not understand.
+    // Finds the longest prefix of the arguments that parses. The word after it is the one that is wrong.
     let longest = (0..=words.len()).rev().find_map(|count| Some((count, help_of(name, &words[..count])?)));
     let Some((count, help)) = longest else { return Err(error.into()) };
     let output = match words.get(count) {
@@ -60,7 +60,7 @@ fn with_negative_value(mut words: Vec<&str>) -> Vec<&str> {
     words
 }
 
-/// Returns the help of the command that `words` begin, unless one of them is wrong.
+/// Returns the `--help` text of the command that `words` name, or `None` if they do not parse.
 fn help_of(name: &str, words: &[&str]) -> Option<String> {
     let exit = Program::from_args(&[name], &[words, &["--help"]].concat()).err()?;
     exit.status.is_ok().then_some(exit.output)

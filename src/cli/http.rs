@@ -5,7 +5,8 @@ use fogfun_process::logger::printable;
 
 use super::words::{count, duration, grouped};
 
-/// The rows of `status`: how many requests were refused, and why the last one was. None if there was none.
+/// Returns the rows of `status` that say how many HTTP requests were refused, and why the last one was. There
+/// are none if no request was refused.
 pub(super) fn rows(served: &HttpServerStatus) -> Vec<(&'static str, String)> {
     if served.last_refusal.is_empty() {
         return Vec::new();

@@ -41,7 +41,7 @@ const HARDWARE_PATH: &str = "etc/systemd/system/fogfun.service.d/hardware.conf";
 const ENVIRONMENT_PATH: &str = "etc/default/fogfun";
 const MODULE_EXAMPLE_PATH: &str = "etc/fogfun/module.yaml.example";
 const DATA_PATH: &str = "var/lib/fogfun";
-/// How the unit of `install` differs from the package's.
+/// Replaces `=/usr/bin/fogfun` in the Debian package's systemd unit, to make the unit that `install` writes.
 const OWN_START: &str = "=/usr/local/bin/fogfun ";
 const USER: &str = "fogfun";
 const HARDWARE_GROUPS: [&str; 4] = ["gpio", "i2c", "spi", "dialout"];
@@ -80,7 +80,7 @@ pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, F
     // The service must be able to read what pip and npm write.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let has_package = root.path.join(PACKAGE_UNIT_PATH).exists();
-    // An update changes nothing of the service until the new version has started.
+    // An update leaves the service's unit and binary alone until the new version has started.
     let is_update = folder.is_some() && root.path.join(UNIT_PATH).exists();
     let is_foreign = root.binary() == Binary::Other;
     let needs_service = is_foreign && (folder.is_none() || !has_package || root.has_own_unit());
@@ -113,8 +113,8 @@ pub(super) fn install(arguments: &Install, built_in: &BuiltIn) -> Result<Exit, F
     Ok(Exit::Done)
 }
 
-/// Waits for the new node to connect, and to look for other boards and for unused states. Shows what `status`
-/// finds unless all is well.
+/// Waits until the new node has connected, and has searched for other boards and unused states. Then prints
+/// the problems that `status` would show, if there are any.
 fn report(data: &Path) -> Result<Exit, Failure> {
     let advises = !is_step_of_deploy();
     if advises {
@@ -174,8 +174,8 @@ pub(super) fn uninstall(arguments: &Uninstall) -> Result<Exit, Failure> {
 /// Where this binary comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Binary {
-    /// The Debian package's. apt upgrades the binary and its Python module, so the service uses both without
-    /// a copy.
+    /// This binary belongs to the Debian package. The service uses it and its Python module in place, so that
+    /// apt upgrades both.
     Package,
     Other,
 }
@@ -257,7 +257,8 @@ impl Root {
         fs::read_to_string(self.path.join(UNIT_PATH)).is_ok_and(|unit| unit.contains(OWN_START))
     }
 
-    /// Removes the binary and the unit of an earlier `install`, which hide those of the package.
+    /// Removes the binary and the systemd unit of an earlier `install`, because they would take precedence
+    /// over those of the Debian package.
     fn yield_to_package(&self) -> Result<(), String> {
         self.remove(BINARY_PATH)?;
         self.remove(UNIT_PATH)?;
@@ -289,7 +290,7 @@ impl Root {
     }
 
     fn uninstall(&self) -> Result<(), String> {
-        // This fails if the service was never enabled, for example.
+        // A failure is ignored: it happens if the service was never enabled, for example.
         let _not_needed = self.run("systemctl disable --now fogfun");
         for name in [UNIT_PATH, DROP_IN_PATH, HARDWARE_PATH] {
             self.remove(name)?;
@@ -348,7 +349,8 @@ impl Root {
 fn certain_errors(name: &str, text: &str) -> Option<LoadErrors> {
     let environment = |variable: &str| (variable == "TZ").then(|| "UTC".to_owned());
     let errors = |text: &str| Specification::parse(name, text, &environment).err();
-    // No variable's name begins with a digit, so this makes their values unknown, even those with a default.
+    // Parses again with every variable renamed to an undefined one, and keeps the errors that occur both
+    // times. No real variable's name begins with a digit.
     errors(text)?.shared_with(&errors(&text.replace("${", "${0"))?)
 }
 

@@ -19,7 +19,8 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    /// Returns `None` if no node runs, or its process is hidden or sees other files, as in a container.
+    /// Reads how the node on `data` was started. Returns `None` if no node runs, or its process is hidden or
+    /// has another root directory, as in a container.
     pub(crate) fn of_node(data: &Path) -> Option<Self> {
         let socket = UnixStream::connect(admin::socket_path(data)).ok()?;
         let process = PathBuf::from(format!("/proc/{}", socket_peercred(&socket).ok()?.pid.as_raw_nonzero()));
@@ -42,7 +43,7 @@ impl Launch {
         variables.find_map(|variable| Some(variable.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
     }
 
-    /// Resolves a path of the arguments.
+    /// Resolves a path from the node's command line against the node's working directory.
     pub(crate) fn path(&self, argument: &Path) -> PathBuf {
         self.directory.join(argument)
     }

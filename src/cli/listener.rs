@@ -7,7 +7,7 @@ use fogfun_core::admin::{AlarmKind, DeclaredStatus, ListenerStatus, Status};
 use super::check_result::CheckResult;
 use super::words::{bytes, count, duration, grouped};
 
-/// The rows of `status`: the clients, and each kind of trouble of the last minutes.
+/// Returns the listener's rows of `status`: its clients, and each kind of problem in the last minutes.
 pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
     let Some(listener) = status.listener() else { return Vec::new() };
     let ListenerStatus { connected, absent, queued, dropped, retained, .. } = *listener;
@@ -147,17 +147,19 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
     report
 }
 
-/// This event comes from the ingresses, so it is not among the listener's troubles.
+/// Describes how often a client's invalid records were dropped instead of kept as dead letters. The count is
+/// among the node's events, because the ingresses report it, and not the listener.
 fn letters_dropped(status: &Status) -> Option<String> {
     let kind = AlarmKind::ClientLettersDropped.as_str();
     let why = "a client sent too many invalid records to keep them all as dead letters";
     Some(format!("{} × {kind}: {why}", grouped(*status.node.events.get(kind)?)))
 }
 
-/// Chosen: they fit on a screen beside the other rows.
+/// The most declared sessions that `status` lists. Chosen: they fit on a screen beside the other rows.
 const DECLARED_ROWS_MAX: usize = 20;
 const CHECK: &str = "listener";
-/// A longer invocation delays a lamp noticeably.
+/// `doctor` warns of a function whose invocations take longer, because MQTT clients wait during that time.
+/// Such a delay is noticeable when a lamp is switched.
 const SLOW_US: u64 = 100_000;
 
 #[cfg(test)]

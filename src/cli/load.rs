@@ -78,8 +78,8 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
              application fails at a later start: {error}"
         );
     }
-    // `dev` does this itself, also when it only reloads the code. If the directory is locked, another node is
-    // running there, whose declarations must not be replaced.
+    // Logs the warnings about the code, and stores its declarations. `dev` does that itself, at each reload.
+    // If the directory is locked, another node runs there, whose declarations must not be replaced.
     if !is_under_dev() && !admin::is_locked(&data) {
         review.unserved.iter().chain(review.warnings()).for_each(|finding| log::warn!("{finding}"));
         keep_declarations(&data, &review);
@@ -139,8 +139,8 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     }
     let port = arguments.cluster_port;
     let replace_after = seconds("--replace-after", arguments.replace_after, 1)?;
-    // The boards fold one after another, and all must finish between two comparisons, or they would report
-    // different log entries.
+    // To compare their data, the boards compact their logs one after another. The interval must let all of
+    // them finish, or they would report different log entries.
     let turns = TURN.as_secs() * boards as u64;
     let compare_every = seconds("--compare-every", arguments.compare_every, turns)?;
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
@@ -187,7 +187,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     let board = loading::board::load(&arguments.board)?;
     let file = ModuleFile::read(&module.built_in(), arguments.module.as_deref())?;
     let describes = arguments.describe || arguments.ticks.is_some();
-    // Python's test harness has imported the application already.
+    // Python's test harness has imported the application already, and passes its wiring in `FOGFUN_WIRING`.
     let review = match std::env::var("FOGFUN_WIRING") {
         Ok(wiring) if describes => Review { wiring, ..Review::default() },
         _ if describes => Review { wiring: file.ask()?, ..Review::default() },
@@ -203,7 +203,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     }
     let (name, text) = file.with(&review.wiring);
     if describes {
-        // Reads no password file, which a machine that only runs tests does not have.
+        // Parses the module without reading its password files, which a machine that only runs tests lacks.
         let parsed = Specification::parse(&name, &text, &|name: &str| std::env::var(name).ok());
         let parsed =
             parsed.and_then(|parsed| parsed.with_board(&board)).map_err(|errors| errors.to_string())?;
@@ -259,7 +259,8 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
     Ok(Exit::Done)
 }
 
-/// Warns of what the edits will do to the stored data, and fails if a method never runs.
+/// Prints the warnings about the code, such as the effect of edits on stored data. Fails if a method is
+/// marked for an input but can never be called.
 fn accept(review: Review) -> Result<Review, Failure> {
     review.warnings().for_each(|warning| print_error(&format!("warning: {warning}")));
     if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }

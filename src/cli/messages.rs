@@ -33,7 +33,8 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
     let mut waiting = count(&function_type, &id)?;
     if waiting == 0 {
         let is_for_one_id = id.is_some();
-        // Results wait under the address of their egress, as its dead letters do.
+        // No function has messages, so tries an egress. Its results wait under the type `fogfun/session`,
+        // with the egress's name as the id.
         function_type = SESSION_TYPE.to_string();
         id = Some(name.clone());
         waiting = count(&function_type, &id)?;
@@ -52,8 +53,8 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
     }
     let question = AdminRequest::MessageDrop { function_type, id };
     let mut dropped = 0;
-    // Each round drops what one epoch holds. New messages may keep arriving, so the loop stops at the number
-    // counted above.
+    // Each request drops as many messages as fit into one commit. New ones may keep arriving, so the loop
+    // stops at the number that was counted first.
     if let Err(Failure(exit, text)) = ask::repeat(&data, &question, waiting, &mut dropped) {
         let text = if dropped == 0 { text } else { format!("{text} (dropped before: {dropped})") };
         return Err(Failure(exit, text));

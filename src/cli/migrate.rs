@@ -45,7 +45,8 @@ pub(super) fn rename(arguments: StateRename) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Without `--yes` it counts the states, and shows both ways to deal with them.
+/// Runs `state delete --all-ids`. Without `--yes` it only counts the ids that have such states, and prints
+/// the commands to delete or rename them.
 pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure> {
     let StateDelete { function_type, mut names, yes, data, .. } = arguments;
     let name = names.pop();
@@ -70,8 +71,8 @@ pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
-/// Prints what was deleted and what is left. The warning of `check` is cleared only once no timers or
-/// messages are left, which may be in a repeated command that finds no states.
+/// Prints what was deleted and what is left. `check` keeps warning of the removed type until no timers or
+/// messages are left either, which may take a repeated command that finds no states.
 fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus) -> Result<Exit, Failure> {
     let ids = status.changed.ids;
     if ids > 0 {
@@ -124,7 +125,8 @@ fn not_found(Migration { function_type, name, .. }: &Migration) -> Failure {
     Failure(Exit::NotFound, format!("{text}; `fogfun state list` shows the stored states"))
 }
 
-/// Returns the outcome of a migration that was not refused.
+/// Runs a migration on the running node, or else directly on the data directory, and returns its final
+/// status.
 fn run(data: &Path, migration: &Migration) -> Result<MigrationStatus, Failure> {
     let begin = AdminRequest::Migrate { migration: migration.clone() };
     let command = migration.command();
@@ -166,7 +168,8 @@ fn require_new_boards(status: &Status, migration: &Migration) -> Result<(), Stri
     ))
 }
 
-/// Sends `begin`, and shows the progress of `command` until that ends. `ask` returns the line of a reply.
+/// Starts a migration with the request `begin`, and shows its progress until it finishes. `command` is its
+/// command line, and `ask` sends a request and returns the reply.
 fn follow(
     begin: AdminRequest,
     command: &str,
@@ -201,7 +204,8 @@ fn decode(line: &str, command: &str) -> Result<MigrationStatus, Failure> {
     }
 }
 
-/// One line that a terminal redraws and that disappears at the end, or else a new line now and then.
+/// Shows a migration's progress: on a terminal as one line that is redrawn and finally erased, and otherwise
+/// as a new line every few seconds.
 struct Progress {
     shown_at: Instant,
     is_drawn: bool,
@@ -233,7 +237,7 @@ impl Drop for Progress {
 
 const GOES_ON: &str = "Either nothing was changed, or the node finishes the change as soon as it can: \
                        check with `fogfun status`";
-/// Chosen: one page of `fogfun timers`.
+/// The most timers that are counted when reporting what a deletion has left. Chosen: one page of a list.
 const COUNTED_TIMERS_MAX: u32 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two lines of progress if the output is not a terminal.

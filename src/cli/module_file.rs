@@ -9,7 +9,8 @@ use crate::loading::module_file::ModuleFile;
 use crate::loading::review::{self, Review};
 
 impl ModuleFile {
-    /// Imports the application. The wiring of a module without one is empty.
+    /// Imports the Python application, and returns its wiring: the ingresses and egresses that it declares.
+    /// The text is empty if the module has no Python application.
     pub(super) fn ask(&self) -> Result<String, Failure> {
         Ok(self.import(&[]).map_err(|error| self.explain(&error))?.wiring)
     }
@@ -45,7 +46,8 @@ impl ModuleFile {
         }
     }
 
-    /// Returns the wiring of the node on `data`, without importing anything.
+    /// Returns the Python application's ingresses and egresses as they were stored in `data` at the node's
+    /// last start. It runs no Python code.
     pub(super) fn recall(&self, data: &Path) -> Result<String, Failure> {
         Ok(if self.app.is_some() { wiring::kept(data)? } else { String::new() })
     }

@@ -48,7 +48,7 @@ const CHECK_PATH: &str = "    # check the path to FogFun's sources in Cargo.toml
 const IGNORED: &str = include_str!("templates/gitignore");
 const NOT_IN_IMAGE: &str =
     ".git\n.venv\ndata\ndeploy.env\nnode_modules\n**/*.snapshot\n**/__pycache__\n**/flink-module.yaml\n";
-/// Leaves room in the names and client ids that are derived from the application's name.
+/// The longest application name. It leaves room in the names and client ids that are derived from it.
 const NAME_BYTES_MAX: usize = 64;
 
 pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
@@ -93,7 +93,7 @@ pub(super) fn new(arguments: &New) -> Result<Exit, Failure> {
     }
     let program = std::env::args_os().next().unwrap_or_default();
     let program = match Path::new(&program) {
-        // A relative path would not work after `cd`.
+        // The printed command uses an absolute path, because a relative one would not work after its `cd`.
         path if path.iter().count() > 1 => std::path::absolute(path).unwrap_or_default(),
         name => name.to_owned(),
     };

@@ -16,7 +16,7 @@ use fogfun_core::admin::{
 use super::addresses::{class_of, warn_of_unknown_type};
 use super::{Exit, Failure, ask, decode, print, print_error, timers};
 
-/// Returns the answers in any order.
+/// Sends requests to objects of one function type, and returns their answers in any order.
 pub(super) fn ask_objects(
     data: &Path,
     function_type: &str,
@@ -37,7 +37,8 @@ pub(super) fn ask_object(
     ask_objects(data, function_type, asks)?.pop().ok_or_else(ask::unexpected)
 }
 
-/// Refuses to create an object whose fields could not be published, or would replace those of another.
+/// Fails if `id` has no state yet, and is not valid for a new object of this class: its fields could not be
+/// published under that id, or would overwrite the topics of another object.
 pub(super) fn check_id(data: &Path, address: [&str; 2], class: &Class) -> Result<(), Failure> {
     let [function_type, id] = address;
     if !states_of(data, address)?.is_empty() {
@@ -107,7 +108,7 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
     if preview.is_empty() {
         warn_of_unknown_type(data, function_type);
         let mut text = format!("not found: {function_type}/{id} has no state and no timer");
-        // An earlier removal without the object's help may have left its retained topics.
+        // An earlier removal that deleted the states directly may have left the object's retained topics.
         if yes && !preview.topics.is_empty() {
             let answer = ask_object(data, address, ObjectRequest::Remove {})?;
             if answer.error.or(answer.unanswered).is_none() {

@@ -51,7 +51,8 @@ pub(super) fn change(file: &Path, arguments: &Passwd) -> Result<UserChange, Fail
 }
 
 impl UserChange {
-    /// `others` says when further boards accept a chosen password.
+    /// Prints what has changed. `others` ends the message for a typed password, and says when the other
+    /// boards accept it.
     pub(super) fn announce(&self, name: &str, others: &str) {
         match self {
             Self::Removed => print(&format!("Removed the user {name}.")),

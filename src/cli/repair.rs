@@ -31,7 +31,7 @@ use fogfun_store::{Base, Store, give_up_log};
 /// What `doctor` finds in the base of a stopped node.
 pub(crate) enum Condition {
     Sound,
-    /// [`accept`] rebuilds the base, with these losses.
+    /// The LMDB base is damaged, and [`accept`] can rebuild it. Holds the descriptions of what would be lost.
     Repairable(Vec<String>),
     /// The base is damaged, and the board needs a copy from the other boards.
     NeedsCopy,
@@ -41,7 +41,7 @@ pub(crate) enum Condition {
 
 /// What the operator has accepted.
 pub(crate) struct AcceptedDamage {
-    /// The losses that the store had on record.
+    /// The description of the losses that the store itself had recorded.
     pub(crate) lost: Option<String>,
     pub(crate) rebuilt: Option<RebuiltBase>,
 }
@@ -117,7 +117,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     };
     let (mut store, recovered) = opened.map_err(|error| failed(error.into()))?;
     let mut status = store.status();
-    // The list of losses is more precise than the store's own note, which is therefore dropped.
+    // The rebuild's list of losses is more precise than the store's own damage report, so that is dropped.
     status.damaged.take_if(|_| rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.list.is_some()));
     let lost = status.lost();
     let is_log_damaged = recovered.damaged_entries > 0 && store.shared_log().lost_end.is_some();
@@ -125,7 +125,8 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
         return Err(AcceptError::LogOfMemberDamaged(data.to_owned()));
     }
     if recovered.degraded != degraded {
-        // No node has started since this loss, so the brokers' sessions are still ahead of the store.
+        // No node has started since this loss, so the brokers' sessions are ahead of the store. Message ids
+        // are advanced and sessions restarted, or new records would be taken for duplicates.
         let random = files::random().map(u32::from_le_bytes).map_err(|error| failed(error.into()))?;
         let renewed = store.fold_all().and_then(|base| renew(base, &reader, KeyGroup::all(), random));
         renewed.map_err(|error| failed(error.into()))?;
@@ -163,7 +164,7 @@ fn rebuild(data: &Path, salvage: &Salvage) -> Result<RebuiltBase, SalvageError> 
     let kept = create_numbered(data, &format!("damaged-{}", utc(wall_ms())))?;
     let list = (!losses.is_empty()).then(|| kept.join(LIST));
     list.iter().try_for_each(|list| fs::rename(new.join(LIST), list))?;
-    // FAT has no links.
+    // Keeps the damaged file through a hard link, or through a rename on FAT, which has no links.
     let damaged = base.join(DATA);
     let aside = kept.join(DATA);
     unless_missing(fs::hard_link(&damaged, &aside).or_else(|_| fs::rename(&damaged, &aside)))?;
@@ -175,7 +176,7 @@ fn rebuild(data: &Path, salvage: &Salvage) -> Result<RebuiltBase, SalvageError> 
     Ok(RebuiltBase { kept, list })
 }
 
-/// Makes the new base and the list of losses durable in `directory`.
+/// Writes the rebuilt LMDB base and the list of losses into `directory`, and syncs both.
 fn fill(directory: &Path, salvage: &Salvage, losses: &[String]) -> Result<(), SalvageError> {
     let (mut base, reader) = LmdbBase::open(directory, start::map_bytes(&BoardProfile::default()))?;
     let mut list = BufWriter::new(private().create_new(true).open(directory.join(LIST))?);
@@ -184,7 +185,7 @@ fn fill(directory: &Path, salvage: &Salvage, losses: &[String]) -> Result<(), Sa
     list.into_inner().map_err(io::Error::from)?.sync_all()?;
     let doubtful = salvage.doubtful_groups().filter_map(KeyGroup::from_number);
     renew(&mut base, &reader, doubtful, u32::from_le_bytes(files::random()?))?;
-    // Twice, so that both commits which LMDB keeps are complete.
+    // LMDB keeps its last two commits, so two empty commits make sure that both contain all the data.
     Ok((0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(salvage.mark())))?)
 }
 

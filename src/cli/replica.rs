@@ -67,8 +67,8 @@ pub(super) fn replica(module: Module, arguments: &arguments::Replica) -> Result<
 struct Replica {
     credentials: Credentials,
     module: Specification,
-    /// The number of process starts at the last check of the code, so that it is checked again after each
-    /// restart.
+    /// How often the programs' processes had started when the code on disk was last compared with the version
+    /// that this replica serves. A higher count triggers a new comparison.
     checked_listens: Cell<u64>,
     has_other_code: Cell<bool>,
     programs: Rc<Programs>,
@@ -91,12 +91,13 @@ impl Replica {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, "that endpoint has no program"));
         };
         let mut held = self.server.read_body(request.body_mut(), BODIES_BYTES_MAX).await?;
-        // The supervisor chooses the process.
+        // Process 0 is only a placeholder: the supervisor chooses which of the program's processes gets the
+        // call.
         let url = Arc::new(Url::of_process(Process { program: Arc::clone(program), index: ProcessIndex(0) }));
         let call = Call { number: CallNumber(0), endpoint, url, body: held.bytes(), kind, reply_bytes_max };
         self.check_code()?;
         let outcome = self.programs.perform(&call).await;
-        // The program may have restarted with other code, and repeated the call.
+        // Checks again, because the program may have restarted with changed code and run the call with it.
         self.check_code()?;
         Ok(wire::response(outcome))
     }
@@ -118,5 +119,6 @@ impl Replica {
 
 /// A node has one connection for each call in flight. Chosen: half of the usual limit of open files.
 const CONNECTIONS_MAX: usize = 512;
-/// The memory that a node with the highest limits has for all calls of one worker.
+/// The limit on request bodies in memory. It equals what a node with the highest limits allows for all calls
+/// of one worker.
 const BODIES_BYTES_MAX: usize = 256 * 1024 * 1024;

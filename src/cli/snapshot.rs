@@ -78,14 +78,15 @@ fn print_setback(setback: &Setback, data: &Path) {
     }
 }
 
-/// Returns what the snapshot lacks.
+/// Saves a snapshot in `place`, and prints its name. If it is incomplete, returns what is missing from it.
 fn create_in(place: &Destination, data: &Path) -> Result<Option<String>, Failure> {
     let saved = place.save(Incoming::open(&mut snapshots::request(data)?)?)?;
     print(&place.show(&saved.name));
     Ok(saved.lacks)
 }
 
-/// Passes each block on once it is verified, and returns what the snapshot lacks.
+/// Writes a snapshot to standard output, each block once it is verified. If the snapshot is incomplete,
+/// returns what is missing from it.
 fn create_on_standard_output(data: &Path) -> Result<Option<String>, Failure> {
     let stdout = std::io::stdout();
     if stdout.is_terminal() {
@@ -208,8 +209,8 @@ pub(super) fn describe(
     Ok(if lacks.is_some() { Exit::Degraded } else { Exit::Done })
 }
 
-/// Returns the function types, ingresses and egresses in the lines of [`describe`], which may have run on a
-/// board.
+/// Extracts the names of function types, ingresses and egresses from the output of [`describe`]. It parses
+/// text, because that output may come from a board over SSH.
 pub(super) fn names_in(description: &str) -> Vec<&str> {
     let mut names = Vec::new();
     for line in description.lines() {

@@ -29,7 +29,8 @@ pub(super) fn time(unix_ms: u64) -> String {
     clock_with_seconds(LocalTime::of(unix_ms), LocalTime::of(wall_ms()))
 }
 
-/// `from 02:00:00 to now (UTC+1)`. A board and a PC often differ in their zone.
+/// Formats a period as `from 02:00:00 to now (UTC+1)`. It shows the offset, because a board and a PC often
+/// have different time zones.
 pub(super) fn words(since_unix_ms: Option<u64>, until_unix_ms: Option<u64>) -> String {
     let since = since_unix_ms.map_or("its beginning".to_owned(), time);
     let until = until_unix_ms.map_or("now".to_owned(), time);
@@ -79,7 +80,7 @@ impl Calendar<'_> {
             _ => match TimeText::parse(text) {
                 Some(TimeText::Exact { unix_ns }) => u64::try_from(unix_ns / 1_000_000).ok(),
                 Some(TimeText::Local(local)) => self.unix_ms(local),
-                // A bare number would count as milliseconds.
+                // A number without a unit is refused, because `parse_duration` would read it as milliseconds.
                 None if text.ends_with(|last: char| last.is_ascii_digit()) => None,
                 None => {
                     let ago = parse_duration(text.trim_end_matches(" ago"))?;

@@ -25,7 +25,8 @@ use fogfun_process::inbox::Inbox;
 use fogfun_process::runtime;
 use smol::LocalExecutor;
 
-/// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
+/// How long a program may take to accept calls. Chosen: ample for large imports on a small board, and half of
+/// the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Starts all programs, probes their targets and renames, and stops them again. No function runs.
@@ -101,7 +102,7 @@ async fn probe_targets(application: &Application, programs: &Programs) -> Result
         let outcome = programs.perform(&call).await;
         let why = match judge(&outcome, &config.retry) {
             Ok(_) => continue,
-            // A status such as 503 says nothing about the function.
+            // An HTTP status such as 503 does not show that the function is missing, so the check passes.
             Err(failure) if failure.kind.is_down() && matches!(outcome, CallOutcome::Answered { .. }) => {
                 continue;
             }

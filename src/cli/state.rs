@@ -12,7 +12,7 @@ use super::{Exit, Failure, addresses, ask, decode, migrate, objects, print, prin
 
 /// The most entries that `get` shows for one address.
 const ENTRIES_OF_ADDRESS_MAX: u32 = 10_000;
-/// What a list shows of a very long value.
+/// How many bytes of a very long value `state list` shows.
 const SHORTENED_BYTES: usize = 60;
 const BUILTIN_NAMESPACE: &str = "io.statefun.types/";
 const BUILTIN_NAMES: [&str; 6] = ["bool", "int", "long", "float", "double", "string"];
@@ -49,7 +49,8 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
     }
 }
 
-/// A renamed field keeps its old name in storage, and commands accept both names.
+/// Returns the name under which a field is stored. A renamed field keeps its old name in storage, and
+/// commands accept both names.
 fn stored_name(data: &Path, function_type: &str, name: String) -> String {
     let class = addresses::class_of(data, function_type).unwrap_or_default();
     class.field(&name).map_or(name, |field| field.state.clone())
@@ -123,7 +124,7 @@ fn set(mut set: StateSet) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-/// Without `--type`, the value keeps its current type.
+/// Writes a state without calling its function. Without `--type`, the value keeps its current type.
 fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
     let StateSet { function_type, id, name, value, value_type, data } = set;
     let typename = match value_type {
@@ -161,7 +162,8 @@ fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Completes `long` to StateFun's name for it, and refuses a name that no function would read.
+/// Expands a short type name such as `long` to `io.statefun.types/long`. Refuses any other name without a
+/// namespace, because no function would read such a value.
 fn full_typename(given: String) -> Result<String, Failure> {
     let short = given.strip_prefix(BUILTIN_NAMESPACE).unwrap_or(&given);
     if BUILTIN_NAMES.contains(&short) {
@@ -204,7 +206,8 @@ fn show(reply: AdminReply, json: bool, must_exist: bool) -> Result<Exit, Failure
     Ok(found)
 }
 
-/// The node's reply with the field `more` of released versions, and the decoded values beside the base64.
+/// Encodes state entries for `--json`. It adds each decoded value beside its base64, and the field `more`,
+/// which released versions print.
 fn as_json(entries: &[StateEntry], next: Option<&str>) -> String {
     let decoded = |entry: &StateEntry| {
         let mut json = json!(entry);
@@ -229,7 +232,7 @@ fn subkey_text(entry: &StateEntry) -> Option<String> {
     shown["text"].as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
-/// Keeps a list readable. `state get` shows a value whole.
+/// Truncates a very long value for `state list`. `state get` shows it in full.
 fn shorten(cell: &mut String) {
     if cell.len() > VALUE_BYTES_DEFAULT {
         let left_out = cell.split_off(cell.floor_char_boundary(SHORTENED_BYTES));

@@ -22,7 +22,8 @@ pub(super) fn listen(address: SocketAddr) -> Result<Async<TcpListener>, Failure>
     listener.map_err(|error| format!("cannot listen at {address}: {error}; see `--listen`").into())
 }
 
-/// Runs `start`, and keeps the server's task that it returns. Logs the events in `inbox` until a signal.
+/// Starts the server with `start`, and runs it until SIGTERM or SIGINT. Logs the events that arrive in
+/// `inbox`.
 pub(super) fn run(
     executor: &Rc<LocalExecutor<'static>>,
     inbox: &Arc<Inbox<Event>>,
@@ -44,7 +45,8 @@ pub(super) fn run(
     smol::block_on(executor.run(smol::future::or(log, serve)))
 }
 
-/// The `deploy` of 8ab88cc and earlier waits for these words.
+/// Logs the server's address. Keep the wording: `deploy` of commit 8ab88cc and earlier waits for it in the
+/// log.
 pub(super) fn announce(listener: &Async<TcpListener>) {
     if let Ok(address) = listener.get_ref().local_addr() {
         log::info!("serving the functions at http://{address}");

@@ -216,8 +216,8 @@ fn journal_words(journal: &JournalStatus) -> String {
     }
 }
 
-/// Tells the reader of a standby's status where the other problems show. The boards gossip only what decides
-/// which of them serves.
+/// On a standby, returns a row that names the active board as the place to look for problems with messages. A
+/// standby does not know them, because the boards exchange only what decides which one is active.
 fn not_shown(status: &Status) -> Option<(&'static str, String)> {
     let active = status.node.cluster.as_ref()?.serves.as_ref().filter(|name| *name != THIS_BOARD)?;
     Some(("Not shown", format!("problems with messages and results: ask {}", printable(active, &[]))))
@@ -348,7 +348,8 @@ fn flatten(path: &str, value: &Value, rows: &mut Vec<Vec<String>>) {
 
 /// The most problems shown without `--all`, so that the output fits a small terminal.
 const PROBLEMS_MAX: usize = 2;
-/// Longer lines are hard to read.
+/// The width at which `status` wraps its text even on a wider terminal, because longer lines are hard to
+/// read.
 const LINE_CHARS_MAX: usize = 100;
 /// The width of the column with the names of the rows.
 const NAME_CHARS: usize = 11;

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 /// Dropping this value removes the directory.
 pub(super) struct TemporaryDirectory {
     pub(super) path: PathBuf,
-    /// Removes the directory when it reads a line, or when all writers of its input have ended.
+    /// A shell process that removes the directory when it reads a line, or when its standard input closes.
     guard: Child,
     to_guard: PipeWriter,
 }
@@ -27,9 +27,10 @@ impl TemporaryDirectory {
             .map_err(|error| format!("{}: {error}", path.display()))?;
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", GUARD]).arg(&path);
-        // Neither Ctrl-C nor a terminal's hang-up reaches another process group.
+        // In its own process group, the clean-up shell survives Ctrl-C and a hang-up of the terminal.
         shell.process_group(0);
-        // The guard shares the standard output, so a pipe from this process ends only after the removal.
+        // The clean-up shell inherits standard output, so a pipe from this process closes only after the
+        // removal.
         shell.stdin(input).stderr(Stdio::null());
         let guard = shell.spawn().map_err(|error| {
             let _left_behind = fs::remove_dir(&path);
@@ -38,8 +39,8 @@ impl TemporaryDirectory {
         Ok(Self { path, guard, to_guard })
     }
 
-    /// If a signal kills this process, the directory is removed only after the child `user` has exited too,
-    /// because the child could create it again. Uses the standard input of `user`.
+    /// Makes the directory outlive the child process `user`, even if a signal kills this process, because the
+    /// child could otherwise create it again. It does so by setting the standard input of `user`.
     pub(super) fn outlive(&self, user: &mut Command) -> io::Result<()> {
         user.stdin(self.to_guard.try_clone()?);
         Ok(())
@@ -54,5 +55,6 @@ impl Drop for TemporaryDirectory {
     }
 }
 
-/// A process that is still stopping may add a file during the removal, which then fails.
+/// The script that removes the directory `$0` once it reads a line or the end of its input. It tries ten
+/// times, because a process that is still stopping may add a file during the removal.
 const GUARD: &str = r#"read -r _; for _ in 1 2 3 4 5 6 7 8 9 10; do rm -rf -- "$0" && break; sleep 1; done"#;

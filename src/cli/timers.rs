@@ -30,7 +30,8 @@ pub(super) fn timers(arguments: Timers) -> Result<Exit, Failure> {
         (false, _, _, []) => {}
         _ => return Err(Failure::usage("expected [TYPE [ID]], or cancel TYPE ID [TIMER]")),
     }
-    // Only a running node has a module. Its schedules go with the first page.
+    // Schedules are listed only on the first page, and only by a running node, because they are in its
+    // module.
     let status = if after.is_none() { ask::running(&data, &AdminRequest::Status)? } else { None };
     let status = status.map(|line| Status::decode(&line)).transpose()?.unwrap_or_default();
     let is_wanted = |schedule: &&ScheduleStatus| {
@@ -114,7 +115,8 @@ fn cancel(data: &Path, [function_type, id]: [&str; 2], which: Option<&str>) -> R
     Ok(Exit::Done)
 }
 
-/// The token of a class's own timer is its type, a dot, and the method with its key.
+/// Returns the name by which `timers cancel` selects a timer: its token, or else its storage key. The prefix
+/// `TYPE.` is removed from the token of a class's timer, which leaves the method with its key.
 fn name_of(timer: &TimerEntry) -> String {
     let Some(token) = &timer.token else { return timer.key.clone() };
     token.strip_prefix(&format!("{}.", timer.function_type)).unwrap_or(token).to_owned()
@@ -198,7 +200,8 @@ fn schedule_row(schedule: &ScheduleStatus) -> Vec<String> {
     ]
 }
 
-/// Hours come with their minutes and days with their hours, because `duration` rounds down.
+/// Formats the time left as `in …`. It adds minutes to hours and hours to days, because `duration` alone
+/// rounds down to one unit.
 fn due(due_ms: u64, now_ms: u64) -> String {
     if due_ms <= now_ms {
         return "now".to_owned();

@@ -133,7 +133,7 @@ impl Moment {
     }
 }
 
-/// One moment per second, for the last minute.
+/// The node's counters, sampled once a second for the last minute.
 #[derive(Default)]
 struct History {
     moments: VecDeque<Moment>,
@@ -167,7 +167,8 @@ impl History {
 
     /// A sparkline of the last minute: one character per second, scaled to the maximum.
     fn line(&self, series: &Series) -> String {
-        // The first moment is the node's start, which is not a second before the next.
+        // Until the history is full, its first sample is the node's start. That one is skipped, because it is
+        // not one second before the next.
         let seconds = self.moments.iter().skip(usize::from(self.moments.len() < MOMENTS_MAX));
         let seconds: Vec<&Moment> = seconds.collect();
         let counts: Vec<u64> =
@@ -241,7 +242,7 @@ impl Drop for Keys {
 /// `q`, Ctrl-C, Ctrl-D and escape.
 const END_KEYS: [u8; 4] = [b'q', 3, 4, 27];
 const PERIOD: Duration = Duration::from_secs(1);
-/// Sixty intervals need 61 moments.
+/// The number of samples kept. Sixty intervals of a second need 61.
 const MOMENTS_MAX: usize = 61;
 const PROBLEMS_MAX: usize = 2;
 const HEIGHTS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

@@ -34,7 +34,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     }
     let max = max.unwrap_or(if since.is_some() { CALLS_OF_A_SPAN } else { LATEST_CALLS });
     query.calls_max = Some(u32::try_from(max).unwrap_or(u32::MAX));
-    // An older node refuses a request with a query, so the query is sent only if it is needed.
+    // An older node refuses a request with search options, so they are sent only if they are needed.
     let query = (is_search || full || max > CallQuery::CALLS_BY_DEFAULT as usize).then_some(query);
     let question = AdminRequest::Why { function_type: function_type.clone(), id: id.clone(), query };
     ask::shown(&data, &question, |reply| {
@@ -83,7 +83,7 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
     })
 }
 
-/// Returns the times and the text that the options ask for.
+/// Builds the journal search from `--since`, `--until`, `--find` and `--full`.
 pub(super) fn query(arguments: &Why) -> Result<CallQuery, Failure> {
     let [since_unix_ms, until_unix_ms] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
     let text = arguments.find.clone();
@@ -141,7 +141,8 @@ fn print_recent_addresses(data: &Path) {
 
 fn erase_journal(data: &Path) -> Result<Exit, Failure> {
     require_data(data)?;
-    // A standby refuses this request. It records no calls, so deleting the files is enough.
+    // If no active node erases the journal, this command deletes the files itself. That is safe on a standby,
+    // which records no calls.
     if !ask::journal_job(data, &AdminRequest::JournalErase)? {
         fogfun_journal::erase(data)?;
     }

@@ -27,12 +27,14 @@ const KEPT_NAME: &str = "wiring";
 const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
-/// The value of `FOGFUN_REVIEW`. An older Python module would compare its code with the declarations at the
-/// path `before`, so that is null.
+/// The value of `FOGFUN_REVIEW`, which asks the Python application to check itself. `before` is null, because
+/// an older Python module would otherwise compare its code with the declarations at that path.
 const QUESTION: &str = r#"{"before": null, "renames": []}"#;
-/// Chosen: ample for large imports on a small board, and half of the service's `TimeoutStartSec`.
+/// How long the Python application may take to import. Chosen: ample for large imports on a small board, and
+/// half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a pipe may stay open after the shim has ended, through a process that it could not kill.
+/// How long to wait for the import's output to close after the supervising shim process has exited. A child
+/// that the shim could not kill may keep the pipe open.
 const PIPE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Imports the application `file` in `directory`. It gets `variables` besides those of this process.
@@ -61,7 +63,7 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
         .env("PYTHONBREAKPOINT", "0")
         .env(REVIEW_VARIABLE, QUESTION)
         .env_remove("NOTIFY_SOCKET")
-        // Only the program that serves the application reports the files that it opens.
+        // This import must not report the files that it opens to `dev`; only the serving program does.
         .env_remove(OPENED_FILES_VARIABLE)
         .stdin(OwnedFd::from(of_shim))
         .stdout(stdout)
@@ -85,7 +87,8 @@ fn import(directory: &Path, file: &str, variables: &[(String, String)]) -> Resul
     Err(WiringError::Failed { cause, advice })
 }
 
-/// Returns the wiring of Python with which a node last started on `data`.
+/// Returns the Python application's ingresses and egresses that were stored in `data` at the node's last
+/// start.
 pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     let path = data.join(KEPT_NAME);
     let whole = read_small_text(&path).map_err(PathError::at(&path))?;
@@ -98,7 +101,8 @@ pub(crate) fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
     keep_file(data, KEPT_NAME, wiring)
 }
 
-/// A pipe that a thread reads. Its text is cut off at a length that no valid module and review reach.
+/// The output of a child process, which a thread reads from a pipe. It is truncated at a length that no valid
+/// output reaches.
 struct Output(mpsc::Receiver<String>);
 
 impl Output {

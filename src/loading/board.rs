@@ -6,7 +6,8 @@ use fogfun_disk::files::read_small_text;
 use fogfun_host::hardware;
 use fogfun_module::{AUTO_BOARD, BoardProfile, Hardware};
 
-/// Loads a board. For `auto`, [`fit_to_hardware`] sets the pause between commits later, at startup.
+/// Loads a board profile by name or from a file. For `auto`, [`fit_to_hardware`] sets the pause between
+/// commits later, at startup.
 pub(crate) fn load(name: &str) -> Result<BoardProfile, String> {
     if name == AUTO_BOARD {
         return Ok(BoardProfile::default());
@@ -20,8 +21,8 @@ pub(crate) fn load(name: &str) -> Result<BoardProfile, String> {
     board.map_err(|errors| errors.to_string())
 }
 
-/// Gives the board `auto` the pause that suits the hardware under `data`, and logs that. Returns a board of
-/// another `name` as it is. Logs if the board commits late.
+/// If `name` is `auto`, sets the profile's pause between commits to suit the storage that holds `data`, and
+/// logs the choice. For any profile, logs if it delays commits so that a crash can lose QoS 0 records.
 pub(crate) fn fit_to_hardware(name: &str, mut board: BoardProfile, data: &Path) -> BoardProfile {
     if name == AUTO_BOARD {
         let hardware = hardware::read(data);

@@ -64,7 +64,8 @@ pub(crate) fn specification_in(
     specification.map_err(|errors| errors.to_string())
 }
 
-/// Removes the node's identity from default client ids, because the first released version had none in them.
+/// Removes the node's identity from the default MQTT client ids. The first released version had none there,
+/// so a data directory from that version keeps its sessions at the broker.
 pub(crate) fn keep_first_client_ids(application: &mut Application) {
     for session in &mut application.specification.at_brokers {
         let config = Arc::make_mut(&mut session.config);

@@ -22,7 +22,7 @@ pub(crate) struct ModuleFile {
     pub(crate) text: String,
     pub(crate) app: Option<App>,
     pub(crate) own_documents: OwnDocuments,
-    /// What the objects in Rust say about themselves.
+    /// The ingresses, egresses, declarations and warnings of the program's Rust objects, if it has any.
     pub(crate) objects: Option<Review>,
 }
 
@@ -32,8 +32,8 @@ pub(crate) fn has_application(directory: &Path) -> bool {
 }
 
 impl ModuleFile {
-    /// Reads `path` if given, else the embedded module, else `module.yaml`. A missing `module.yaml` stands
-    /// for the `app.py` beside it, so that services and images need only one command line.
+    /// Reads the module from `path` if given, else the embedded module, else `module.yaml`. If `module.yaml`
+    /// is missing, the `app.py` beside it is used, so that one command line suits both kinds of application.
     pub(crate) fn read(built_in: &BuiltIn, path: Option<&Path>) -> Result<Self, String> {
         let objects = built_in.objects.as_deref().map(Review::parse).transpose();
         let objects =
@@ -69,7 +69,8 @@ impl ModuleFile {
         }
     }
 
-    /// Returns the name and the text of the whole module.
+    /// Returns the module's name and its full YAML, including the ingresses and egresses of the Python
+    /// application (`of_python`) and of the Rust objects.
     pub(crate) fn with(&self, of_python: &str) -> (String, String) {
         if !self.has_wiring() {
             return (self.name.clone(), self.text.clone());
@@ -133,7 +134,8 @@ fn is_absent(path: &Path) -> bool {
     path.symlink_metadata().is_err()
 }
 
-/// Guesses from the text, because another program's `app.py` must not be imported.
+/// Guesses from its text whether a Python file defines a FogFun application. It is not imported, because an
+/// `app.py` may belong to another program.
 fn defines_app(path: &Path) -> bool {
     read_small_text(path).is_ok_and(|code| code.contains("fogfun") && code.contains("Function, app="))
 }

@@ -13,27 +13,31 @@ use fogfun_module::REVIEW_MARK;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Each finding is a finished message, with its line and its remedy.
+/// What an application of classes or objects reports about its own code. Each finding is a complete message
+/// for the user, with its source line and a remedy.
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(default)]
 pub(crate) struct Review {
     /// The documents that the application adds to its module.
     #[serde(skip)]
     pub(crate) wiring: String,
-    /// Its classes, fields, methods and their types, as JSON for the comparison with the next edit.
+    /// The application's classes, fields, methods and their types, as JSON. They are stored, to be compared
+    /// with the code after the next edit.
     pub(crate) declarations: Option<String>,
     /// The methods that are marked for an input, but will never run.
     pub(crate) unserved: Vec<String>,
-    /// What the edits since the kept declarations will do to the stored data.
+    /// Warnings about what the code changes since the stored declarations will do to the stored data.
     pub(crate) changes: Vec<String>,
-    /// Further findings, which only warn.
+    /// Further warnings about the code, such as those about unused values.
     pub(crate) unused_values: Vec<String>,
-    /// The topics that keywords fill, as pairs of egress id and topic. They are not in the wiring.
+    /// Pairs of egress id and topic, for topics with placeholders that the code fills from keyword arguments
+    /// when it sends. The generated module documents do not contain these topics.
     pub(crate) topics: Vec<(String, String)>,
 }
 
 impl Review {
-    /// An older Python module prints only its wiring.
+    /// Splits an application's output into its module documents and the findings in its last line. An older
+    /// Python module prints no findings.
     pub(crate) fn parse(printed: &str) -> Result<Self, serde_json::Error> {
         let Some((wiring, findings)) = printed.rsplit_once(REVIEW_MARK) else {
             return Ok(Self { wiring: printed.to_owned(), ..Self::default() });
@@ -46,7 +50,8 @@ impl Review {
         self.changes.iter().chain(&self.unused_values)
     }
 
-    /// Adds the findings and the declarations of objects in Rust to those of Python. The wiring stays.
+    /// Merges the findings and declarations of the Rust objects into those of the Python application.
+    /// `wiring` is not changed.
     pub(crate) fn add(&mut self, objects: Self) {
         self.declarations = match (self.declarations.take(), objects.declarations) {
             (Some(python), Some(rust)) => Some(joined_declarations(&python, &rust)),

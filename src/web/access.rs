@@ -13,7 +13,7 @@ use fogfun_http::server::request::Refusal;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::{StatusCode, Uri};
 
-/// Carries the token in a request that changes something.
+/// The header that must carry the page's CSRF token in every request that changes something.
 const TOKEN_HEADER: &str = "fogfun-token";
 /// Domains that may follow the board's name. None of them can be registered on the internet.
 const DOMAINS_AT_HOME: [&str; 7] =

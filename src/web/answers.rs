@@ -89,7 +89,7 @@ pub fn class(class: &Class) -> Value {
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics })
 }
 
-/// `own` is this board's name.
+/// Lists the cluster's boards as JSON, or only this board if it runs alone. `own` is this board's name.
 pub fn boards(status: &Status, own: &str) -> Value {
     let mut boards = copies(&status.node);
     if boards.is_empty() {

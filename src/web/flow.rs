@@ -18,7 +18,8 @@ pub struct FlowBox {
     detail: Option<String>,
 }
 
-/// Returns ingresses, functions, then egresses. Functions bound by namespace appear once they are called.
+/// Returns the boxes of the flow diagram: ingresses, functions, then egresses. Functions that are bound only
+/// by their namespace are not included; they are added once they are called.
 pub fn places(application: &Application) -> Vec<FlowBox> {
     let function = |name| FlowBox { key: format!("fn:{name}"), name: format!("{name}"), detail: None };
     let mut places = boxes(application, Direction::In);
@@ -26,7 +27,8 @@ pub fn places(application: &Application) -> Vec<FlowBox> {
     places
 }
 
-/// Connectors that share their counts share a box, as all HTTP ports do.
+/// Returns the boxes for the ingresses or the egresses. Those with common message counters, such as all HTTP
+/// ports, share one box.
 fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
     let prefix = if direction == Direction::In { "in" } else { "out" };
     let mut boxes = Vec::<FlowBox>::new();
@@ -144,7 +146,8 @@ impl IdCounts {
     }
 }
 
-/// `before` holds the counts of a minute ago.
+/// Returns the flow diagram as JSON. `now` has the current message counts, and `before` those of a minute
+/// ago.
 pub(crate) fn flow(
     places: &[FlowBox],
     ids: &IdCounts,
@@ -153,7 +156,7 @@ pub(crate) fn flow(
     before: Option<&Flows>,
 ) -> Value {
     let mut places = places.to_vec();
-    // Functions that are bound by namespace go after those that the module names.
+    // Functions that are known only from their calls are inserted after the module's, before the egresses.
     let behind = places.iter().rposition(|place| !place.key.starts_with("out:")).map_or(0, |last| last + 1);
     for (from, to) in now.keys() {
         for key in [from, to] {

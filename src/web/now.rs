@@ -18,9 +18,9 @@ use super::flow::{FlowBox, Flows, IdCounts, flow, flows};
 
 /// The sampling interval, in milliseconds.
 pub const SAMPLE_MS: u64 = 5_000;
-/// Ten minutes of samples: 2 KB.
+/// The number of samples of the message totals that are kept: ten minutes, or 2 KB.
 const SAMPLES_MAX: usize = 120;
-/// One minute of samples.
+/// The number of samples of the flow diagram's counts that are kept: one minute.
 const FLOWS_MAX: usize = 12;
 
 /// Totals since the start, sampled every few seconds. An idle node takes no samples.
@@ -68,7 +68,7 @@ impl History {
     }
 }
 
-/// What the shell knows besides the status.
+/// What the node's host process supplies for the overview, besides the node's status.
 pub struct HostFacts<'a> {
     pub board: &'a str,
     /// The data directory, as an absolute path.
@@ -138,7 +138,7 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
     })
 }
 
-/// The sites have a route of their own, since there may be thousands.
+/// Removes the hub's sites from the listener's status. There may be thousands, so `/v1/sites` serves them.
 fn without_sites(listener: &ListenerStatus) -> ListenerStatus {
     let mut listener = listener.clone();
     listener.declared.retain(|session| !session.is_site);

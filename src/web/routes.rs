@@ -66,7 +66,8 @@ pub struct StateChange {
 }
 
 impl Route {
-    /// Every GET only reads; the access check requires a token for changes. `body` may be empty.
+    /// Parses an HTTP request into the page's file or the API operation that it asks for. A GET never changes
+    /// anything, because the access check requires no token for it. `body` may be empty.
     pub fn read(method: &Method, uri: &Uri, body: &[u8]) -> Result<Self, Refusal> {
         let path = uri.path();
         let Some(rest) = path.strip_prefix("/v1/") else {
@@ -75,7 +76,8 @@ impl Route {
         };
         let undecodable = || bad(format!("`{path}` is not percent-encoded UTF-8"));
         let query = Query::read(uri.query().unwrap_or_default()).ok_or_else(undecodable)?;
-        // Some proxies decode a path, so that `%2F` becomes a separator. They leave the query intact.
+        // The end of the path may be given as `?path=`, because some proxies decode `%2F` in a path to a
+        // separator, but leave the query intact.
         let rest = query.text("path").map_or_else(|| rest.to_owned(), |more| format!("{rest}/{more}"));
         let parts = rest.split('/').map(percent_decoded).collect::<Option<Vec<String>>>();
         let parts = parts.ok_or_else(undecodable)?;

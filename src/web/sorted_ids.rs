@@ -1,4 +1,4 @@
-//! Keeps the first rows of the page's table, while the node lists the ids in the order of their hashes.
+//! Collects the top rows of the page's sorted table of ids, which the node lists only in hash order.
 
 use std::cmp::Ordering;
 
@@ -18,7 +18,7 @@ pub struct SortedQuery {
 
 pub struct SortedIds<'a> {
     query: &'a SortedQuery,
-    /// The text of the sorted field for an object that has not stored it.
+    /// The value to sort by for an object that has not stored the field: the field's default, as text.
     default: Option<String>,
     rows: Vec<Row>,
 }
@@ -36,7 +36,7 @@ impl<'a> SortedIds<'a> {
         Self { query, default, rows: Vec::new() }
     }
 
-    /// An id that is added twice has one row.
+    /// Merges `entries` into the sorted rows, and keeps the first `entries_max`. A repeated id gets one row.
     pub fn add(&mut self, entries: Vec<IdEntry>) {
         let mut rows = std::mem::take(&mut self.rows);
         rows.extend(entries.into_iter().map(|entry| Row { text: self.text_of(&entry), entry }));

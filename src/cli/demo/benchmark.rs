@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use super::fridges::READING_PERIOD;
 
-/// A board keeps up if 99 % of the results take no longer. Chosen: a backlog exceeds this within a minute if
-/// the board is 2 % too slow.
+/// The longest delay of 99 % of the results with which a board counts as keeping up. Chosen: on a board that
+/// is 2 % too slow, the delay exceeds this within a minute.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Benchmark {
     fridges: u64,
-    /// One for each counted event.
+    /// For each counted event, the time from when it was due until its result arrived.
     delays_us: Vec<u64>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Figures {
     delay_median_us: u64,
     delay_p99_us: u64,
     delay_max_us: u64,
-    /// The CPU time includes the node's start.
+    /// The CPU time that the node's process has used, including its startup.
     cpu_ms: Option<u64>,
     cpu_percent: Option<u64>,
     peak_memory_bytes: Option<u64>,
@@ -38,7 +38,8 @@ impl Benchmark {
         Self { fridges: fridges as u64, delays_us: Vec::new() }
     }
 
-    /// Notes that `counted` results have arrived by `elapsed`. They come in the order of their readings.
+    /// Records the delay of each new result, given that `counted` results in total have arrived by `elapsed`.
+    /// Results are assumed to arrive in the order of their readings.
     pub(super) fn on_counted(&mut self, counted: u64, elapsed: Duration) {
         for event in self.delays_us.len() as u64..counted {
             let due_us = event / self.fridges * micros(READING_PERIOD);

@@ -25,11 +25,11 @@ pub(super) struct Books {
 pub(super) struct Totals {
     pub(super) sent: u64,
     pub(super) counted: u64,
-    /// Counts that were skipped and have not arrived since.
+    /// The number of results that are missing from a fridge's sequence 1, 2, 3 … and never arrived later.
     pub(super) lost: u64,
-    /// Counts that arrived twice.
+    /// The number of results that repeated a count in a fridge's sequence 1, 2, 3 ….
     pub(super) doubled: u64,
-    /// Counts that arrived after a greater one.
+    /// The number of results that arrived after a result of the same fridge with a higher count.
     pub(super) out_of_order: u64,
     /// Records with a wrong temperature or mean, and alarms out of sequence.
     pub(super) wrong: u64,

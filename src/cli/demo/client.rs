@@ -16,7 +16,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 pub(super) struct Client {
     id: &'static str,
-    /// The port of each board. The client uses the first.
+    /// The listener port of each board. The client connects to the first, and rotates the list on a failure.
     ports: VecDeque<u16>,
     connection: Option<Connection>,
     connect_at: Instant,
@@ -24,7 +24,7 @@ pub(super) struct Client {
     connections: u64,
     /// The packets that await an answer, by packet id and oldest first. A PUBREL replaces its PUBLISH.
     unfinished: VecDeque<(u16, Packet)>,
-    /// The records that wait for room among the unfinished packets.
+    /// The records that are not sent yet, because too many packets await an acknowledgement.
     waiting: VecDeque<Publish>,
     last_id: u16,
     /// The ids of received QoS 2 records that await their PUBREL.
@@ -55,7 +55,7 @@ impl Client {
         }
     }
 
-    /// Takes effect with the next connection.
+    /// Queues a subscription to `filter`, which is sent when the client next connects.
     pub(super) fn subscribe(&mut self, filter: &str) {
         let id = self.next_id();
         let filter = filter.to_owned();
@@ -76,7 +76,7 @@ impl Client {
         self.connections
     }
 
-    /// Returns the records since the last call, including duplicates.
+    /// Returns the records received since the last call, including duplicates.
     pub(super) fn take_received(&mut self) -> Vec<Publish> {
         std::mem::take(&mut self.received)
     }
@@ -178,7 +178,7 @@ impl Client {
         }
     }
 
-    /// Answers come in order, so an id is free long before it is used again.
+    /// Returns the next packet id. Acknowledgements arrive in order, so an id is free long before its reuse.
     fn next_id(&mut self) -> u16 {
         self.last_id = self.last_id % u16::MAX + 1;
         self.last_id
@@ -215,6 +215,7 @@ impl Connection {
 
 /// The most records that a client has in flight. It is below the node's Receive Maximum.
 pub(super) const WINDOW: usize = 500;
-/// Short, because the demo reports how long a restart takes.
+/// The pause before a client reconnects. It is short, because it adds to the restart time that the demo
+/// reports.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(2);
 const READ_BYTES: usize = 16 * 1024;

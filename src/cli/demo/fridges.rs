@@ -18,7 +18,7 @@ const WARMING_PER_SECOND: f64 = 0.25;
 const COOLING_PER_SECOND: f64 = 0.9;
 /// How often a door is opened, per second.
 const OPENED_PER_SECOND: f64 = 0.12;
-/// The door is left open in one of this many openings.
+/// On average one in this many door openings is a long one, in which the door is forgotten for seconds.
 const FORGOTTEN_OF: u32 = 2;
 const NAMES: [&str; 12] = [
     "kitchen", "cellar", "garage", "bar", "office", "studio", "garden", "attic", "bakery", "clinic",

@@ -43,7 +43,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const SECONDS: u64 = 20;
 const FRIDGES: usize = 8;
 const BENCHMARK_SECONDS: u64 = 60;
-/// These publish 800 events a second, which is the load of FogGuru's experiment on Raspberry Pis.
+/// The number of fridges in the benchmark. Together they publish 800 events a second, which is the load of
+/// FogGuru's experiment on Raspberry Pis.
 const BENCHMARK_FRIDGES: usize = 40;
 const SECONDS_MIN: u64 = 3;
 /// The maximum number of fridges. Each publishes twenty events per second.
@@ -77,7 +78,8 @@ struct Plan {
     boards: usize,
     qos: Qos,
     style: screen::Style,
-    /// Whether the node keeps running after the result, so that the user can explore the live page.
+    /// Whether the node keeps running after the demo has printed its verdict, so that the user can explore
+    /// the live page.
     stays: bool,
     is_benchmark: bool,
 }

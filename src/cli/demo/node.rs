@@ -74,7 +74,8 @@ impl NodeProcesses {
         Some(self.boards.first()?.child.as_ref()?.id())
     }
 
-    /// Returns the number of records that full queues have lost since the active board started.
+    /// Returns how many records the listener has dropped from full client queues since the active board
+    /// started.
     pub(super) fn dropped(&self) -> u64 {
         self.boards.iter().filter_map(|board| Some(board.status()?.listener()?.dropped)).sum()
     }
@@ -94,7 +95,8 @@ impl NodeProcesses {
                 .stdin(Stdio::null())
                 .stdout(log.try_clone()?)
                 .stderr(log.try_clone()?)
-                // In its own process group the node does not get Ctrl-C, so the demo can stop it in order.
+                // In its own process group the node does not receive Ctrl-C, so the demo decides when it
+                // stops.
                 .process_group(0);
             end_with_parent(&mut command, Signal::TERM);
             board.child = Some(command.spawn()?);

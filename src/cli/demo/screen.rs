@@ -67,7 +67,7 @@ impl Screen {
         }
     }
 
-    /// Prints an event in the style `Lines`. A table shows the event at its next redraw.
+    /// Prints `news` as a line if the style is `Lines`. The live table shows it at its next redraw instead.
     pub(super) fn add_news(&self, news: &str) {
         if self.style == Style::Lines {
             put(&format!("{news}\n"));

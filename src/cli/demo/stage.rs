@@ -21,7 +21,8 @@ use super::node::{END_PATIENCE, NodeProcesses};
 use super::screen::Screen;
 use super::table::{ROWS_MAX, View};
 
-/// A kill follows a burst of readings within this time, while the node is processing the burst.
+/// The longest delay from a burst of readings to a kill. It is short, so that the node is killed while it
+/// processes the burst.
 const BEHIND_A_BURST: Duration = Duration::from_millis(2);
 /// The delay before a restart, long enough for the user to see that the node is down.
 const DEATH: Duration = Duration::from_millis(300);
@@ -84,7 +85,8 @@ struct Stage<'a> {
     news: Vec<String>,
     begin: Instant,
     kills: u64,
-    /// Set from a restart (in a cluster: from a kill) until the node's next record.
+    /// Measures the recovery time. It is set from a restart (in a cluster: from a kill) until the node
+    /// publishes its next record.
     restarting: Option<Restart>,
     restarts: Vec<Duration>,
     /// The time of the next restart, while a killed node is down.
@@ -102,8 +104,8 @@ struct Stage<'a> {
 /// A node that has been started and has not yet sent a record.
 struct Restart {
     since: Instant,
-    /// The number of the subscriber's connections before the restart. Records on those came from the killed
-    /// process.
+    /// How often the subscriber had connected before the restart. A record on one of those connections came
+    /// from the killed process, and so does not show that the node has recovered.
     connections: u64,
 }
 
@@ -216,7 +218,8 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Waits for a board that was just restarted, because SIGTERM would kill it before it has its handlers.
+    /// Waits until every running board answers. Before that, a board has no signal handlers, and SIGTERM
+    /// would kill it instead of stopping it cleanly.
     fn await_start(&mut self) -> Result<(), DemoError> {
         let deadline = Instant::now() + PATIENCE;
         while !self.node.have_started() {
@@ -322,7 +325,7 @@ impl<'a> Stage<'a> {
         }
         let since = Instant::now();
         let Some(process) = self.node.kill().map_err(DemoError::Kill)? else {
-            // No board is active yet.
+            // No board is active yet, so the kill is postponed.
             self.kill_at.push_front(since + SHORT_LIFE);
             return Ok(());
         };

@@ -31,7 +31,7 @@ const OTHER_BINARY: &str = "The previous version's binary contains a different o
                             not read the current data.\n\
                             Build your old code with the current FogFun, and run `fogfun deploy`.";
 
-/// A version that a board has sent.
+/// A version of the application that was fetched from a board, and unpacked into a temporary directory.
 pub(crate) struct PackedVersion {
     directory: TemporaryDirectory,
     origin: Origin,
@@ -70,8 +70,8 @@ impl PackedVersion {
         if !tar.status().is_ok_and(|status| status.success()) {
             return Err(format!("tar cannot read the version that {} sent", board.login).into());
         }
-        // The copy of the folder has links in place of its virtual environments, and they point to this
-        // directory.
+        // A deployed folder has links to `venv` in place of its Python virtual environments. An empty
+        // environment is created there, so that the links are not broken.
         fs::create_dir_all(packed.path("venv"))?;
         fs::write(packed.path("venv/pyvenv.cfg"), "")?;
         Ok(packed)
@@ -178,8 +178,8 @@ pub(super) fn refusal_of_renames(previous: &str, running: &str) -> Option<String
     ))
 }
 
-/// Parses each document alone, because documents other than renames may need variables and the wiring of
-/// `app.py`.
+/// Returns the renames that a module declares. It parses each YAML document alone and skips failures, because
+/// other documents may need variables, or the ingresses and egresses of `app.py`.
 fn renames_in(module: &str) -> Vec<Rename> {
     let parse = |document: &str| Specification::parse("module.yaml", document, &|_| None).ok();
     let declared = module.split("\n---").filter_map(parse).flat_map(|document| document.renames);

@@ -73,8 +73,8 @@ pub(super) fn of_variables(
     Ok(())
 }
 
-/// Refuses a board that belongs to another site. A board of the application's top folder may move to a site
-/// once that folder lists no boards, which is when `has_home` is false.
+/// Returns an error text if a board was deployed as part of another site. A board that was deployed without a
+/// site may move to one once the top-level `deploy.conf` lists no boards (`has_home` is false).
 pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> Option<String> {
     if settings.allows_new_user {
         return None;
@@ -122,7 +122,7 @@ pub(crate) struct Checks<'c> {
     problems: Vec<String>,
 }
 
-/// How a user builds the file with FogFun that some boards lack.
+/// Tells the user how to build FogFun's package or image, if a board needs one and none was found.
 pub(crate) struct ReleaseAdvice {
     pub(crate) kind: &'static str,
     /// The folder below `target` in which the file appears.
@@ -204,7 +204,8 @@ impl<'c> Checks<'c> {
         }
     }
 
-    /// `removal` returns the command that removes the application with this name.
+    /// Reports each board that has a different application. `removal` returns the shell command that removes
+    /// an application, given its name.
     pub(crate) fn other_application(&mut self, removal: fn(&str) -> String) {
         let name = &self.application.name;
         for board in self.boards {
@@ -226,7 +227,7 @@ impl<'c> Checks<'c> {
         let mut missing = Vec::new();
         let mut commands = Vec::new();
         for board in self.boards {
-            // The bundle may bring protobuf, or pip can fetch it.
+            // The board needs no Debian package of protobuf if the bundle brings it, or pip can fetch it.
             let gets_protobuf = self.application.sdk.is_some() || board.has("python3-venv");
             let has = |package: &str| board.has(package) || package == PROTOBUF && gets_protobuf;
             let mut lacks: Vec<&str> = required.iter().copied().filter(|package| !has(package)).collect();
@@ -263,10 +264,11 @@ impl<'c> Checks<'c> {
         }
     }
 
-    /// Requires a FogFun for each board that has none. `advice` gets the clone and the missing architectures.
+    /// Reports a problem if a board has no FogFun, and no recent enough package or image was found for it.
+    /// `advice` says how to build one, given the path of FogFun's git clone and the missing architectures.
     pub(crate) fn release(&mut self, advice: impl Fn(&str, &[&str]) -> ReleaseAdvice) {
         let files = self.files;
-        // A new board must be able to read what the others store.
+        // A new board's FogFun must be no older than the oldest installed one, to read the others' data.
         let oldest = self.boards.iter().filter(|board| board.has("fogfun")).map(|board| &board.build).min();
         let missing = self.architectures(|board| {
             !board.has("fogfun") && files.upgrade_for(board).is_none_or(|file| Some(&file.build) < oldest)

@@ -18,8 +18,8 @@ use super::update::{self, Outcome};
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure, print};
 
-/// Chosen: it limits the concurrent Python imports and uploads on this computer, and the number of sites that
-/// get a version before it is seen to fail.
+/// The most sites that are updated at once. Chosen: it limits the concurrent Python imports and uploads on
+/// this computer, and the number of sites that get a version before it is seen to fail.
 const SITES_AT_ONCE_MAX: usize = 4;
 
 pub(super) fn deploy(arguments: &Deploy) -> Result<Exit, Failure> {
@@ -72,7 +72,8 @@ fn failed_first(
     Ok([failed, others].concat())
 }
 
-/// Returns the sites that the command line names, or else the folder itself.
+/// Returns the sites that the command line selects, or else the default site, which stands for the boards in
+/// the top-level `deploy.conf`.
 fn select(arguments: &Deploy) -> Result<Vec<Site>, String> {
     let all = Site::all();
     let mut named = Vec::new();
@@ -202,13 +203,14 @@ impl Fleet<'_> {
 /// Decides which site starts next. It is pure.
 struct Progress {
     states: Vec<State>,
-    /// False for a dry run, which changes nothing and so can list the problems of all sites.
+    /// Whether a failure at one site keeps further sites from starting. False for a dry run, which changes
+    /// nothing and so can list the problems of all sites.
     stops_at_failure: bool,
 }
 
 enum State {
     Waiting,
-    /// `--back` leaves the site alone.
+    /// `--back` skips the site, because its version works while that of another site does not.
     Spared,
     Started,
     Ended(Result<Outcome, Exit>),
@@ -219,8 +221,8 @@ impl Progress {
         Self { states: (0..sites).map(|_| State::Waiting).collect(), stops_at_failure: !arguments.dry_run }
     }
 
-    /// Excludes the healthy sites from `--back`. If all are healthy, none is excluded: the user must know of
-    /// a bug that causes no failed calls.
+    /// Excludes the healthy sites from `--back`. If all are healthy, all are rolled back, because the user
+    /// has presumably found a bug that causes no failed calls.
     fn spare(&mut self, are_well: &[bool]) {
         for (state, &is_well) in self.states.iter_mut().zip(are_well) {
             if is_well && are_well.contains(&false) {

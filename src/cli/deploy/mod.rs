@@ -84,12 +84,13 @@ pub(crate) trait Backend {
     /// Returns why the arguments do not suit this back end.
     fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str>;
 
-    /// Asks a board for the facts that depend on its first answer.
+    /// Asks a board for further facts that could not be requested before its first survey was read.
     fn complete_survey(&self, _ssh: &Ssh, _board: &mut Facts) -> Result<(), SshError> {
         Ok(())
     }
 
-    /// Returns a problem with the boards that would make all further advice wrong.
+    /// Returns a problem that is reported alone, because the advice of all other checks would be wrong with
+    /// it.
     fn refusal(&self, _boards: &[Facts]) -> Option<String> {
         None
     }
@@ -127,7 +128,8 @@ pub(crate) trait Backend {
         Ok(())
     }
 
-    /// Returns the build of FogFun in a file of a release, if the boards need that kind of file.
+    /// Returns the build (time and commit) of the FogFun package or image `file`, or `None` if this back end
+    /// does not need that file for `architecture`.
     fn build_of(&self, file: &Path, architecture: &Architecture, application: &Application)
     -> Option<String>;
 
@@ -152,7 +154,7 @@ pub(crate) trait Backend {
         Vec::new()
     }
 
-    /// Returns the steps before the other boards switch to the new version.
+    /// Returns the steps to run before the existing cluster members switch to the new version.
     fn steps_for_members(&self, _plan: &Plan<'_>) -> Vec<Step> {
         Vec::new()
     }
@@ -167,7 +169,7 @@ pub(crate) trait Backend {
         Ok(())
     }
 
-    /// Returns a warning about a board's place for snapshots.
+    /// Returns a warning if the snapshot directory `place` may cause trouble on this board.
     fn warning_of_place(&self, _place: &str, _board: &Facts) -> Option<String> {
         None
     }
@@ -179,7 +181,8 @@ pub(crate) struct Properties {
     pub(crate) script: &'static str,
     /// Whether an application without a broker gets a Mosquitto.
     pub(crate) offers_broker: bool,
-    /// The file of the folder with the page's users, if `deploy` sets those.
+    /// The name of the file in the application's folder that lists the live page's users, if this back end
+    /// deploys such a file.
     pub(crate) page_users: Option<&'static str>,
     /// Whether a running node reads a changed list of users. Otherwise it must restart.
     pub(crate) reloads_users: bool,

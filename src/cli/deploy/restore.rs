@@ -36,7 +36,8 @@ pub(super) fn find(
     }
 }
 
-/// A directory stands for its newest snapshot, or for that of the application's directory below it.
+/// Finds the snapshot at `path`, on this computer or else on the `first` board. For a directory it picks the
+/// newest snapshot, and prefers a subdirectory with the application's name.
 fn locate(
     ssh: &Ssh,
     path: &str,
@@ -70,8 +71,8 @@ fn locate(
     Ok(Snapshot::There(file.clone()))
 }
 
-/// Returns the last of the `files`. Sites may share a directory, and only the node's id at the end of a
-/// file's name tells their snapshots apart.
+/// Returns the newest snapshot, which is the last of `files`. Fails for a site if they come from several
+/// nodes, as the node id at the end of each name shows, because sites may share a directory.
 pub(super) fn choose<'f>(files: &'f [String], site: &Site) -> Result<Option<&'f String>, String> {
     let mut newest_of_node = BTreeMap::new();
     for file in files {

@@ -23,7 +23,7 @@ pub(crate) struct Source {
     pub(crate) remembered: Values,
     /// The values in `remembered` that the boards keep although the application does not have them.
     pub(crate) kept: Values,
-    /// Holds the folder of a version from a board.
+    /// Keeps the temporary directory alive if the application was fetched from a board.
     packed: Option<PackedVersion>,
 }
 
@@ -31,10 +31,11 @@ impl Source {
     pub(crate) fn of_folder(settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
         let remembered = Values::remembered(settings.mode, &survey.boards)?;
         let mut of_site = settings.site.own_names()?;
-        // The first run creates this file. Counting it would change the version, so the second run would be
-        // an update.
+        // The first run creates the devices' password file. Listing it among the site's own files would
+        // change the version's digest, so that the second run would be an update.
         of_site.remove(DEVICES_PASSWORD);
-        // The site's own values that only the boards have. The shared ones with their names do not apply.
+        // Finds the site's own variables and files that are missing from its folder but remain on the boards.
+        // They still override shared ones of the same name.
         let mut missing = BTreeSet::new();
         if settings.site.name.is_some()
             && let Some(board) = newest(&survey.boards)
@@ -73,7 +74,8 @@ impl Source {
         Ok(Self { application, remembered, kept: Values::default(), packed: Some(packed) })
     }
 
-    /// Lists the settings and users that change or stay, and all else that the new version lacks.
+    /// Lists what the deployment changes or keeps on the boards: settings and users, and also the files and
+    /// subscriptions that the new version no longer has.
     pub(crate) fn differences(&self, bundle: &Bundle, survey: &Survey) -> Vec<Difference> {
         let application = &self.application;
         let mut before = self.remembered.clone();

@@ -14,7 +14,7 @@ pub(crate) struct Survey {
     pub(crate) boards: Vec<Facts>,
     /// The logins to which ssh has got no connection.
     pub(crate) dead: Vec<String>,
-    /// Why the other boards have not answered.
+    /// The error of each board that could not be surveyed, including the unreachable ones.
     pub(crate) problems: Vec<String>,
     /// The module of the newest version on the boards.
     pub(crate) running: Outline,
@@ -47,7 +47,8 @@ impl Survey {
         Ok(survey)
     }
 
-    /// Marks the running version as unproven again, if calls made after its watch show that it is broken.
+    /// Marks the running version as not known to work, if it passed the check after its deployment but later
+    /// calls show that it is broken.
     fn review(&mut self) {
         let Some(active) = active(&self.boards) else { return };
         let Some(status) = &active.node.status else { return };

@@ -35,7 +35,7 @@ const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
 pub(super) enum Outcome {
     Updated(Exit),
     Unchanged(Exit),
-    /// A dry run has found steps.
+    /// A dry run found that the boards would be changed.
     Planned,
     /// A board is out of reach, so nothing was changed.
     NoAnswer(String),
@@ -93,7 +93,7 @@ pub(super) fn has_failed(
     match survey_of(site, arguments, console, passwords) {
         Ok(survey) => Ok(!survey.is_settled()),
         Err(interrupted @ Failure(Exit::Interrupted, _)) => Err(interrupted),
-        // The site's own run reports this.
+        // A failed survey does not count here. The deployment to this site reports the error later.
         Err(_) => Ok(false),
     }
 }
@@ -121,7 +121,7 @@ fn run_after(
     settings.name.clone_from(&source.application.name);
     let update = Update::prepare(ssh, &settings, survey, &source, programs)?;
     update.announce(&written);
-    // After an update that failed to start, `--back` only cleans up.
+    // After an update that failed to start, `--back` only cleans up, which does not count as a change.
     let has_steps =
         if arguments.back { update.steps.iter().any(Step::starts_version) } else { !update.steps.is_empty() };
     if arguments.dry_run {

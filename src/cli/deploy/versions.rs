@@ -26,21 +26,21 @@ pub(crate) enum Slot {
 #[derive(Default)]
 pub(crate) struct Versions {
     slots: BTreeMap<Slot, Version>,
-    /// The digests of the unproven versions.
+    /// The digests of the versions that were deployed, but not seen to work.
     unproven: BTreeSet<String>,
 }
 
 #[derive(Default)]
 struct Version {
-    /// `None` if the board had no application, so that the slot holds only its options.
+    /// The version's digest. `None` if the board had no application, so that only its options are saved here.
     digest: Option<String>,
     serial: u64,
-    /// Whether `--back` has staged it.
+    /// Whether this version was put on the board by `deploy --back`.
     is_returning: bool,
     /// The digest of the version that replaced this one. `--back` returns here only from that version.
     successor: Option<String>,
     is_rust: bool,
-    /// The checksum of its program.
+    /// The checksum of the version's Rust binary.
     checksum: Option<String>,
     /// The FogFun version and data formats that its binary reports.
     formats: Option<String>,
@@ -55,12 +55,12 @@ pub(crate) struct Candidate {
     pub(crate) binary: Binary,
 }
 
-/// How the program of one version relates to that of another.
+/// How the binaries of two versions compare, which decides whether a rollback between them is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Binary {
-    /// They are equal, or neither version is a program in Rust.
+    /// The two binaries are identical, or neither version is a Rust application.
     Same,
-    /// They differ, but report the same FogFun with the same formats.
+    /// The two binaries differ, but report the same FogFun version and the same data formats.
     Compatible,
     Other,
 }
@@ -68,26 +68,27 @@ pub(crate) enum Binary {
 /// A version that a board is about to get.
 pub(crate) struct IncomingVersion<'i> {
     pub(crate) digest: &'i str,
-    /// Whether it is the version of `--back`.
+    /// Whether `deploy --back` is restoring this version.
     pub(crate) is_returning: bool,
-    /// Whether it is a Rust version fetched from a board, whose archive omits the binary.
+    /// Whether the bundle has no binary, because it is a Rust application that was fetched from a board.
     pub(crate) lacks_program: bool,
-    /// Whether the version that runs has not worked.
+    /// Whether the version that is being replaced was never seen to work.
     pub(crate) replaces_unproven: bool,
 }
 
 /// What a board does with its versions when it gets a new one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Staging {
-    /// The slot whose program the new version gets.
+    /// The stored version from which the board copies the Rust binary, if the bundle has none.
     pub(crate) program: Option<Slot>,
     /// Whether the running version is copied to [`Slot::Previous`].
     pub(crate) saves_current: bool,
-    /// The digests that count as unproven from now on, even if the run is interrupted.
+    /// The versions that the board marks as not known to work. The mark stays even if the run is interrupted.
     pub(crate) unproven: Vec<String>,
 }
 
-/// What [`Slot::Back`] holds after an update. The slots of the update itself are always emptied.
+/// What happens to the version in [`Slot::Back`], which is kept for `--back`, when an update finishes. The
+/// directories of the previous and the new version are always emptied then.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Retirement {
     Unchanged,
@@ -99,12 +100,12 @@ pub(crate) enum Retirement {
     Relinked {
         successor: String,
     },
-    /// `--back` has restored the slot's version, and there is no older one.
+    /// `--back` has just restored the version that was kept for it, so no older version is left.
     Emptied,
 }
 
 impl Versions {
-    /// Takes the value of a fact `kept`: a slot, a key, and the value for that key.
+    /// Parses one `kept` line of a board's survey, `SLOT KEY VALUE`, into the version in that slot.
     pub(crate) fn note_kept(&mut self, fact: &str) {
         let Some((slot, rest)) = fact.split_once(' ') else { return };
         let Some((slot, (key, value))) = Slot::named(slot).zip(rest.split_once(' ')) else { return };
@@ -130,7 +131,8 @@ impl Versions {
         let Some(current) = self.slots.get(&Slot::Current) else { return candidates };
         for (&slot, version) in &self.slots {
             let is_candidate = match slot {
-                // If the successor does not match, another tool has changed the board since.
+                // The version kept for `--back` counts only if its recorded successor is still installed.
+                // Otherwise another tool has changed the board since.
                 Slot::Back => self.leads_back(Slot::Current) || self.leads_back(Slot::Previous),
                 Slot::Previous => !self.is_unproven(version),
                 Slot::Current => false,
@@ -156,7 +158,7 @@ impl Versions {
         }
         Staging {
             program: if incoming.lacks_program { self.slot_with_program(incoming.digest) } else { None },
-            // If the slot is filled, an interrupted run saved the original version there, which must not be
+            // If `Previous` is filled, an interrupted run saved the original version there, which must not be
             // overwritten.
             saves_current: !self.slots.contains_key(&Slot::Previous),
             unproven,
@@ -188,15 +190,15 @@ impl Versions {
         }
     }
 
-    /// Returns the slot with the binary of this version. If the board does not have it, the running binary is
-    /// used.
+    /// Returns the slot that has the Rust binary of the version `digest`, or else the running version's slot.
     fn slot_with_program(&self, digest: &str) -> Option<Slot> {
         let is_rust = |slot: &Slot| self.slots.get(slot).is_some_and(|version| version.is_rust);
         let mut slots = self.slots.keys().copied().filter(is_rust);
         slots.find(|slot| self.digest(*slot) == Some(digest)).or(Some(Slot::Current).filter(is_rust))
     }
 
-    /// Whether `--back` leads from the version in this slot to the one in [`Slot::Back`].
+    /// Whether the version in `from` is the recorded successor of the one in [`Slot::Back`], so that `--back`
+    /// may return there.
     fn leads_back(&self, from: Slot) -> bool {
         let successor = self.slots.get(&Slot::Back).and_then(|back| back.successor.as_deref());
         successor.is_some() && successor == self.digest(from)

@@ -21,11 +21,14 @@ use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::{ConnectorStatus, FunctionStatus, Status};
 use serde::{Deserialize, Serialize};
 
-/// Chosen: it covers the devices that report every few seconds, and adds little to the time of an update.
+/// How long `deploy` watches a new version's calls for failures. Chosen: it covers the devices that report
+/// every few seconds, and adds little to the time of an update.
 pub(crate) const WATCH_TIME: Duration = Duration::from_secs(6);
-/// Chosen: enough for the messages that have waited during the restart.
+/// How long `deploy` watches a new version that has had no call, if the old one had few too. Chosen: enough
+/// for the messages that were queued during the restart.
 const QUIET_WATCH_TIME: Duration = Duration::from_secs(1);
-/// Chosen: the devices of a busy application have connected to its listener again by then.
+/// How long a new version may get no call, or leave one unanswered, before it counts as broken. Chosen: the
+/// devices of a busy application have reconnected to its listener by then.
 pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The behaviour of a working version. The boards keep it as JSON until a later version passes, so that a fix
@@ -35,9 +38,9 @@ pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Baseline {
     /// The function types that have failed, each with the [`kind`] of its latest failures.
     failures: BTreeMap<String, Vec<String>>,
-    /// Whether it had a call in each [`WATCH_TIME`], on average since its start.
+    /// Whether the version averaged at least one call per [`WATCH_TIME`] since its start.
     pub(crate) has_frequent_calls: bool,
-    /// Whether it was seen to get calls steadily, just before its update.
+    /// Whether the version was getting calls steadily just before it was replaced.
     pub(crate) is_busy: bool,
     is_connected: bool,
 }
@@ -46,7 +49,7 @@ pub(crate) struct Baseline {
 pub(crate) enum Verdict {
     Works,
     Fails(Vec<NewFailure>),
-    /// The call of this address has no answer, and its function has completed none.
+    /// A call to this address is still unanswered, and its function type has not completed any call.
     Hangs(String),
     Disconnected,
     Silent,
@@ -95,7 +98,7 @@ impl Baseline {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Unreadable text gives an empty baseline, against which every failure is new.
+    /// Parses a baseline from JSON. Invalid text gives an empty baseline, against which every failure is new.
     pub(crate) fn decode(text: &str) -> Self {
         serde_json::from_str(text).unwrap_or_default()
     }
@@ -142,7 +145,8 @@ impl Baseline {
             let mut causes = causes(now, function_type).into_iter();
             let cause = match self.failures.get(function_type) {
                 None => causes.next(),
-                // The function has failed before for an unknown reason, which may be this one.
+                // The old version failed here too, for an unknown reason, so this failure does not count as
+                // new.
                 Some(known) if known.is_empty() => continue,
                 Some(known) => match causes.find(|cause| !known.contains(&kind(cause))) {
                     None => continue,

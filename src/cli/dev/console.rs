@@ -12,7 +12,8 @@ use fogfun_mqtt::config::{Qos, SessionConfig};
 use smol::channel::Receiver;
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
-/// The pause while the node restarts. It is short, because the client misses what the node sends meanwhile.
+/// The pause before reconnecting while the node restarts. It is short, because the client misses what the
+/// node sends during it.
 const RESTART_PAUSE: Duration = Duration::from_millis(20);
 /// Larger than any record that a node accepts or publishes.
 const PACKET_BYTES_MAX: u32 = 1024 * 1024;
@@ -76,7 +77,8 @@ impl Console {
                 Input::Closed => return Ok(()),
                 Input::Record((topic, payload)) => {
                     is_idle = ack.qos_max == Qos::AtMostOnce;
-                    // The node's `status` would warn of QoS 2 in a clean session.
+                    // Uses QoS 1 at the node's own listener, because `status` would warn of QoS 2 in a clean
+                    // session.
                     let qos = if self.is_at_node { Qos::AtLeastOnce } else { ack.qos_max };
                     client.send(&[Packet::Publish(Publish::new(topic, payload, qos))]).await?;
                 }

@@ -46,7 +46,7 @@ impl Debugger {
     /// no prompt waits.
     pub(super) fn serve_prompt(&mut self, lines: &Receiver<String>) -> bool {
         let Some(mut prompt) = self.prompt.take().or_else(|| self.accept().ok()) else { return false };
-        // Even an empty write fails if a reload has ended the program.
+        // An empty write detects that a reload has stopped the program, whose prompt is then dropped.
         if prompt.write(&[]).is_err() {
             return false;
         }

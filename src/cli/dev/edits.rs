@@ -11,12 +11,12 @@ use crate::loading::review::Review;
 
 #[derive(Default)]
 pub(super) struct Edits {
-    /// The review of the running code, until its declarations are stored.
+    /// The review of the running code, while its declarations are not yet stored in the data directory.
     unkept: Option<Review>,
 }
 
 impl Edits {
-    /// Notes the code that the node is about to run.
+    /// Prints the warnings about newly loaded code, and remembers its declarations for storing later.
     pub(super) fn on_load(&mut self, review: Review) {
         for finding in review.unserved.iter().chain(review.warnings()) {
             print_error(&format!("warning: {finding}"));
@@ -24,14 +24,14 @@ impl Edits {
         self.unkept = Some(review);
     }
 
-    /// Notes that the node runs the code on `data`.
+    /// Stores the code's declarations in `data` once the node runs, unless an edit endangers stored data.
     pub(super) fn on_running(&mut self, data: &Path) {
         if let Some(review) = self.unkept.take_if(|review| review.changes.is_empty()) {
             keep_declarations(data, &review);
         }
     }
 
-    /// Notes that `dev` ends, after its node has run on `data`.
+    /// Stores the last code's declarations in `data` when `dev` exits, even if an edit endangers stored data.
     pub(super) fn on_end(&mut self, data: &Path) {
         if let Some(review) = self.unkept.take() {
             keep_declarations(data, &review);

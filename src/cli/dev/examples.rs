@@ -11,7 +11,7 @@ pub(super) fn record(subscription: &Subscription) -> String {
     format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
 }
 
-/// Returns a command that sends a record to `http`, if that is an ingress of FogFun's own kind.
+/// Returns a `curl` command that sends a record to `http`, if that is an ingress with FogFun's own HTTP API.
 pub(super) fn webhook(http: &HttpConfig) -> Option<String> {
     let HttpRole::Ingress(ingress) = &http.role else { return None };
     let function = match &ingress.targets {
@@ -41,8 +41,9 @@ pub(super) fn payload(topic: &str, format: Format, id: Option<&IdSource>) -> Str
     }
 }
 
-/// Returns an object with the fields that make up its id. The module does not say which fields a function
-/// reads, so the other field is an obvious placeholder, except for the topic of `fogfun new`.
+/// Returns an example JSON payload for `topic`, with the fields from which the id is read. The module does
+/// not say which other fields a function reads, so it adds `your_field`, or `temperature` for the topic that
+/// `fogfun new` writes.
 fn json_with(topic: &str, id: Option<&IdSource>) -> String {
     let mut json = Value::Null;
     if topic.ends_with("temperature") {

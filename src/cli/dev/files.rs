@@ -45,7 +45,8 @@ impl Files {
         Self { root: root.to_owned(), report: report.to_owned(), last: scan(root), changed: None }
     }
 
-    /// Returns a changed file once a scan finds no further one, because editors save in several steps.
+    /// Scans the files. Returns a changed file only once a later scan finds no more changes, because editors
+    /// save in several steps.
     pub(super) fn poll_change(&mut self) -> Option<PathBuf> {
         let before = std::mem::replace(&mut self.last, scan(&self.root));
         let mut paths = self.last.keys().chain(before.keys().filter(|path| !self.last.contains_key(*path)));

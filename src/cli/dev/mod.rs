@@ -58,7 +58,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let manifest =
         Some(directory.join("Cargo.toml")).filter(|path| !module.embeds_specification() && path.exists());
     let read = || -> Result<(String, Specification, Review), Failure> {
-        // The objects of this binary may be outdated.
+        // In a Cargo package the objects come from a fresh build, because this binary's may be outdated.
         let built_in = if manifest.is_some() { cargo::built_in(directory)? } else { module.built_in() };
         let file = ModuleFile::read(&built_in, arguments.module.as_deref())?;
         let review = file.review(&arguments.data)?;

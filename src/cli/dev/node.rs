@@ -23,14 +23,15 @@ pub(super) struct NodeProcess<'a> {
     arguments: &'a Dev,
     /// The Cargo.toml of an application in Rust.
     manifest: Option<PathBuf>,
-    /// The data of a dry run.
+    /// The temporary data directory, if this is a dry run.
     dry_data: Option<TemporaryDirectory>,
     child: Option<Child>,
-    /// `None` before the first start, and if the data directory cannot have a socket.
+    /// The socket for Python's debugger prompts. `None` before the first start, and if the socket cannot be
+    /// created in the data directory.
     pub(super) debugger: Option<Debugger>,
     /// Whether all sessions of the current process have been seen connected and subscribed.
     has_subscribed: bool,
-    /// The identity of the data directory, once a process has started successfully.
+    /// The node's identity, which is stored in its data directory. It is known once a start has succeeded.
     pub(super) identity: Option<u64>,
 }
 
@@ -66,7 +67,7 @@ impl<'a> NodeProcess<'a> {
         Ok(cargo.stdin(Stdio::null()).status().map_err(failed)?.success())
     }
 
-    /// Programs in Python report the files that they open in the file `report`.
+    /// Starts the node as a child process. Its Python programs list the files that they open in `report`.
     pub(super) fn start(&mut self, report: &Path) -> Result<(), String> {
         let failed = |error| format!("cannot start the node: {error}");
         let mut command = match self.cargo("run") {
@@ -89,7 +90,8 @@ impl<'a> NodeProcess<'a> {
             command.stdin(Stdio::null());
             dev_mark::set_if_new(data).map_err(|error| format!("{}: {error}", data.display()))?;
         }
-        // Python's bytecode cache misses a second edit of the same length within one second.
+        // Python's bytecode cache is off, because it misses an edit within a second that keeps the file's
+        // length.
         command.env(DEV_VARIABLE, "1").env("PYTHONDONTWRITEBYTECODE", "1");
         command.env(OPENED_FILES_VARIABLE, report);
         if self.debugger.is_none() {
@@ -105,7 +107,8 @@ impl<'a> NodeProcess<'a> {
         Ok(())
     }
 
-    /// Returns whether the node receives what is published now. Fails if the first start failed.
+    /// Returns whether the node runs and has subscribed, so that it receives a record published now. Fails if
+    /// its first start failed.
     pub(super) fn is_ready(&mut self) -> Result<bool, String> {
         if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
             self.child = None;
@@ -119,7 +122,7 @@ impl<'a> NodeProcess<'a> {
             && let Some(status) = self.status()
         {
             self.identity = identity_of(&status);
-            // In a dry run, typed records need no broker.
+            // A dry run does not wait for brokers, because typed records go straight to the node.
             let is_dry = self.dry_data.is_some();
             let mut sessions = status.connectors().filter(|session| !session.is_on_demand);
             self.has_subscribed =
@@ -130,7 +133,7 @@ impl<'a> NodeProcess<'a> {
 
     /// Makes the node reload its programs. Returns `false` if the node itself must restart instead.
     pub(super) fn reload_programs(&self) -> bool {
-        // A node that answers has installed its signal handlers.
+        // The signal is sent only to a node that answers, because that one has installed its signal handlers.
         self.manifest.is_none() && self.status().is_some() && self.signal(Signal::USR1)
     }
 

@@ -35,11 +35,11 @@ const NO_LOGIN: &str = "the listener requires a login; give an ingress `user` an
 
 #[derive(Default)]
 pub(super) struct Records {
-    /// The ingresses of a dry run.
+    /// In a dry run, the ingresses to which typed records are passed directly, without a broker.
     dry_ingresses: Vec<Declared<SessionConfig>>,
     connections: Vec<Connection>,
     brokers: Vec<TemporaryBroker>,
-    /// The port of the module's listener, which no broker may take.
+    /// The port of the module's listener. `dev` must not start a temporary broker on it.
     listener_port: Option<u16>,
     clocks: Vec<Arc<SchedulesConfig>>,
     /// A command that sends a record to the first HTTP ingress.
@@ -61,13 +61,15 @@ enum Place {
     Listener,
     /// A broker that `dev` has started.
     Temporary,
-    /// Any other broker. It may carry the records of a whole house, so `dev` shows only the module's.
+    /// A broker that `dev` did not start. It may carry unrelated traffic, so only the module's topics are
+    /// shown.
     Broker,
 }
 
 impl Records {
-    /// Returns the address of a broker in `specification` that `dev` neither has started nor would start. The
-    /// node must be stopped, so that an answer at the listener's port comes from another process.
+    /// Returns the address of a broker in `specification` that real devices may use: one that `dev` neither
+    /// has started nor would start. Call it while the node is stopped, so that its own listener does not
+    /// count.
     pub(super) fn real_broker(&self, specification: &Specification) -> Option<String> {
         let mut brokers: Vec<Broker> = specification.at_brokers.iter().map(|it| it.broker.clone()).collect();
         brokers.extend(specification.metrics.iter().map(|metrics| metrics.broker.clone()));
@@ -259,7 +261,8 @@ impl Records {
         }
     }
 
-    /// Returns whether an ingress of a dry run subscribes to `topic`.
+    /// Passes a typed record directly to each ingress of the dry run that subscribes to `topic`. Returns
+    /// whether there was one.
     fn pass_to_dry_run(
         &self,
         broker: Option<&str>,
@@ -305,7 +308,8 @@ impl Records {
         self.connect_to(as_client_of(listener, login), sessions, Place::Listener)
     }
 
-    /// Watches the topics of `sessions`, with the address and the login of `session`.
+    /// Starts a client that prints the records on the topics of `sessions`. It connects with the broker
+    /// address and the login of `session`.
     fn connect_to(
         &mut self,
         session: Declared<SessionConfig>,

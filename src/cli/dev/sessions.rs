@@ -19,7 +19,8 @@ use fogfun_mqtt::config::SessionConfig;
 use super::console::end_session;
 use crate::cli::{print, print_error};
 
-/// `identity` is that of the directory `data`, whose node has stopped.
+/// Deletes the node's `sessions` at their brokers, unless another node may need them. `identity` is that of
+/// the stopped node, whose data directory is `data`.
 pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: u64) {
     if sessions.is_empty() {
         return;

@@ -20,7 +20,8 @@ impl WatchedTopics {
     pub(super) fn filters(&self) -> Vec<String> {
         let mut filters: Vec<String> = Vec::new();
         let mut add = |new: String| {
-            // A broker may deliver a record once for each filter that matches.
+            // Filters that another one covers are dropped, because a broker may deliver a record once for
+            // each filter that matches.
             if !filters.iter().any(|known| covers(known, &new)) {
                 filters.retain(|known| !covers(&new, known));
                 filters.push(new);
@@ -30,7 +31,7 @@ impl WatchedTopics {
             add(pattern.unshared_filter().to_owned());
         }
         for TopicTemplate { text, .. } in &self.published {
-            // An id may fill several levels.
+            // A placeholder's value may contain slashes, so `#` replaces everything from its topic level on.
             add(match text.split_once('{') {
                 Some((before, _)) => format!("{}#", before.trim_end_matches(|letter| letter != '/')),
                 None => text.clone(),

@@ -19,7 +19,7 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         Some(status) => of_running(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
-    // Only the workers of an active node can accept a gap in a Kafka topic.
+    // A stopped node cannot accept records lost from a Kafka topic, so such a gap is reported as an error.
     let at_rest = running.is_none().then(|| ask::line_and_source(data, &AdminRequest::Status).ok()).flatten();
     if let Some(gap) = at_rest.and_then(|(line, _)| Status::decode(&line).ok()?.gap().cloned()) {
         if let Some(lost) = lost {
@@ -50,14 +50,15 @@ fn loss_of(status: &Status) -> Option<String> {
     status.node.degraded.as_ref().or(status.shrinkage()).cloned().or_else(|| Some(of_restore()?.text))
 }
 
-/// A node with a damaged base releases the data directory to this command, and starts again afterwards.
+/// Asks the running node to accept its losses. If its LMDB base is damaged, the node releases the data
+/// directory so that this command can rebuild the base, and then starts again.
 fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failure> {
     let answer = admin::ask(data, &AdminRequest::AcceptDegraded).ok().flatten();
     match answer.map(|answer| AdminReply::decode(answer.as_bytes())) {
         Some(Ok(AdminReply::Done { .. })) => return Ok(AcceptedDamage { lost, rebuilt: None }),
         Some(Ok(reply)) if DamagedBaseReply::decode(&reply) == Some(DamagedBaseReply::Pauses) => {}
         Some(Ok(AdminReply::Error { text })) => return Err(text.into()),
-        // The node may stop before its answer is sent.
+        // No answer is not an error, because the node may stop for the rebuild before it has sent one.
         _ => {}
     }
     let accepted = repair::accept(data, PAUSE_WAIT_MAX)?;
@@ -91,5 +92,5 @@ const ON_STANDBY: &str = "this standby's storage has lost nothing. To accept a l
                           shows on the active board, run this command on that board";
 /// How long the command waits for a node to stop, and then to start.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The most lines of the list of losses that are printed. Each key group's line is among them.
+/// The most lines that are printed from the list of losses. It leaves room for the line of every key group.
 const LINES_MAX: usize = 2_000;

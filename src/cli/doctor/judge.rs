@@ -16,14 +16,16 @@ use super::examine::Storage;
 use crate::cli::check_result::CheckResult;
 use crate::cli::data::with_data;
 
-/// A longer median sync, in microseconds, makes the node slow. SD cards of class A1 take 5 to 30 ms.
+/// `doctor` warns if the median sync takes longer, in microseconds. SD cards of class A1 take 5 to 30 ms.
 const SYNC_MEDIAN_US_MAX: u64 = 50_000;
-/// If one sync takes longer than this, in microseconds, devices notice.
+/// `doctor` warns if any one sync takes longer, in microseconds, because devices notice such a delay.
 const SYNC_LONGEST_US_MAX: u64 = 1_000_000;
-/// In thousandths of a degree. A Raspberry Pi slows down at 80 °C, a Pi 4 or 5 at 85 °C.
+/// The temperature from which `doctor` warns, in thousandths of a degree. A Raspberry Pi slows down at 80 °C,
+/// a Pi 4 or 5 at 85 °C.
 const WARM_MILLI: i64 = 70_000;
 const HOT_MILLI: i64 = 80_000;
-/// With fewer PUBLISH packets in flight, the disk's sync time limits throughput.
+/// `doctor` warns if a broker allows fewer messages in flight, because the disk's sync time then limits
+/// throughput.
 const RECEIVE_MAXIMUM_MIN: u16 = 100;
 /// File descriptors for the log, the base, listeners and their clients, with a margin.
 const DESCRIPTORS_OF_A_NODE: u64 = 128;
@@ -102,7 +104,7 @@ pub(super) fn storage(storage: &Storage) -> CheckResult {
 pub(super) fn free_space(free: u64, board: &BoardProfile) -> CheckResult {
     let name = "free-space";
     let mib = |bytes: u64| bytes / (1024 * 1024);
-    // The log, as much again for the base, and what a fold and a new segment need.
+    // The minimum has room for a full log, an LMDB base of the same size, a compaction and a new segment.
     let least = 2 * board.log_bytes_max + 2 * board.segment_bytes;
     let text = format!("{} MiB", mib(free));
     if free < least {
@@ -119,13 +121,14 @@ pub(super) fn free_space(free: u64, board: &BoardProfile) -> CheckResult {
     }
 }
 
-/// Judges the node's own status. `not_serving` describes a single node that is not serving.
+/// Turns the node's status into check results. `not_serving` is the text to show for a node outside a cluster
+/// that is not active.
 pub(super) fn node(status: &Status, not_serving: &str, data: &Path) -> Vec<CheckResult> {
     let node = &status.node;
     let not_serving = if node.cluster.is_some() { "standby" } else { not_serving };
     let role = if node.serving { "active" } else { not_serving };
     let mut found = vec![CheckResult::ok("node", role)];
-    // `doctor` checks the brokers itself.
+    // Lost connections are left out here, because `doctor` checks the brokers itself.
     let problems = judgement::judge(status, 0)
         .problems
         .into_iter()
@@ -196,8 +199,8 @@ pub(super) fn power(sensors: &HostSensors) -> CheckResult {
     }
 }
 
-/// `connections` is what the module may open. `for_clients` is the limit on open files that the listener
-/// needs for all its clients. If the limit is lower, `lack` says how many clients fit.
+/// Checks the limit of open files, `max`. The module may open `connections` sockets, and the listener needs a
+/// limit of `for_clients` for all its clients. `lack` says how many clients fit if `max` is lower.
 pub(super) fn descriptors(
     max: Option<u64>,
     connections: u64,
@@ -223,8 +226,8 @@ pub(super) fn descriptors(
     }
 }
 
-/// Returns a line if a running node may hold the single session of a broker with `oneSession`. `doctor` must
-/// not log in then, because a broker that allows a device one connection would disconnect the node.
+/// Returns a result in place of the broker check, if a running node may be connected to a broker with
+/// `oneSession`. Such a broker allows one connection, so a login by `doctor` would disconnect the node.
 pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option<CheckResult> {
     session.shared.as_ref()?;
     let name = format!("broker {}", session.name);
@@ -240,8 +243,8 @@ pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option
     of_node.is_connected().then(|| CheckResult::ok(&name, text))
 }
 
-/// Returns one line per problem, or a single good one. `roles` has the role of each ingress and egress
-/// that uses the session.
+/// Judges a broker's answers to the test login. Returns one result per problem, or a single OK. `roles` has
+/// the role of each ingress and egress that uses the session.
 pub(super) fn broker(
     session: &SessionConfig,
     roles: &[&Role],
@@ -329,8 +332,8 @@ pub(super) fn broker(
     found
 }
 
-/// AWS IoT Core knows a device by its certificate and not by a user, and answers "not authorized" to any
-/// other client id than the device's.
+/// Whether the CONNACK code `reason` may mean that the broker refused only the client id. AWS IoT Core
+/// identifies a device by its certificate, and answers "not authorized" to any id but the device's.
 fn may_refuse_client_id(session: &SessionConfig, reason: u8) -> bool {
     let is_device_at_cloud =
         session.shared.is_some() && session.broker.tls.is_some() && session.user.is_none();

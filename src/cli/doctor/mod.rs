@@ -85,7 +85,8 @@ fn examine(module: &Module, arguments: &Doctor) -> Result<Vec<CheckResult>, Fail
     Ok(report)
 }
 
-/// `running` is the status that a running node has sent, and `unreachable` says why it has sent none.
+/// Checks the node and its LMDB base, and returns its status too. `running` is the status line of a running
+/// node, and `unreachable` is the error if querying it failed.
 fn examine_node(
     arguments: &Doctor,
     board: &BoardProfile,
@@ -97,8 +98,8 @@ fn examine_node(
         status = Status::decode(answer).unwrap_or_default();
         judge::node(&status, not_serving, &arguments.data)
     };
-    // The base comes first, because reading a stopped node's status locks the directory until this process
-    // exits.
+    // The LMDB base is checked first, because reading a stopped node's status locks the data directory until
+    // this process exits.
     let has_data = ["log", "base"].iter().any(|name| arguments.data.join(name).is_dir());
     let base = (has_data && unreachable.is_none())
         .then(|| if running.is_some() { CheckResult::ok("base", NOT_READ) } else { base(&arguments.data) });
@@ -110,7 +111,7 @@ fn examine_node(
         _ if base.as_ref().is_some_and(|base| base.severity == Severity::Fail) => {
             vec![CheckResult::warn("node", "not running; its state was not examined", "see the next check")]
         }
-        // Reports what a start would find.
+        // Opens the stopped node's data, to report the problems that it would have when it starts.
         _ => match start::ask_at_rest(board.clone(), &arguments.data, AdminRequest::Status) {
             Ok((found, _)) => node(&found, NONE_RUNS),
             Err(error) => {
@@ -187,7 +188,8 @@ fn certificates(specification: &Specification) -> Vec<CheckResult> {
     tls::expiry::read(&specification.certificate_files()).into_iter().map(line).collect()
 }
 
-/// Logs in for each MQTT session, and lets the other connectors and their drivers try their peers.
+/// Tests a login at the broker of each MQTT session, and the connections of the other ingresses and egresses,
+/// such as Kafka's.
 fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     let mut report = Vec::new();
     for session in specification.sessions() {
@@ -218,7 +220,8 @@ fn module_of_node(built_in: &BuiltIn, data: &Path) -> Option<Result<(Specificati
     let (launch, run) = load::run_of_node(data)?;
     let default = built_in.specification.is_none().then_some(Path::new("module.yaml"));
     let path = run.module.as_deref().or(default).map(|path| launch.path(path));
-    // The node may run another program, which has its module built in.
+    // Without a module file, the node may be another binary with a built-in module, which cannot be loaded
+    // here.
     let lacks_file = path.as_deref().and_then(Path::parent).is_some_and(|it| !has_application(it));
     let is_named_as_default =
         run.module.as_deref().is_none_or(|path| path.ends_with("module.yaml") && has_objects(data));
@@ -296,7 +299,7 @@ fn disk(data: &Path, board: &BoardProfile) -> Vec<CheckResult> {
     ]
 }
 
-/// Finds the stored offsets for which a start with this module would be refused.
+/// Reports the stored Kafka offsets that conflict with this module, so that the node would refuse to start.
 fn offsets(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     let mut report = Vec::new();
     for refusal in status.workers.iter().flat_map(|worker| specification.offset_refusals(&worker.offsets)) {

@@ -39,7 +39,7 @@ fn is_idle(process: &ProgramStatus) -> bool {
     process.cpu_percent.is_none_or(|percent| percent < ONE_CORE_PERCENT.start() / 2)
 }
 
-/// Counts the ids that call a process, or wait to call it.
+/// Counts the ids that have a call in flight or waiting at the program to which `process` belongs.
 fn ids_at(status: &Status, process: &ProgramStatus) -> u64 {
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let own = endpoints.filter(|endpoint| endpoint.program.as_ref() == Some(&process.program));

@@ -8,7 +8,8 @@ use fogfun_core::admin::status::HostStatus;
 use crate::cli::check_result::CheckResult;
 use crate::cli::words::{bytes, count, duration};
 
-/// Returns `None` for a node of an older version, which does not say for how long it has counted.
+/// Reports how much the node writes per day. Returns `None` for an older node, which does not report the
+/// period that its counters cover.
 pub(super) fn check(node: &HostStatus) -> Option<CheckResult> {
     let store = node.store.as_ref().filter(|store| store.counted_ms > 0)?;
     let rate = match node.bytes_a_day() {

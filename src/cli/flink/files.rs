@@ -95,7 +95,8 @@ impl<'a> Source<'a> {
         Self { path, launch: Some(launch), data }
     }
 
-    /// Runs work that reads the module or its secrets. For a node's module, it has only that node's rights.
+    /// Runs `work`, which reads the module or its secrets. If the module is the running node's, `work` runs
+    /// with the permissions of that node's user.
     fn read<T: Send>(&self, work: impl FnOnce() -> Result<T, Failure> + Send) -> Result<T, Failure> {
         if self.launch.is_none() {
             return work();
@@ -135,7 +136,8 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Returns the deployment under the node's name, or with `--again` under the next one.
+/// Checks that the Flink deployment has the `name` that the running node uses, and returns it. With `--again`
+/// it gets the next name instead, for a new attempt to move.
 fn under_name_of_attempt(
     deployment: Deployment,
     flink: &FlinkStatus,
@@ -167,7 +169,8 @@ fn check_directory(directory: &Path, deployment: &Deployment) -> Result<(), Fail
     Ok(())
 }
 
-/// Creates or checks the deployment's own topics. Returns all topics that are not known to exist.
+/// Creates or checks the Kafka topics that FogFun adds for Flink. Returns all topics that Flink needs, and
+/// that are not known to exist.
 fn prepare_topics(deployment: &Deployment) -> Result<Vec<String>, Failure> {
     let mut missing = files::topics(deployment);
     for (name, config) in topics::own(deployment) {
@@ -182,7 +185,7 @@ fn prepare_topics(deployment: &Deployment) -> Result<Vec<String>, Failure> {
     Ok(missing)
 }
 
-/// Whether writing this file would change nothing. Only Flink's module file is ever overwritten.
+/// Whether `flink files` would leave this file unchanged. Only Flink's module file is ever overwritten.
 fn stays_as_it_is(directory: &Path, name: &str, text: &str) -> bool {
     let path = directory.join(name);
     if name == MODULE { read_small_text(&path).is_ok_and(|before| before == text) } else { path.exists() }
@@ -197,7 +200,7 @@ fn write_file(directory: &Path, name: &str, text: &str) -> Result<(), Failure> {
         print(&format!("kept {}{}", path.display(), if is_same { "" } else { differs }));
         return Ok(());
     }
-    // The module may hold Kafka's password.
+    // Only its owner may read Flink's module file, because it may contain Kafka's password.
     let mode =
         [(MODULE, 0o600), (".sh", 0o755)].iter().find(|it| name.ends_with(it.0)).map_or(0o644, |it| it.1);
     let mut options = fs::File::options();

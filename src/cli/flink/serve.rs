@@ -66,7 +66,7 @@ pub(crate) fn serve(
 struct Shared {
     endpoint: RefCell<Endpoint>,
     programs: Rc<Programs>,
-    /// Each endpoint's `pool_size`.
+    /// One semaphore per endpoint, which limits its concurrent calls to `pool_size`.
     pools: Vec<Semaphore>,
     request_bytes_max: usize,
     server: Rc<HttpServer>,
@@ -121,5 +121,6 @@ impl Shared {
     }
 }
 
-/// Flink keeps 16 connections per function type and task. Chosen: half of the usual limit of open files.
+/// The most connections that `serve` accepts; Flink opens 16 per function type and task. Chosen: half of the
+/// usual limit of open files.
 const CONNECTIONS_MAX: usize = 512;

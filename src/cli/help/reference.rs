@@ -12,7 +12,7 @@ const END: &str = "\n<!-- End of the generated part. -->";
 /// The page explains these options once, so its tables leave them out.
 const COMMON_OPTIONS: [&str; 2] = ["--data", "--help, help"];
 
-/// The column in which the parser's help begins the meaning of an argument.
+/// The column at which the description of an argument starts in the output of `--help`.
 const MEANING_COLUMN: usize = 20;
 
 /// Where the reference says more about a command.
@@ -96,7 +96,7 @@ fn write_command(page: &mut String, command: &str) {
 fn entries_of(list: &str) -> Vec<(String, String)> {
     let mut entries: Vec<(String, String)> = Vec::new();
     for line in list.lines() {
-        // A name that fills its column has its meaning on the next line.
+        // After a long option name, the description starts on the next line.
         let is_only_name = line.get(MEANING_COLUMN - 1..MEANING_COLUMN) != Some(" ");
         let (name, meaning) = if is_only_name { (line, "") } else { line.split_at(MEANING_COLUMN) };
         if !name.trim().is_empty() {

@@ -20,7 +20,7 @@ const LEFT_OUT: [&str; 3] = [".git", "__pycache__", "node_modules"];
 
 /// Copies `from` to `app` in the directory `version`. Virtual environments become links to `venv` there.
 pub(in crate::cli) fn application(from: &Path, version: &Path, group: Option<u32>) -> Result<(), String> {
-    // A folder that contains the copy would be copied without end.
+    // The destination counts as already entered, or a folder that contains it would be copied endlessly.
     let open = vec![version.canonicalize().unwrap_or_default()];
     Copy { group, open, bytes: 0 }.tree(from, &version.join("app"))
 }
@@ -40,7 +40,7 @@ fn is_snapshot(file: &Path) -> bool {
 
 struct Copy {
     group: Option<u32>,
-    /// The real paths of the version and of the directories that are being copied, outermost first.
+    /// The canonical paths of the destination and of the directories being copied, to detect cycles.
     open: Vec<PathBuf>,
     bytes: u64,
 }

@@ -40,8 +40,8 @@ const FIRST_START_PATH: &str = "run/systemd/system/fogfun.service.d/installed.tr
 /// The `PATH` that systemd gives a service. The scripts use it too, because the service could not see a
 /// Python or Node.js in the user's home.
 const SERVICE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Names an environment with StateFun's SDK and protobuf, which `deploy` brings for a board without a
-/// network.
+/// The variable with the path of a Python environment that has StateFun's SDK and protobuf. `deploy` brings
+/// one along, so that the board needs no network.
 const SDK_VARIABLE: &str = "FOGFUN_SDK";
 
 const VARIABLES: &str = "variables";
@@ -88,7 +88,7 @@ fn advice_after_failed_start() -> String {
     )
 }
 
-/// Waits until no other installation works in `versions`. The file is empty.
+/// Waits until no other `fogfun install` uses the directory `versions`, and returns the locked, empty file.
 fn lock(versions: &Path) -> io::Result<File> {
     fs::create_dir_all(versions)?;
     let lock = File::options().read(true).append(true).create(true).open(versions.join("lock"))?;
@@ -131,7 +131,8 @@ impl Version<'_> {
         }
     }
 
-    /// Creates the directory, with FogFun's own files unless they are the package's.
+    /// Creates the version's directory. Copies FogFun's binary and Python module into it, unless they belong
+    /// to the Debian package.
     fn create(&self, group: Option<u32>) -> io::Result<()> {
         fs::create_dir(&self.path)?;
         fs::set_permissions(&self.path, fs::Permissions::from_mode(0o750))?;
@@ -151,7 +152,7 @@ impl Version<'_> {
         copy_program(&self.path.join("fogfun"))
     }
 
-    /// Without a `file`, the variables of the installed version stay.
+    /// Copies the `--variables` file into the new version. Without one, copies that of the installed version.
     fn copy_variables(&self, file: Option<&Path>) -> Result<(), String> {
         let installed = current(self.root).map(|number| self.path.with_file_name(number.to_string()));
         let kept = installed.map(|version| version.join(VARIABLES)).filter(|file| file.exists());
@@ -178,7 +179,7 @@ impl Version<'_> {
         let program = if self.root.binary() == Binary::Package { PACKAGE_BINARY } else { &own };
         let options = UNIT.split_once("/module.yaml --").and_then(|(_, rest)| rest.lines().next());
         let options = options.unwrap_or_default();
-        // Node.js compiles code at run time.
+        // Node.js compiles code at run time, so systemd must allow it writable and executable memory.
         let has_node = self.path.join("app/package.json").exists();
         let for_node = if has_node { "MemoryDenyWriteExecute=no\n" } else { "" };
         let has_variables = self.path.join(VARIABLES).exists();
@@ -214,7 +215,8 @@ impl Version<'_> {
 
     /// Runs `switch.sh`, and returns its output if it fails.
     fn restart(&self) -> io::Result<Option<Vec<u8>>> {
-        // Unlike a pipe, a file outlives this process.
+        // The script writes to a file instead of a pipe, so that it can finish even if this process is
+        // killed.
         let log = self.path.join("switch.log");
         let output = File::create(&log)?;
         let mut command = self.script(SWITCH)?;

@@ -34,13 +34,13 @@ pub(super) struct Conversion<'a> {
     /// rebuilt.
     ingresses: Vec<Arc<dyn ConnectorConfig>>,
     all: Vec<Arc<dyn ConnectorConfig>>,
-    /// Each function type and method that has got a record in the recording.
+    /// The pairs of function type and method that received a record in the recording.
     recorded_methods: OnceCell<Vec<(String, String)>>,
-    /// What the replay could not do, in sentences.
+    /// Notes for the user about records that the replay could not convert exactly.
     pub(super) notes: Vec<String>,
 }
 
-/// The new settings for a record.
+/// The subscription or other source with which the new code would read a recorded record.
 #[derive(Clone, Copy)]
 enum Reader<'a> {
     Mqtt(&'a Subscription),
@@ -57,7 +57,8 @@ impl<'a> Conversion<'a> {
         Self { recording, ingresses, all, recorded_methods: OnceCell::new(), notes: Vec::new() }
     }
 
-    /// Returns `None` if the record stays as it is.
+    /// Decodes a recorded record again with the new code's ingress settings. Returns `None` if it stays as it
+    /// is.
     pub(super) fn convert(&mut self, target: &Address, record: &Envelope) -> Option<ConversionResult> {
         if record.caller.is_some() {
             return None;
@@ -173,7 +174,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The topic as it is configured, the format and the value's type.
+    /// Returns the configured topic pattern, the payload format and the name of the value's type.
     fn settings(self) -> (&'a str, Format, Option<&'a str>) {
         match self {
             Self::Mqtt(it) => (&it.pattern.text, it.format, it.value_type.as_deref()),
@@ -215,7 +216,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Also returns whether the value is a number.
+/// Rebuilds a record's payload from its decoded value. Also returns whether the value is a number.
 fn payload_of(value: &TypedValue) -> (Bytes, bool) {
     match Builtin::decode(&value.typename, value.bytes()) {
         Some(Ok(builtin)) => (builtin.to_string().into(), !matches!(builtin, Builtin::Text(_))),

@@ -11,7 +11,7 @@ use crate::cli::words::{count, grouped};
 use crate::cli::{decode, span};
 
 const MESSAGE_CHARS_MAX: usize = 80;
-/// A longer result or state is shown as its beginning, and the place where it differs.
+/// A longer result or state is abridged to its beginning and the part where old and new value differ.
 const VALUE_CHARS_MAX: usize = 300;
 
 pub(super) fn of_report(report: &Report) -> Vec<String> {

@@ -87,7 +87,7 @@ fn run(module: Module, arguments: &Replay) -> Result<Exit, Failure> {
     Ok(if report.has_differences() { Exit::Failed } else { Exit::Done })
 }
 
-/// Reads no password file, since a replay logs in nowhere.
+/// Loads the application to replay. It reads no password file, since a replay connects to no broker.
 fn link(module: Module, arguments: &Replay) -> Result<Application, Failure> {
     let (name, text) = load::module_text(&module.built_in(), arguments.module.as_deref())?;
     let specification = Specification::parse(&name, &text, &|name| std::env::var(name).ok());
@@ -106,7 +106,8 @@ fn recording(arguments: &Replay) -> Result<Recording, Failure> {
     Ok(Recording::decode(&bytes).map_err(|error| format!("{board}: {error}"))?)
 }
 
-/// Passes the recording on as it is read. Returns its span and its size.
+/// Streams the recorded calls from the journal, here or on the board of `--on`, into `to`. Returns the period
+/// that they cover and their size in bytes.
 fn copy(arguments: &Replay, to: &mut dyn Write) -> Result<(RangeInclusive<u64>, u64), Failure> {
     let mut checker = Checker::new(to);
     match &arguments.on {
@@ -117,7 +118,8 @@ fn copy(arguments: &Replay, to: &mut dyn Write) -> Result<(RangeInclusive<u64>, 
     Ok((checker.span().map_err(|error| format!("{source}: {error}"))?, checker.bytes))
 }
 
-/// Passes the times as Unix seconds, because the board may have another time zone.
+/// Fetches the recorded calls from `board` over SSH. `--since` and `--until` are passed as Unix seconds,
+/// because the board may have another time zone.
 fn fetch(board: &str, arguments: &Replay, to: &mut dyn Write) -> Result<(), Failure> {
     let [since, until] = span::parse(arguments.since.as_deref(), arguments.until.as_deref())?;
     let mut line = format!("replay --save {STANDARD_OUTPUT}");

@@ -29,9 +29,9 @@ use crate::cli::start_check::with_programs_in;
 const MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
 const EMPTY_BASE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Runs `application` over `recording`, and adds its own calls to `new`. `scratch` is an empty directory.
-/// `progress` gets the share that is done, in percent. Also returns what the replay could not do, in
-/// sentences.
+/// Replays `recording` through `application`, and records the resulting calls in `new`. `scratch` is an empty
+/// directory, and `progress` gets the percentage done. Returns the report, and notes on records that could
+/// not be converted.
 pub(crate) fn replay(
     application: &Arc<Application>,
     recording: &Recording,
@@ -39,8 +39,8 @@ pub(crate) fn replay(
     scratch: &Path,
     progress: &mut dyn FnMut(usize),
 ) -> Result<(Report, Vec<String>), Box<dyn Error>> {
-    // Using the node's own types for base and notes keeps a second instantiation of the generic worker out of
-    // the binary.
+    // The replay uses the node's own storage types, although it stores nothing, so that the generic worker is
+    // compiled only once.
     let (_base, reader) = LmdbBase::open(&scratch.join("base"), EMPTY_BASE_BYTES)?;
     let notes = NotesFile::at_rest();
     let limits = BoardProfile { memory_bytes: MEMORY_BYTES, ..BoardProfile::default() }.worker_limits(0);

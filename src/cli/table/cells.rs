@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-/// How a file writes decimals, as far as its separator shows that.
+/// The decimal mark of a CSV file, as far as its column separator implies one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Decimals {
     Point,
@@ -87,7 +87,7 @@ fn number_of(cell: &str, decimals: Decimals) -> Result<String, String> {
     Ok(format!("{}.{fraction}", without_groups(whole).unwrap_or_else(|| whole.to_owned())))
 }
 
-/// Returns a whole number without the marks between its groups of three digits, if it is written so.
+/// Removes the thousands separators from an integer. Returns `None` unless its digits are grouped in threes.
 fn without_groups(text: &str) -> Option<String> {
     let groups: Vec<&str> = text.split(GROUP_MARKS).collect();
     let (first, others) = groups.split_first()?;
@@ -121,7 +121,7 @@ fn date_of(cell: &str) -> Result<String, String> {
     })
 }
 
-/// A spreadsheet saves a bool in its own language.
+/// The word for `true` in other languages, because a spreadsheet saves a bool in the user's language.
 const TRUE_WORDS: [&str; 5] = ["verdadero", "vero", "vrai", "waar", "wahr"];
 const FALSE_WORDS: [&str; 4] = ["falsch", "falso", "faux", "onwaar"];
 const GROUP_MARKS: [char; 7] = ['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}'];

@@ -41,7 +41,8 @@ pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
     ask::whole(&lacks, Exit::Done)
 }
 
-/// A function without a class declares no states, so a first pass finds their names.
+/// Finds the columns for a function without a class, which declares no fields, by reading all its states
+/// once.
 fn states_as_columns(arguments: &StateExport) -> Result<Vec<Field>, Failure> {
     let mut names = BTreeSet::new();
     visit_rows(&arguments.data, &arguments.function_type, None, |row| {

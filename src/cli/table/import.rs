@@ -79,7 +79,7 @@ struct Summary {
     /// The first few new ids. They are printed so that the user notices a row of sums or units that was
     /// imported as an object.
     new_ids: Vec<String>,
-    /// For each state, the objects that were there before and now have another value.
+    /// For each field, the number of existing objects whose value the import has changed.
     changed: BTreeMap<String, u64>,
 }
 
@@ -111,7 +111,7 @@ impl Summary {
 }
 
 impl Import<'_> {
-    /// Returns the number of rows that set something.
+    /// Validates every row without changing anything, and returns the number of rows that set a field.
     fn check(&self) -> Result<u64, Failure> {
         let StateImport { function_type, data, .. } = self.arguments;
         let name = TypeName::parse(function_type).map_err(|error| error.to_string())?;
@@ -240,14 +240,16 @@ impl Progress {
     }
 }
 
-/// Chosen: some 300,000 rows, whose ids fit into a small board's memory beside the node.
+/// The largest file to import. Chosen: some 300,000 rows, whose ids fit into a small board's memory beside
+/// the node.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The overhead that is added to the size of each row's values. It limits the number of rows in a batch.
 const ROW_BYTES: usize = 64;
 /// The size of a batch to check. It is sent as one message, so it must stay below the size limit of a
 /// message.
 const CHECK_BYTES: usize = 24 * 1024;
-/// Chosen: up to 200 objects, which a small board calls within a second.
+/// The size of a batch of rows to apply. Chosen: up to 200 objects, which a small board calls within a
+/// second.
 const APPLY_BYTES: usize = 16 * 1024;
 const NAMED_MAX: usize = 5;
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

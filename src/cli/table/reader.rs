@@ -19,7 +19,7 @@ pub(super) struct Row {
 
 pub(super) type Rows<'a> = Box<dyn Iterator<Item = Result<Row, String>> + 'a>;
 
-/// Leaves out empty rows.
+/// Parses `text` as JSON Lines if it begins with `{`, and otherwise as CSV. Empty rows are skipped.
 pub(super) fn rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
     if !text.trim_start().starts_with('{') {
         return csv_rows(text, class);
@@ -55,9 +55,9 @@ fn records(text: &str, separator: u8) -> impl Iterator<Item = (usize, StringReco
         .flexible(true)
         .from_reader(text.as_bytes());
     let (mut line, mut counted) = (1, 0);
-    // A text in memory has neither I/O errors nor invalid UTF-8.
+    // `flatten` drops no record, because a string in memory has neither I/O errors nor invalid UTF-8.
     reader.into_records().flatten().map(move |record| {
-        // The reader's own position lies before the empty lines that it has skipped.
+        // The CSV reader reports the position before any empty lines that it skipped, so they are added here.
         let at = record.position().and_then(|it| usize::try_from(it.byte()).ok()).unwrap_or(counted);
         let begin = text.len() - text[at..].trim_start_matches(['\r', '\n']).len();
         line += text[counted..begin].matches('\n').count();

@@ -17,7 +17,7 @@ use crate::cli::{decode, span};
 pub(super) struct Screen {
     pub(super) width: usize,
     pub(super) colour: Colour,
-    /// Runtime time.
+    /// The current time on the node's own clock (runtime time).
     pub(super) now_ms: u64,
     /// Whether the command asked about a single id.
     pub(super) is_of_one: bool,
@@ -88,8 +88,8 @@ impl Screen {
         for change in &call.changes {
             self.change(change, &mut lines);
         }
-        // Messages that windows send to their own id are hidden. A closing window is shown as a separate
-        // call.
+        // Without `--full`, the internal messages of time windows are hidden. The closing of a window is
+        // shown as a separate call.
         for sent in
             call.sent.iter().filter(|it| self.is_full || it.value.typename != windows::MESSAGE_TYPENAME)
         {
@@ -122,7 +122,7 @@ impl Screen {
             ("not read", &call.unread, RED),
         ] {
             let Some(reason) = reason else { continue };
-            // The first line has the topic already.
+            // The topic is stripped from the reason, because the call's first line shows it already.
             let topic = call.topic.as_ref().map_or_else(String::new, |topic| format!("{topic}: "));
             let text = format!("{word}: {}", reason.strip_prefix(topic.as_str()).unwrap_or(reason));
             for line in wrap(&text, self.width.saturating_sub(INDENT.len())) {
@@ -153,7 +153,7 @@ impl Screen {
         }
     }
 
-    /// Cuts the earlier value first, so that the line has room for the new one.
+    /// Formats `name: before → after`. If that is too wide, `before` is truncated first.
     fn transition(&self, name: &str, before: Option<&str>, after: Option<&str>) -> String {
         let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
         let room = self.width.saturating_sub(format!("{INDENT}{name}:  → ").chars().count());
@@ -211,7 +211,8 @@ impl Screen {
         fit(&format!("{INDENT}{name}: {text}"), self.width)
     }
 
-    /// A node without a journal gives only the runtime time.
+    /// Formats the time of a call. A node without a journal reports no Unix time, so it is then computed from
+    /// the node's own clock.
     fn time(&self, unix_ms: Option<u64>, runtime_ms: u64) -> String {
         span::time(
             unix_ms.unwrap_or_else(|| wall_ms().saturating_sub(self.now_ms.saturating_sub(runtime_ms))),
@@ -229,7 +230,7 @@ fn sender_of(call: &CallEntry) -> String {
         (Some(schedule), ..) => format!("tick of {schedule}"),
         (_, Some(topic), _) => topic.clone(),
         _ if call.value.typename == windows::MESSAGE_TYPENAME => "its windows".to_owned(),
-        // An egress that answers is shown by its own name.
+        // If the sender is an egress, as for an HTTP answer, its name is shown without `fogfun/session/`.
         (.., Some(caller)) => caller.trim_start_matches(&format!("{SESSION_TYPE}/")).to_owned(),
         (.., None) => "from outside".to_owned(),
     }

@@ -10,9 +10,9 @@ pub(crate) const OF_STACK: &str = "mosquitto.invalid";
 /// The node's login at the Mosquitto of the stack.
 const LOGIN: [&str; 2] = ["user: fogfun", "passwordFile: /run/secrets/mqtt-password"];
 
-/// Returns the address of the stack's Mosquitto. Devices know its address from `before`, so that address is
-/// kept if any board has it, even a reinstalled one. Otherwise the broker runs on the board that has its
-/// data, or else on a new board.
+/// Chooses the board on which the Swarm stack runs Mosquitto, and returns its address. Devices are set up
+/// with the previous address `before`, so it is kept if any board has it, even a reinstalled one. Otherwise
+/// the board with Mosquitto's data is chosen, or else a new board.
 pub(crate) fn address(
     settings: &Settings,
     name: &str,
@@ -34,7 +34,8 @@ pub(crate) fn lacks_login(module: &Specification) -> bool {
     module.at_brokers.iter().any(|session| session.broker.host == OF_STACK && session.user.is_none())
 }
 
-/// Adds [`LOGIN`] before each key `address` whose line uses `${BROKER}`, in a block or between braces.
+/// Inserts the broker login [`LOGIN`] into the module's YAML before each `address` key that uses `${BROKER}`.
+/// It handles both block and flow mappings.
 pub(crate) fn with_login(module: &str) -> String {
     let mut text = String::new();
     for line in module.lines() {

@@ -14,10 +14,11 @@ use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::console::Console;
 use crate::cli::deploy::tree::entries;
 
-/// See <https://bford.info/cachedir/>.
+/// The content of `CACHEDIR.TAG`, which marks a directory as a cache. See <https://bford.info/cachedir/>.
 const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
 
-/// Returns no binary for an application without Rust.
+/// Finds or builds the application's binary for each architecture among `boards`. The list is empty if the
+/// application has no Cargo package.
 pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<BuiltBinary>, String> {
     let mut programs = Vec::new();
     let Some(name) = cargo::binary_name(Path::new("")) else { return Ok(programs) };
@@ -81,7 +82,8 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     let builder = Tools::of_this_computer(architecture).builder(architecture)?;
     let program = builder.program();
     mark_as_cache(&target_directory())?;
-    // Each builder has its own directory, because a container cannot run the build scripts of this computer.
+    // `cross` and `cargo` get separate target directories, because the container of `cross` cannot run build
+    // scripts that were compiled for this computer.
     let directory = target_directory().join("deploy").join(program);
     let mut command = Command::new(program);
     command.args(["build", "--release", "--bin", name, "--target", triple]);
@@ -110,7 +112,7 @@ fn mark_as_cache(directory: &Path) -> Result<(), String> {
 enum Builder {
     /// Compiles in a container, and links with the container's C library.
     Cross,
-    /// Links with the C compiler for the board, and its C library.
+    /// Compiles on this computer, and links with a C compiler and a C library for the board's architecture.
     Cargo,
 }
 
@@ -123,7 +125,7 @@ impl Builder {
     }
 }
 
-/// What is installed to build for one architecture.
+/// The build tools that this computer has installed for one target architecture.
 struct Tools {
     programs: Vec<&'static str>,
     has_standard_library: bool,

@@ -39,7 +39,8 @@ use crate::cli::deploy::tree::{entries, files_in};
 use crate::cli::install::copy;
 use crate::cli::temporary::TemporaryDirectory;
 
-/// The boards of a cluster compare this file, so that `status` can report a board that missed a deployment.
+/// A file in the deployed folder that identifies the deployment. The boards of a cluster compare it, so that
+/// `status` can report a board that missed one.
 pub(crate) const MARK: &str = ".deployed";
 
 pub(crate) struct Bundle {
@@ -51,14 +52,15 @@ pub(crate) struct Bundle {
     pub(crate) values: Values,
     /// The paths of the folder's files, including the secret ones.
     folder: BTreeSet<String>,
-    /// The files with lists of users.
+    /// The files that list users. They are left out of the digest that is the application's version.
     pub(crate) unversioned: Vec<PathBuf>,
-    /// The password for devices that the folder or the boards have.
+    /// The password with which devices log in at the stack's Mosquitto, if the folder or a board has one.
     pub(crate) password_of_devices: Option<String>,
 }
 
 impl Bundle {
-    /// `kept` has the files that only the boards have.
+    /// Builds the archive that the boards get. `kept` has the secret files that exist only on the boards,
+    /// which are added to it.
     pub(crate) fn pack(
         settings: &Settings,
         application: &Application,
@@ -140,8 +142,8 @@ impl Bundle {
         }
     }
 
-    /// Copies the folder, and adds the files that only the boards have. Returns the password for devices, if
-    /// there is one.
+    /// Copies the application's folder into the bundle, and adds the secret files that only the boards have.
+    /// Returns the devices' password for the stack's Mosquitto, if there is one.
     fn add_folder(
         &self,
         site: &Site,
@@ -223,7 +225,8 @@ impl Bundle {
         self.digest_of(names.iter().flat_map(|name| files_in(&self.path(name))), text)
     }
 
-    /// Returns a digest of `text`, of the site, and of all files so far that belong to the version.
+    /// Computes the application's version: a digest of `text`, of the site, and of all files in the bundle so
+    /// far, except the lists of users.
     pub(crate) fn digest_of_version(&self, text: &str, application: &Application) -> io::Result<String> {
         self.digest_of(
             files_in(&self.path("")).into_iter().filter(|path| !self.unversioned.contains(path)),
@@ -241,7 +244,8 @@ impl Bundle {
         Ok(format!("{:012x}", xxh3_64(listing.as_bytes()) >> 16))
     }
 
-    /// Returns each file of the folder, by its name there.
+    /// Returns each file in the bundle's copy of the application's folder, as its relative name and full
+    /// path.
     pub(crate) fn files_of_folder(&self) -> Vec<(String, PathBuf)> {
         let app = self.path("app");
         let name = |path: &Path| path.strip_prefix(&app).unwrap_or(path).to_string_lossy().into_owned();

@@ -12,7 +12,7 @@ pub(crate) struct Difference {
 pub(crate) enum Effect {
     Add,
     Change,
-    /// The subject is missing from the folder, and the boards keep their copy.
+    /// The setting or user is missing from the application's folder, but stays on the boards.
     Keep,
     Remove,
 }

@@ -43,11 +43,11 @@ pub(crate) struct Application {
     pub(crate) folder: PathBuf,
     pub(crate) origin: Origin,
     pub(crate) membership: Membership,
-    /// The name of the binary of its Cargo package, if it is in Rust.
+    /// The name of the binary of the application's Cargo package; `None` if it has no Rust code.
     pub(crate) package: Option<String>,
-    /// The Debian packages that it needs as a service.
+    /// The Debian packages that a board needs to run the application as a systemd service.
     pub(crate) system_packages: Vec<&'static str>,
-    /// What a service needs for Python, if this computer has it.
+    /// This computer's StateFun SDK and protobuf for Python, which are copied to the boards of a service.
     pub(crate) sdk: Option<Sdk>,
     /// The user's variables, from the folder or from an earlier run.
     pub(crate) variables: Variables,
@@ -59,12 +59,12 @@ pub(crate) struct Application {
     pub(crate) snapshots: Option<String>,
     /// The `--peers` of a cluster of services.
     pub(crate) peers: Option<String>,
-    /// Whether the stack runs the functions on every board.
+    /// Whether the Swarm stack runs `fogfun replica` on every board, so that all boards run functions.
     pub(crate) has_replicas: bool,
     /// The topics, logins and files of the module. For a version fetched from a board, it lists only a
     /// Swarm's secret files.
     pub(crate) outline: Outline,
-    /// The boards' lists, with the folder's new users and passwords.
+    /// The lists of users to deploy: those on the boards, plus the folder's new users and passwords.
     pub(crate) user_lists: UserLists,
     pub(crate) changes_of_users: Vec<Difference>,
     /// The port of a broker that the module expects on the node's own machine.
@@ -74,9 +74,9 @@ pub(crate) struct Application {
     pub(crate) ports: Vec<u16>,
     /// The address of the stack's Mosquitto, if the application needs one.
     pub(crate) mosquitto: Option<String>,
-    /// The module's own logins at that broker, as `user:password`.
+    /// The logins that the module uses at the stack's Mosquitto, as `user:password`.
     pub(crate) logins: Vec<String>,
-    /// The `module.yaml` for the boards, if it needs a login added.
+    /// A rewritten `module.yaml` for the boards, if the login for the stack's Mosquitto had to be added.
     pub(crate) module: Option<String>,
     /// The function types, ingresses and egresses that the module names, including the old names in renames.
     pub(crate) names: Vec<String>,
@@ -90,14 +90,15 @@ pub(crate) struct Application {
 pub(crate) enum Origin {
     #[default]
     Folder,
-    /// The version of `--back`.
+    /// The earlier version that `deploy --back` fetched from a board.
     Previous,
     /// The version that a Swarm already runs, deployed again with a changed list of users.
     Running { version: String },
 }
 
 impl Application {
-    /// `own` are the variables of the folder. `kept` has the values that only the boards have.
+    /// Loads the application in the current folder, with the variables and files that it will have on the
+    /// boards. `own` has the folder's variables, and `kept` the settings that only the boards have.
     pub(crate) fn load(
         settings: &Settings,
         own: Variables,
@@ -169,8 +170,8 @@ impl Application {
         self.mosquitto = address;
     }
 
-    /// Tells the node that the stack's Mosquitto was removed. Otherwise it would keep trying to connect there
-    /// to delete its sessions.
+    /// Sets `FOGFUN_REMOVED_BROKER` if the stack no longer has a Mosquitto. Without it, the node would keep
+    /// trying to connect to that broker to delete its sessions.
     pub(crate) fn note_removed_broker(&mut self, before: &Values) {
         if let Some(address) = &before.former_broker
             && self.mosquitto.is_none()
@@ -189,7 +190,7 @@ impl Application {
         }
         let review = source.review_with(&data.path, &self.environment(boards))?;
         self.warnings = review.warnings().map(|warning| format!("warning: {warning}")).collect();
-        // Methods that can never run would fail the start check on a board, so this fails now.
+        // A method that can never be called would fail `check --start` on the board, so `deploy` fails early.
         if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
     }
 
@@ -200,7 +201,8 @@ impl Application {
         of_boards.chain(self.variables.clone()).filter(|(name, _)| is_portable(name)).collect()
     }
 
-    /// Looks in `deploy.env`, and then in the boards' `/etc/default/fogfun`. The last line of a file counts.
+    /// Returns the value that a variable will have on the boards. It looks in `deploy.env`, and then in the
+    /// boards' `/etc/default/fogfun`. Within a file, the last assignment wins.
     fn variable(&self, name: &str, boards: &[Facts]) -> Option<String> {
         let mut of_boards = boards.iter().flat_map(|board| board.variables.iter().rev());
         let of_board = of_boards.find(|(known, _)| known == name).map(|(_, value)| value);
@@ -261,8 +263,8 @@ impl Application {
                           and write a new password into that file";
             return Err(format!("{file}: the stack's Mosquitto needs a login: {remedy}.").into());
         }
-        // The boards generate the wiring from the classes and objects themselves, so only the default
-        // broker's document is added to the module.
+        // The boards generate the ingresses and egresses of classes and objects themselves. So only the
+        // default broker's YAML document is appended to the module, where it gets the login.
         let broker = source.has_wiring().then(|| format!("\n---\n{}", source.own_documents.documents("")));
         let own = source.text.clone() + &broker.unwrap_or_default();
         self.module = Some(with_login(own.trim_end_matches("---\n")));

@@ -17,11 +17,11 @@ pub(crate) const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "/run/cre
 
 #[derive(Default)]
 pub(crate) struct Outline {
-    /// The MQTT topic filters to which it subscribes.
+    /// The MQTT topic filters to which the module subscribes.
     pub(crate) topics: BTreeSet<String>,
-    /// The user at each broker that has a name.
+    /// The user name with which the module logs in at each named broker, keyed by the broker's name.
     pub(crate) logins: BTreeMap<String, String>,
-    /// The passwords, keys, certificates and lists that it names.
+    /// The paths of the passwords, keys, certificates and user or access lists that the module refers to.
     pub(crate) files: Vec<PathBuf>,
     /// The listener's `usersFile`, if that is in the folder.
     pub(crate) users_file: Option<String>,

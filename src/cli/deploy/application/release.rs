@@ -10,9 +10,9 @@ use crate::cli::deploy::tree::entries;
 pub(crate) struct Architecture {
     pub(crate) debian: &'static str,
     pub(crate) docker: &'static str,
-    /// Rust's targets. `deploy` builds for the first.
+    /// The Rust target triples of this architecture. `deploy` builds for the first.
     pub(crate) triples: [&'static str; 2],
-    /// The C compiler for that target.
+    /// The C compiler for the Rust target that `deploy` builds for.
     pub(crate) compiler: &'static str,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Files {
     pub(crate) fogfun: Vec<BuiltBinary>,
     /// The binaries of an application in Rust.
     pub(crate) programs: Vec<BuiltBinary>,
-    /// The clone of FogFun in which this command is installed.
+    /// The git clone of FogFun that contains the running executable, if there is one.
     pub(crate) clone: Option<PathBuf>,
 }
 

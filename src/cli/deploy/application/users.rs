@@ -18,7 +18,7 @@ use crate::cli::deploy::board::facts::Facts;
 
 const HISTORY: &str = "# deploy: ";
 
-/// Each list by its path in the folder.
+/// The lists of users, keyed by their paths in the application's folder.
 pub(crate) type UserLists = BTreeMap<String, UserList>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,8 +67,8 @@ impl UserList {
         merged
     }
 
-    /// Updates the folder's list to the users that the `boards` have after a change of `changed_user`. The
-    /// list keeps its comments, and its undeployed changes to other users.
+    /// Returns the folder's list of users, updated to the list `boards` after `passwd` changed `changed_user`
+    /// there. The folder's comments, and its undeployed changes to other users, are kept.
     pub(crate) fn following(mut self, boards: &Self, changed_user: &str) -> Self {
         self.lines.retain(|line| name_in(line) != Some(changed_user));
         let merged = boards.with(&self);
@@ -77,7 +77,8 @@ impl UserList {
         self
     }
 
-    /// Completes the history after `passwd` has changed the list `before` into this one.
+    /// Appends a history comment for each user that `passwd` removed from `before`, and for each new
+    /// password.
     pub(crate) fn note_changes(&mut self, before: &Self) {
         let names = self.names();
         let removed = before.names().into_iter().filter(|name| !names.contains(name));
@@ -85,7 +86,8 @@ impl UserList {
         self.note_passwords();
     }
 
-    /// Lists what [`with`](Self::with) does to the list with this name.
+    /// Lists the users that [`with`](Self::with) adds, changes or keeps against `folder`, for display. `list`
+    /// is the name of the file.
     pub(crate) fn differences(&self, list: &str, folder: &Self) -> Vec<Difference> {
         let merged = self.with(folder);
         let before = self.users();

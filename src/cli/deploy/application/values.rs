@@ -92,7 +92,8 @@ impl Values {
         Ok(values)
     }
 
-    /// Returns the stored values that the boards keep although the folder does not have them.
+    /// Returns the variables, secret files and options that stay on the boards although the application's
+    /// folder does not have them. Those named by `--unset` are left out.
     pub(crate) fn kept(&self, settings: &Settings, own: &Variables, has_file: &dyn Fn(&str) -> bool) -> Self {
         let mut kept = self.clone();
         kept.variables.retain(|name, _| !own.contains_key(name) && !settings.unset.contains(name));
@@ -113,8 +114,8 @@ impl Values {
             || name == REPLICAS && self.has_replicas
     }
 
-    /// Lists each value that is `kept`, or differs `after` the run. Variables and files may be secret, so
-    /// only their names are shown.
+    /// Lists the settings that differ between `self` and `after`, and those that only the boards have
+    /// (`kept`). Variables and files may be secret, so only their names are shown.
     pub(crate) fn changes(&self, after: &Self, kept: &Self) -> Vec<Difference> {
         let mut changes = changes_of(&self.variables, &after.variables, &kept.variables);
         changes.extend(changes_of(&self.files, &after.files, &kept.files));

@@ -16,7 +16,7 @@ const STEPS: &str = include_str!("steps.sh");
 const ON: &str = include_str!("on.sh");
 
 pub(crate) enum Call<'c> {
-    /// Prints the facts about the node.
+    /// Prints only the facts about the board's node, such as its status.
     Probe,
     /// Prints all facts. `hosts` are the names of all boards.
     Survey {
@@ -24,7 +24,8 @@ pub(crate) enum Call<'c> {
     },
     /// Prints the facts about the versions that the board keeps.
     Versions,
-    /// Prints these files of the service's folder as facts.
+    /// Prints the content of these files of the service's deployed folder, in the format of the survey's
+    /// facts.
     Files {
         names: &'c [String],
     },
@@ -43,7 +44,8 @@ pub(crate) enum Call<'c> {
     },
     /// Prints the end of the log, after a failure.
     LastWords,
-    /// Runs a command of the board's FogFun, which adds `--on` and `login` to the commands that it suggests.
+    /// Runs a `fogfun` command on the board. The command appends `--on LOGIN` to the commands that it
+    /// suggests.
     Fogfun {
         runner: &'c Runner,
         login: &'c str,
@@ -53,7 +55,7 @@ pub(crate) enum Call<'c> {
         lines: u32,
         follows: bool,
     },
-    /// Changes the board. It runs to its end, even if the connection breaks.
+    /// Changes the board. The script runs to completion, even if the SSH connection breaks.
     Change(Change<'c>),
 }
 
@@ -63,25 +65,27 @@ pub(crate) enum Change<'c> {
     InitSwarm {
         address: &'c str,
     },
-    /// Takes the token as its input.
+    /// Joins the Swarm of `manager`. The script reads the join token from standard input.
     Join {
         address: &'c str,
         manager: &'c str,
     },
-    /// Takes FogFun's package or image as its input.
+    /// Installs FogFun's Debian package or Docker image, which the script reads from standard input.
     Upgrade,
-    /// Takes the service's list of users with this name as its input.
+    /// Replaces the service's list of users with this file name by the script's standard input.
     Users(&'c str),
-    /// Takes the bundle as its input, and prepares the snapshot directory. Only a new directory must be
-    /// writable, so that an unreachable network share does not block a fix.
+    /// Unpacks the bundle from standard input, and prepares the snapshot directory. Only a new directory must
+    /// be writable, so that an unreachable network share does not block the deployment of a fix.
     Stage {
         snapshots: Option<&'c str>,
         is_new_place: bool,
-        /// The board keeps this until [`Change::Accept`].
+        /// The behaviour of the last working version, against which the new one is judged. The board stores
+        /// it until [`Change::Accept`].
         baseline: &'c Baseline,
         staging: &'c Staging,
     },
-    /// Restores the snapshot at `path`, or else its input. `label` lets a later run recognise the state.
+    /// Restores the snapshot at `path`, or else the one on standard input. The board stores `label`, so that
+    /// a repeated `deploy` recognises that the state came from this snapshot.
     Restore {
         label: &'c str,
         path: Option<&'c str>,

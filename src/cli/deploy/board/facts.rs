@@ -12,10 +12,11 @@ use crate::cli::deploy::settings::{assignment, name_from};
 use crate::cli::deploy::versions::Versions;
 use crate::cli::deploy::watch::Baseline;
 
-/// `None` stands for a fact that the board does not have, or that could not be read.
+/// What `deploy` has found out about one board. A field is `None` if the board does not have that thing, or
+/// it could not be read.
 #[derive(Default)]
 pub(crate) struct Facts {
-    /// The board as the user names it to ssh.
+    /// The board's SSH destination as the user wrote it, such as `pi@attic`.
     pub(crate) login: String,
     /// The host name to which ssh connects.
     pub(crate) host: String,
@@ -30,7 +31,7 @@ pub(crate) struct Facts {
     pub(crate) free_mib: Option<u64>,
     /// The mount points, apart from `/`.
     pub(crate) mounts: Vec<String>,
-    /// Debian's names for what is installed and works.
+    /// The Debian package names of the software that is installed and works on the board.
     pub(crate) packages: Vec<String>,
     /// Whether the `docker` command is missing, and this system ships it in the separate package
     /// `docker-cli`.
@@ -43,7 +44,8 @@ pub(crate) struct Facts {
     /// Keys and passwords, as `name=value`.
     secrets: Vec<String>,
 
-    /// The time and commit of FogFun's build, which sort by age. A build by pip has none.
+    /// The time and commit of the installed FogFun's build; a newer build compares greater. `None` if pip
+    /// built it.
     pub(crate) build: Option<String>,
     /// Whether FogFun's build is older than commit `0b7a19d`, which is too old for `deploy`.
     pub(crate) is_ancient: bool,
@@ -54,7 +56,7 @@ pub(crate) struct Facts {
     pub(crate) has_other_mode: bool,
     /// Whether the service has state.
     pub(crate) has_data: bool,
-    /// The node's `--boards`.
+    /// The size of the cluster, from the node's option `--boards`.
     pub(crate) boards: Option<usize>,
     /// The application's name, or the namespaces of one that was installed by hand.
     pub(crate) names: Vec<String>,
@@ -80,10 +82,11 @@ pub(crate) enum Runner {
     Container { id: String },
 }
 
-/// What the board remembers of earlier runs.
+/// What earlier runs of `deploy` have stored on the board.
 #[derive(Default)]
 pub(crate) struct DeployHistory {
-    /// Grows with each version. It is zero on a new board, and on one that an older `deploy` set up.
+    /// A counter that grows with each deployed version. It is zero on a new board, and on one that an older
+    /// `deploy` set up.
     pub(crate) serial: u64,
     /// The file `variables` of the bundle.
     pub(crate) variables: Option<String>,
@@ -93,18 +96,19 @@ pub(crate) struct DeployHistory {
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     pub(crate) snapshots: Option<String>,
     pub(crate) peers: Option<String>,
-    /// Whether the stack runs the functions on every board.
+    /// Whether the Swarm stack runs `fogfun replica` on every board, so that all boards run functions.
     pub(crate) has_replicas: bool,
     /// Whether the stack has Mosquitto.
     pub(crate) has_mosquitto: bool,
     pub(crate) module: Option<String>,
     /// The documents that the Python application has added to the module.
     pub(crate) wiring: Option<String>,
-    /// What the Python application that last ran has declared.
+    /// The classes, fields and methods of the Python application that last ran, as JSON.
     pub(crate) declarations: Option<String>,
-    /// The baseline against which the running version is judged, until it has passed its watch (see `watch`).
+    /// Set until the running version was seen to work (see `watch`). It holds the behaviour of the last
+    /// working version, against which the running one is judged.
     pub(crate) unproven: Option<Baseline>,
-    /// The baseline against which the last working version was judged.
+    /// The baseline (the known failures) against which the last working version passed its check.
     pub(crate) passed: Baseline,
     pub(crate) versions: Versions,
     pub(crate) membership: Membership,
@@ -114,7 +118,7 @@ pub(crate) struct DeployHistory {
 pub(crate) struct SwarmFacts {
     /// The board's id in its Swarm.
     pub(crate) id: Option<String>,
-    /// Only a manager knows the machines.
+    /// The machines of the Swarm. It is empty unless this board is a manager.
     pub(crate) machines: Vec<Machine>,
     /// The digest of the deployed stack.
     pub(crate) stack: Option<String>,
@@ -147,7 +151,7 @@ pub(crate) struct Node {
     pub(crate) status: Option<Box<Status>>,
 }
 
-/// The variants are in the order in which boards are updated.
+/// A node's role in its cluster. `deploy` updates boards in the order of these variants.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     #[default]

@@ -26,7 +26,7 @@ pub(crate) enum Progress {
 }
 
 const READ_BYTES: usize = 64 * 1024;
-/// A blank, an exit code and the line's end.
+/// The longest text after the closing mark: a space, an exit code of three digits and a newline.
 const END_BYTES_MAX: usize = 5;
 
 impl<'m, R: Read> Frame<'m, R> {

@@ -31,8 +31,8 @@ impl Passwords {
         lock(&self.accepted).push((login.to_owned(), password));
     }
 
-    /// Locks out the other sites while this one finds its password, so that only one at a time prompts the
-    /// user.
+    /// Returns a lock that a site's thread holds while it tries sudo passwords, so that only one thread at a
+    /// time prompts the user.
     pub(crate) fn begin_search(&self) -> MutexGuard<'_, ()> {
         lock(&self.search)
     }
@@ -46,7 +46,8 @@ pub(crate) struct Dialogue {
 }
 
 impl Dialogue {
-    /// Reads up to the end, or to sudo's second `prompt`. The first line has the prompt and the id.
+    /// Reads sudo's standard error until it closes, or until `prompt` appears a second time, which means a
+    /// wrong password. The first line has `prompt` and sudo's process id.
     pub(crate) fn read(errors: &mut impl Read, prompt: &str) -> io::Result<Self> {
         let mut bytes = Vec::new();
         let mut buffer = [0; 1024];

@@ -26,13 +26,16 @@ use crate::cli::deploy::console::Console;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::{Exit, Failure, print_error};
 
-/// Runs as the user, with [`AS_ROOT`] as `$0` and the mark as `$1`. `SUDO` stands for the way to call sudo.
+/// The shell command that runs as the SSH user, and starts [`AS_ROOT`] (its `$0`) as root. `$1` is the random
+/// marker around the output. `SUDO` is replaced by the sudo command line.
 const AS_USER: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1" "$SSH_CONNECTION"; command -v sudo >/dev/null || exit 78; SUDO bash -c "$0" "$1" "$SSH_CONNECTION" || exit 77"#;
-/// Skips a password that sudo has left unread, and runs the script inside a [`Frame`].
+/// The command that runs as root. It skips a password that sudo left unread on standard input, reads the
+/// script from there, and runs it between the two markers of a [`Frame`].
 const AS_ROOT: &str = r#"until [ "$line" = "$0" ]; do read -r line || exit; done; IFS= read -r -d "" script || exit; echo "$0"; (connection=$1; eval "$script"); echo "$0 $?""#;
 /// With `-k`, sudo reads the password each time, and remembers nothing.
 const SUDO_WITH_PASSWORD: &str = r#"sudo -S -k -p """#;
-/// Prints the prompt `$0` and the id of its process, which then becomes sudo.
+/// Tests a sudo password. It prints the prompt `$0` and its own process id, and then executes sudo under that
+/// id, so that the caller can kill sudo.
 const TRY_PASSWORD: &str = r#"echo "$0$$" >&2; exec sudo -S -k -p "$0" bash -c :"#;
 /// Runs the script `$1`, which is in Base64, on a terminal. `$2` may name a pipe with the password.
 const ON_TERMINAL: &str = r#"[ "$(id -u)" = 0 ] && exec bash -c "$0" "$1"; [ -z "$2" ] || sudo -S -p "" -v <"$2"; exec sudo bash -c "$0" "$1""#;
@@ -128,7 +131,7 @@ impl Ssh {
         Ok(Self { console, mode, sockets, logins: Mutex::default(), passwords })
     }
 
-    /// Makes a call, and returns its output.
+    /// Runs the script for `call` on the board over SSH, and returns its output.
     pub(crate) fn ask(&self, login: &str, call: &Call<'_>) -> Result<String, SshError> {
         Ok(String::from_utf8_lossy(&self.fetch(login, call)?).into_owned())
     }
@@ -140,7 +143,7 @@ impl Ssh {
         Ok(bytes)
     }
 
-    /// Makes a call, and shows its output below the line that names the step.
+    /// Runs the script for `call` on the board, and shows its output below the line that names the step.
     pub(crate) fn step(&self, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<(), SshError> {
         let mut show = |output: &mut dyn Read| {
             for line in BufReader::new(output).split(b'\n') {
@@ -151,7 +154,8 @@ impl Ssh {
         self.call(login, call, input, Errors::Returned, &mut show)?.require_success(login)
     }
 
-    /// Makes a call, and lets `take` read its output.
+    /// Runs the script for `call` on the board, and lets `take` read its output. If sudo needs a password,
+    /// gets one and tries again.
     pub(crate) fn call(
         &self,
         login: &str,
@@ -170,15 +174,16 @@ impl Ssh {
         }
     }
 
-    /// Makes a call on this process's terminal, and returns its exit code. An earlier call must have
-    /// found the password.
+    /// Runs the script for `call` on the board, attached to this process's terminal, and returns its exit
+    /// code. An earlier call must have obtained the sudo password.
     pub(crate) fn call_on_terminal(&self, login: &str, call: &Call<'_>) -> Result<Option<i32>, SshError> {
         let mut pipe = String::new();
         let mut feeder = None;
         if let Some(password) = self.passwords.of(login) {
             pipe = format!("/tmp/{}", new_mark());
             let mut child = self.start(login, &[THROUGH_PIPE, &pipe], line(&password), Errors::Shown)?;
-            // If the pipe is missing, sudo asks by itself.
+            // Waits until the board has created the pipe for the password. Without it, sudo prompts by
+            // itself.
             let lines = child.stdout.as_mut().map(|output| BufReader::new(output).split(b'\n'));
             lines.into_iter().flatten().map_while(Result::ok).find(|line| line.ends_with(pipe.as_bytes()));
             feeder = Some(child);
@@ -230,7 +235,8 @@ impl Ssh {
         }
     }
 
-    /// Tries the latest password of another board, and then asks the user.
+    /// Finds the board's sudo password: tries the one that another board accepted last, and then asks the
+    /// user.
     fn find_password(&self, login: &str, mut why: String) -> Result<(), SshError> {
         let _search = self.passwords.begin_search();
         if let Some(known) = self.passwords.latest()
@@ -301,7 +307,7 @@ impl Ssh {
         Ok(child)
     }
 
-    /// Returns ssh with one more option, ready for the remote command.
+    /// Builds the `ssh` command line for a board, with `option` added. The caller appends the remote command.
     fn command(&self, login: &str, option: &str) -> Command {
         let mut logins = self.logins.lock().unwrap_or_else(PoisonError::into_inner);
         let number = logins.iter().position(|known| known == login).unwrap_or(logins.len());
@@ -315,7 +321,8 @@ impl Ssh {
             "-oControlPersist=300",
             "-oConnectTimeout=20",
             "-oServerAliveInterval=15",
-            // ssh refuses a command if the user's configuration has one, such as `tmux attach`.
+            // ssh refuses a command if the user's configuration sets a `RemoteCommand`, such as
+            // `tmux attach`.
             "-oRemoteCommand=none",
         ]);
         command.args([option, "--", login]);
@@ -413,7 +420,7 @@ pub(crate) fn host_of(login: &str) -> String {
         .to_owned()
 }
 
-/// Whether `name` stands for this login: the user may leave out the user's name, or give the host's.
+/// Whether `name` refers to the SSH destination `login`: in full, without `user@`, or by its real host name.
 pub(crate) fn is_named(login: &str, name: &str) -> bool {
     login == name || login.rsplit('@').next() == Some(name) || host_of(login) == name
 }

@@ -5,7 +5,7 @@ use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::settings::site::Site;
 
 pub(crate) struct Address {
-    /// The boards that the name may stand for. The first one that answers is meant.
+    /// The SSH logins that the name after `--on` may refer to. The first one that answers is used.
     pub(crate) logins: Vec<String>,
     /// The settings that list those boards. For a board that no `deploy.conf` lists, they contain only that
     /// board.

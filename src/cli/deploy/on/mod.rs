@@ -19,11 +19,12 @@ use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCo
 use crate::cli::data::{OF_SERVICE, uses_data};
 use crate::cli::{Exit, Failure, help, print, print_error, why};
 
-/// Returns the board, and the words to run there. Returns `None` unless `--on` is an option of `words`.
+/// Removes `--on BOARD` from the command line, and returns the board and the remaining arguments. Returns
+/// `None` if there is no such option.
 pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w str>)> {
     let at = words.iter().take_while(|word| **word != "--").position(|word| *word == "--on")?;
     if help::parse("fogfun", words).is_ok() {
-        // The word is the value of another option, or the command has the option itself.
+        // The line parses as it is, so `--on` is another option's value, or the command handles it itself.
         return None;
     }
     Some((words.get(at + 1)?, [&words[..at], &words[at + 2..]].concat()))
@@ -55,7 +56,7 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
         Target::Advice => session.advise(&board, &words),
         Target::Status => {
             let exit = session.advise(&board, &words)?;
-            // Only the active board knows the problems with messages.
+            // Only the active board knows of failing messages, so its status is shown too.
             let Ok(Some(active)) = session.active_beside(&board) else { return Ok(exit) };
             let of_active = show_status(&session.ssh, &active)?;
             Ok(if exit == Exit::Done { of_active } else { exit })
@@ -101,7 +102,7 @@ pub(crate) enum Target {
     LatestCalls,
     /// All boards, since each has its own journal.
     Journals,
-    /// The named board, because the answer must be one document.
+    /// Only the named board: a search of the journal with `--json` must print a single JSON document.
     OneJournal,
 }
 
@@ -140,7 +141,8 @@ fn imported_file(command: &Command) -> Option<&str> {
     Some(&import.file)
 }
 
-/// The file is on this machine, so the board reads it from its standard input.
+/// Replaces the argument `file` by `-`. The file is on this machine, so the board reads it from standard
+/// input.
 fn with_file_as_input<'w>(mut words: Vec<&'w str>, file: &str) -> Result<Vec<&'w str>, Failure> {
     if file != STANDARD_STREAM {
         std::fs::File::open(file).map_err(|error| format!("{file}: {error}"))?;
@@ -174,7 +176,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Also returns the facts of the board that the user names.
+    /// Connects to the board or site that `--on` names, and returns the session and that board's facts.
     pub(crate) fn open(board: &str) -> Result<(Self, Facts), Failure> {
         let Address { logins, settings, is_known } = address::resolve(board)?;
         let ssh = Ssh::new(None, Console::Output, Arc::default())?;
@@ -209,7 +211,8 @@ impl Session {
         Ok(exit)
     }
 
-    /// After an update or a failover, the latest calls are in the journal of a standby.
+    /// Runs `why` on the active board, and on the others if it finds no call there. After an update or a
+    /// failover, the latest calls are in the journal of a board that is now a standby.
     fn find_latest_calls(&self, active: &Facts, words: &[&str]) -> Result<Exit, Failure> {
         let exit = self.run(active, words, Input::None)?;
         if exit != Exit::NotFound {
@@ -259,7 +262,7 @@ impl Session {
         }
     }
 
-    /// The other boards of `deploy.conf`, if this one is among them.
+    /// Returns the other boards in `deploy.conf`, or nothing if that file does not list `board`.
     fn others(&self, board: &Facts) -> impl Iterator<Item = &String> {
         let is_known = self.known.contains(&board.login);
         self.known.iter().filter(move |login| is_known && **login != board.login)
@@ -279,19 +282,20 @@ impl Session {
         Ok(board)
     }
 
-    /// Finds the active board of another board's cluster: among the known boards, or else by its host name.
+    /// Finds the active board of the cluster to which `board` belongs: among the boards in `deploy.conf`, or
+    /// else by the host name that `board` reports. Returns `None` if `board` itself is active.
     fn active_beside(&self, board: &Facts) -> Result<Option<Facts>, SshError> {
         if board.node.role == Role::Active {
             return Ok(None);
         }
         let name = board.node.active.as_deref().unwrap_or_default();
-        // A stopped node cannot report which cluster it belongs to.
+        // A stopped node cannot report its cluster, so any active board counts as a match then.
         let is_it = |other: &Facts| {
             other.node.role == Role::Active
                 && (board.node.cluster.is_none() || other.node.cluster == board.node.cluster)
         };
         if self.known.contains(&board.login) {
-            // Asking the likely board first avoids the wait for one that is off.
+            // The board that is named as active is asked first, to avoid a timeout at one that is off.
             let (likely, rest): (Vec<_>, Vec<_>) =
                 self.others(board).partition(|login| login.contains(name) || is_named(login, name));
             return Ok(likely
@@ -322,7 +326,7 @@ pub(crate) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
         print(&heading);
         return show(ssh, &board.login, &call, Input::None);
     }
-    // Among the lines of many sites, only a status with a problem is worth reading.
+    // With several sites, the status is buffered and printed only if it shows a problem.
     let mut bytes = Vec::new();
     let mut keep = |output: &mut dyn Read| output.read_to_end(&mut bytes).map(drop);
     let exit = exit_of(Some(ssh.call(&board.login, &call, Input::None, Errors::Returned, &mut keep)?.code));
@@ -344,7 +348,7 @@ pub(crate) fn at<'c>(board: &'c Facts, words: &'c [&'c str]) -> Result<Call<'c>,
     Ok(Call::Fogfun { runner, login, words })
 }
 
-/// Makes a call with this process's output, and returns its exit code.
+/// Runs `call` on the board, passes its output to this process's output, and returns its exit code.
 fn show(ssh: &Ssh, login: &str, call: &Call<'_>, input: Input<'_>) -> Result<Exit, Failure> {
     if io::stdin().is_terminal() && io::stdout().is_terminal() {
         return Ok(exit_of(ssh.call_on_terminal(login, call)?));
@@ -365,7 +369,7 @@ pub(crate) fn with_data_of_service<'w>(words: &[&'w str]) -> Vec<&'w str> {
     with(words, if has_data { &[] } else { &["--data", OF_SERVICE] })
 }
 
-/// Adds words to a command, before a `--`.
+/// Appends the arguments `more` to a command line, or inserts them before `--` if it has one.
 fn with<'w>(words: &[&'w str], more: &[&'w str]) -> Vec<&'w str> {
     let (options, rest) = words.split_at(words.iter().position(|word| *word == "--").unwrap_or(words.len()));
     [options, more, rest].concat()

@@ -48,9 +48,10 @@ pub(crate) struct Rollout<'r> {
 
 /// Why a step or a run has not succeeded.
 pub(crate) enum Halt {
-    /// The new version may be the cause.
+    /// The step failed, possibly because of the new version, so `deploy` tries to roll back.
     Failed(String),
-    /// A connection or a majority is missing, so a rollback would fail too.
+    /// `deploy` stops without a rollback, which would fail too, as when a connection or a majority is
+    /// missing.
     Paused(String),
 }
 
@@ -69,7 +70,7 @@ impl Rollout<'_> {
             match self.take(step) {
                 Ok(()) => {}
                 Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
-                // All boards run one version by now, which a failed clean-up does not change.
+                // A failed clean-up causes no rollback, because all boards run the same version by now.
                 Err(Halt::Failed(why)) if step.action == Action::Finish => {
                     return Err(Halt::Paused(format!("{why}\n{AGAIN}")));
                 }
@@ -110,7 +111,7 @@ impl Rollout<'_> {
         if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
             return step.boards.iter().try_for_each(|&board| self.act(step.action, board));
         }
-        // Another board may have become active since the survey.
+        // The roles are read again before each restart, because another board may have become active.
         let mut pending = step.boards.clone();
         while !pending.is_empty()
             && let Some(board) = plan::take_next(&mut pending, &self.probe_all()?)
@@ -205,8 +206,8 @@ impl Rollout<'_> {
         let board = &self.boards[at];
         let before = self.await_majority_without(at)?;
         self.change(board, change)?;
-        // A new board cannot be ready before the other new boards have started, or before it has replaced a
-        // lost member.
+        // Waits for readiness only if the node can reach it now. A new board cannot before the other new
+        // boards have started, or before it has replaced a lost member.
         let is_served =
             active(&before).is_some_and(|active| active.node.voters == self.settings.boards.len());
         let is_member = board.has_application() && !plan::newcomers(self.settings, self.boards).contains(&at);

@@ -48,7 +48,8 @@ fn is_busy(ssh: &Ssh, login: &str, mut calls: u64) -> Result<bool, SshError> {
     Ok(false)
 }
 
-/// Returns the active board, once it has had time to connect.
+/// Waits until a board is active and its ingresses and egresses are connected, or until a timeout. Returns
+/// that board.
 pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<Facts, SshError> {
     let begin = Instant::now();
     loop {
@@ -60,10 +61,11 @@ pub(crate) fn await_connection(rollout: &Rollout<'_>) -> Result<Facts, SshError>
     }
 }
 
-/// Keeps the facts of the active `board` up to date, until there is a verdict.
+/// Polls the active `board` until it is clear whether the new version works, and returns that verdict.
+/// `board` is updated with each poll.
 pub(crate) fn verdict(rollout: &Rollout<'_>, board: &mut Facts) -> Result<Verdict, SshError> {
     let mut baseline = rollout.baseline.clone();
-    // The version of `--back` is known to work, so if it gets no calls, the devices are silent.
+    // A version restored by `--back` is known to work, so a lack of calls does not count against it.
     baseline.is_busy &= rollout.application.origin == Origin::Folder;
     let calls_before = board.node.status.as_deref().map_or(0, watch::calls);
     let begin = Instant::now();

@@ -20,16 +20,16 @@ use crate::cli::deploy::settings::Settings;
 /// What the boards are to run.
 #[derive(Default)]
 pub(crate) struct Goal {
-    /// The digests of the bundle, and of a Swarm's stack.
+    /// The digest of the bundle, which identifies the version.
     pub(crate) version: String,
     pub(crate) stack: Option<String>,
     pub(crate) serial: u64,
     pub(crate) peers: Option<String>,
-    /// The snapshot directory or bucket. If `latest_serial` is set, each board with that serial keeps its own
-    /// instead.
+    /// The snapshot directory or bucket. If `latest_serial` is set, each board that has the deployment with
+    /// that serial number keeps its own directory instead.
     pub(crate) snapshots: Option<String>,
     pub(crate) latest_serial: Option<u64>,
-    /// The position of the board with the stack's Mosquitto, unless it is absent.
+    /// The index of the board that runs the stack's Mosquitto; `None` if no board in this run does.
     pub(crate) broker: Option<usize>,
     pub(crate) user_lists: UserLists,
 }
@@ -119,8 +119,8 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
 
     let version = &boards[0].version;
     let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
-    // In a Swarm, all nodes may be running a staged version. No board reports a version then, and it is too
-    // early to clean up.
+    // In a Swarm, all nodes may be running the new version before it is marked as current. No board reports a
+    // version then, and it is too early to clean up.
     if is_settled && (version.is_some() || !properties.may_start_staged) {
         steps.extend(plan.step(Action::Finish, |_, board| board.is_unfinished));
     }
@@ -180,7 +180,8 @@ impl<'p> Plan<'p> {
         self.newcomers.contains(&at)
     }
 
-    /// The right version may still need a new installation, as after an upgrade of the board's Python.
+    /// Whether the version must be installed and started on this board. That may be needed even if the board
+    /// has it already, as after an upgrade of the board's Python.
     fn needs_switch(&self, board: &Facts) -> bool {
         !self.goal.is_on(board)
             || board.node.role == Role::Stopped
@@ -203,16 +204,17 @@ pub(crate) fn newcomers(settings: &Settings, boards: &[Facts]) -> Vec<usize> {
     (0..boards.len()).filter(|&at| is_new(&boards[at])).collect()
 }
 
-/// Counts the members that the active `node` does not reach, and that are neither stopped nor left out.
+/// Counts the cluster members that the active `node` cannot reach, minus the boards that are only stopped or
+/// skipped by `--without`.
 pub(crate) fn lost_members(node: &Node, settings: &Settings, boards: &[Facts]) -> usize {
     let is_stopped = |board: &&Facts| board.node.role == Role::Stopped && board.has_state(&settings.name);
     let may_return = settings.absent.len() + boards.iter().filter(is_stopped).count();
     node.voters.saturating_sub(node.reached + may_return)
 }
 
-/// Returns a member of `away` that a new board may replace. The cluster's name for a skipped or stopped board
-/// is unknown. So if there is such a board, only a member with the same name as a new board is known to be
-/// lost.
+/// Returns one of the unreachable members `away` that a new board may replace. A skipped or stopped board may
+/// be among them under an unknown name. So if there is such a board, only a member with the same name as a
+/// new board counts as lost.
 pub(crate) fn member_to_replace<'a>(
     away: &'a [String],
     settings: &Settings,

@@ -46,7 +46,8 @@ pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
     texts
 }
 
-/// Returns what else the user should know before the boards change.
+/// Returns notes to print before the boards change: an `--unset` without effect, a moved broker, and the
+/// consequences of `--without`.
 pub(crate) fn announcements(settings: &Settings, before: &Values, after: &Values) -> Vec<String> {
     let mut texts = Vec::new();
     for name in settings.unset.iter().filter(|name| !before.has(name)) {
@@ -245,7 +246,7 @@ fn advise(rollout: &Rollout<'_>) {
     {
         let copy = "sudo cp /usr/share/doc/fogfun/examples/mosquitto/fogfun.conf /etc/mosquitto/conf.d/ && \
                     sudo systemctl restart mosquitto";
-        // A program in Rust comes without the package that has this file.
+        // The boards of a Rust application do not get FogFun's Debian package, which contains `fogfun.conf`.
         let remedy = match application.package {
             Some(_) => "See docs/reference/mosquitto.md.".to_owned(),
             None => pasteable(&board.login, copy),

@@ -2,7 +2,7 @@
 
 use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
 
-/// Chosen: two versions with their packages, and the node's log.
+/// The free disk space that a board needs. Chosen: two versions with their packages, and the node's log.
 const FREE_MIB_MIN: u64 = 200;
 
 pub(super) fn check(checks: &mut Checks<'_>) {
@@ -13,7 +13,7 @@ pub(super) fn check(checks: &mut Checks<'_>) {
         format!("{SET_ASIDE}; sudo fogfun uninstall; sudo mv /etc/fogfun/module.yaml{{,.old}}")
     });
     checks.packages(&[&["adduser", "procps"], &application.system_packages[..]].concat());
-    // A program in Rust contains FogFun.
+    // A Rust application's binary contains FogFun, so its boards need no Debian package of FogFun.
     if application.package.is_none() {
         checks.release(advice_for_packages);
     }

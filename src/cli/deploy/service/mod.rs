@@ -96,7 +96,7 @@ impl Backend for Service {
         architecture: &Architecture,
         application: &Application,
     ) -> Option<String> {
-        // A program in Rust contains FogFun, and installs its own service.
+        // A Rust application needs no Debian package: its binary contains FogFun, and installs the service.
         if application.package.is_some() {
             return None;
         }

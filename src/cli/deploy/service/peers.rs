@@ -4,8 +4,8 @@ use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::settings::Settings;
 use crate::cli::load::is_this_machine;
 
-/// Returns the `--peers` of a cluster of services. The ones from `before` stay while they name these boards,
-/// although this computer may know the boards by other names.
+/// Returns the value of `--peers` for a cluster of systemd services. The previous value `before` is kept
+/// while it still names these boards, even if this computer knows them by other names.
 pub(crate) fn peers(settings: &Settings, before: Option<&str>, boards: &[Facts]) -> Option<String> {
     if settings.boards.len() == 1 {
         return None;

@@ -19,7 +19,7 @@ pub(crate) const VARIABLES_FILE: &str = "deploy.env";
 
 pub(crate) type Variables = BTreeMap<String, String>;
 
-/// The messages never quote a line, since it may be secret.
+/// A syntax error in `deploy.env` or `deploy.conf`. The messages never quote the line, which may be secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Mistake {
     #[error("expected NAME=value")]
@@ -30,7 +30,7 @@ pub(crate) enum Mistake {
     AfterQuote,
 }
 
-/// A missing file has no variables.
+/// Reads the variables from the file at `path`. A missing file counts as empty.
 pub(crate) fn read(path: &Path) -> Result<Variables, String> {
     let file = path.display();
     let text = match read_small_text(path) {
@@ -40,7 +40,7 @@ pub(crate) fn read(path: &Path) -> Result<Variables, String> {
     parse(&text).map_err(|(line, mistake)| format!("{file}:{line}: {mistake}"))
 }
 
-/// An error has the number of the line on which the assignment begins.
+/// Parses `NAME=value` lines. An error has the number of the line on which the faulty assignment begins.
 pub(crate) fn parse(text: &str) -> Result<Variables, (usize, Mistake)> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let mut variables = Variables::new();
@@ -68,7 +68,7 @@ pub(crate) fn written(value: &str) -> String {
     }
 }
 
-/// Returns the name and the value with which `text` begins, and the following lines.
+/// Parses the `NAME=value` at the start of `text`, and returns the name, the value and the remaining lines.
 fn assignment(text: &str) -> Result<(&str, String, &str), Mistake> {
     let (left, right) = text.split_once('=').filter(|(left, _)| !left.contains('\n')).unwrap_or_default();
     let name = match left.split_whitespace().collect::<Vec<_>>()[..] {

@@ -13,7 +13,7 @@ const NO_SITE: &str = ".";
 
 #[derive(Clone, Default)]
 pub(crate) struct Membership {
-    /// `None` for a version that an older `deploy` installed.
+    /// The site for which the version was deployed; `None` if an older `deploy` did not record that.
     pub(crate) site: Option<Site>,
     /// The names of the site's own variables and files, which override the shared ones.
     pub(crate) own: BTreeSet<String>,

@@ -13,9 +13,9 @@ use self::site::{SETTINGS_FILE, Site};
 use super::Mode;
 use crate::cli::arguments::Deploy;
 
-/// The key in `deploy.conf`, and the name for `--unset`.
+/// The name of the snapshot setting, both in `deploy.conf` and after `--unset`.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
-/// The key in `deploy.conf`, and the name for `--unset`.
+/// The name of the setting that `--replicas` turns on, both in `deploy.conf` and after `--unset`.
 pub(crate) const REPLICAS: &str = "replicas";
 
 #[derive(Clone, Default)]
@@ -26,19 +26,21 @@ pub(crate) struct Settings {
     pub(crate) boards: Vec<String>,
     pub(crate) mode: Mode,
     pub(crate) release: Option<String>,
-    /// The `release` of the application's folder, which applies to each site that does not set its own.
+    /// The folder with FogFun's packages from the top-level `deploy.conf`. It applies to each site that sets
+    /// no `release` itself.
     pub(crate) shared_release: Option<String>,
     pub(crate) snapshots: Option<String>,
-    /// Whether the user asks for replicas. Otherwise the boards keep what they have.
+    /// Whether `--replicas` or `deploy.conf` asks to run the functions on every board. If not, the boards
+    /// keep their current setting.
     pub(crate) has_replicas: bool,
 
-    /// Those of `boards` that this run leaves out.
+    /// The boards that this run skips, because `--without` names them.
     pub(crate) absent: Vec<String>,
-    /// The values that this run removes from the boards.
+    /// The variables, secret files and options that `--unset` removes from the boards.
     pub(crate) unset: Vec<String>,
     /// The snapshot that this run restores, as the user names it.
     pub(crate) restore: Option<String>,
-    /// Whether this run counts its version as working, without a watch.
+    /// Whether `--accept` was given: the version counts as working, and its first calls are not checked.
     pub(crate) accepts: bool,
     /// Whether this run may change the boards' site, or their user at a named broker.
     pub(crate) allows_new_user: bool,
@@ -72,7 +74,8 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Applies the command line, and checks the result. `is_named` tells whether a name stands for a login.
+    /// Overrides the stored settings with the command line, and validates the result. `is_named` tells
+    /// whether a name after `--without` refers to a board's SSH login.
     pub(crate) fn with(
         mut self,
         arguments: &Deploy,
@@ -165,7 +168,7 @@ impl Settings {
         self.boards.iter().filter(|login| !self.absent.contains(login))
     }
 
-    /// Whether the user decides about snapshots in this run. Otherwise the boards keep what they have.
+    /// Whether this run sets or unsets the snapshot directory. If not, the boards keep their current one.
     pub(crate) fn sets_snapshots(&self) -> bool {
         self.snapshots.is_some() || self.unset.iter().any(|name| name == SNAPSHOTS)
     }

@@ -14,7 +14,8 @@ use crate::cli::deploy::tree::{entries, files_in};
 pub(crate) const SITES: &str = "sites";
 pub(crate) const SETTINGS_FILE: &str = "deploy.conf";
 
-/// The default stands for the boards of the application's folder itself.
+/// One installation of the application, with its settings in `sites/NAME`. The default value has no name, and
+/// stands for the boards in the top-level `deploy.conf`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Site {
     pub(crate) name: Option<String>,
@@ -43,7 +44,7 @@ impl Site {
         (is_name && Path::new(SITES).join(name).is_dir()).then(|| Self { name: Some(name.to_owned()) })
     }
 
-    /// Returns where the site's own file with this name belongs.
+    /// Returns the path of `file` in this site's folder, or in the application's folder for the default site.
     pub(crate) fn path(&self, file: impl AsRef<Path>) -> PathBuf {
         match &self.name {
             Some(name) => Path::new(SITES).join(name).join(file),
@@ -57,7 +58,7 @@ impl Site {
         if own.exists() { own } else { file.as_ref().to_owned() }
     }
 
-    /// Returns the paths that the site's own files have on its boards.
+    /// Returns the files in the site's folder, relative to that folder, which is how its boards get them.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         if self.name.is_none() {
             return Vec::new();

@@ -20,7 +20,8 @@ pub(super) fn formation(plan: &Plan<'_>) -> Vec<Step> {
     steps.into_iter().flatten().collect()
 }
 
-/// Returns the step that starts Mosquitto, if its board lacks it and `is_meant` selects that position.
+/// Returns the step that starts Mosquitto, if the board chosen for it has no Mosquitto yet and `is_meant`
+/// accepts that board's index.
 pub(super) fn missing_broker(plan: &Plan<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<Step> {
     let lacks_broker = |at, board: &Facts| {
         is_meant(at) && plan.goal.broker == Some(at) && !board.has_broker(&plan.settings.name)
@@ -43,7 +44,8 @@ pub(super) fn take(action: SwarmAction, rollout: &Rollout<'_>, board: &Facts) ->
         SwarmAction::Join => join(rollout, board),
         SwarmAction::Broker => rollout.change(board, Change::Broker(Slot::New)),
         SwarmAction::Stack => {
-            // The Swarm chooses the order of the standbys.
+            // Docker decides in which order the nodes restart, so a majority must remain without any one
+            // board.
             for other in 0..rollout.boards.len() {
                 rollout.await_majority_without(other)?;
             }
@@ -60,7 +62,8 @@ fn join(rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
     rollout.send(board, join, Input::Text(&token))
 }
 
-/// The board that deploys the stack is updated last, so the active board deploys it if possible.
+/// Deploys the Swarm stack in `slot`, from the active board if possible, because the board that deploys the
+/// stack is updated last.
 fn deploy_stack(rollout: &Rollout<'_>, first: &Facts, slot: Slot) -> Result<(), Halt> {
     let is_broker_present = rollout.goal.broker.is_some() || rollout.settings.absent.is_empty();
     if is_broker_present && (slot == Slot::New || rollout.may_return(first)?) {

@@ -24,8 +24,8 @@ pub(super) fn pack(
     application: &Application,
     boards: &[Facts],
 ) -> Result<(), Failure> {
-    // This password is also the salt of every digest, so that a weak password cannot be guessed from a
-    // digest.
+    // The node's random MQTT password also salts the digests of the secrets, so that a weak password cannot
+    // be guessed from a digest.
     let password = bundle.add_secret("mqtt-password", &random_password()?, boards)?;
     if application.has_replicas {
         bundle.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
@@ -37,7 +37,8 @@ pub(super) fn pack(
         stack.broker = Some(bundle.digest(&["mosquitto", "logins"], &password)?);
     }
     bundle.write(&format!("app/{MARK}"), &bundle.digest(&["app"], "")?)?;
-    // A change of the node's service must change its image's tag too.
+    // The stack's text goes into the version, because a change of the node's service must change its image's
+    // tag too.
     let without_digests = Stack { secrets: stack.secrets.clone(), ..Stack::default() };
     let without_digests = without_digests.whole(settings, application).to_string();
     bundle.version = bundle.digest_of_version(&without_digests, application)?;
@@ -145,7 +146,7 @@ pub(super) fn unpack(
         return Ok(());
     }
     application.use_mosquitto(broker::address(settings, &application.name, before.broker.as_deref(), boards));
-    // The devices keep their password.
+    // `--back` does not roll back the devices' password: the current one replaces the old version's.
     let logins = packed.text("logins");
     application.logins = logins.lines().filter(|it| !it.starts_with("devices:")).map(str::to_owned).collect();
     if let Some(password) = before.files.get(DEVICES_PASSWORD) {

@@ -21,7 +21,7 @@ pub(super) fn check(checks: &mut Checks<'_>) {
         installation(checks, board);
     }
     checks.packages(&["docker.io"]);
-    // One file has the images of all architectures.
+    // One image file serves all boards, so the suggested command builds all of their architectures.
     let options = checks.architectures(|_| true).join(" --only ");
     checks.release(|clone, _| ReleaseAdvice {
         kind: "image",

@@ -39,13 +39,13 @@ impl Backend for Swarm {
             script: concat!(include_str!("survey.sh"), include_str!("steps.sh")),
             offers_broker: true,
             page_users: Some(PAGE_USERS),
-            // A Swarm never changes a secret.
+            // The lists of users are Docker secrets, which cannot change while a container runs.
             reloads_users: false,
             is_contained: true,
             has_place_per_board: false,
-            // The build of an image takes long, and stops no node.
+            // Building the image is slow and stops no node, so all boards build at the same time.
             stages_side_by_side: true,
-            // A new stack replaces the containers before the boards switch.
+            // `docker stack deploy` starts the new containers before the boards mark the version as current.
             may_start_staged: true,
         }
     }

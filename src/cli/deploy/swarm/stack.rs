@@ -15,18 +15,19 @@ use crate::cli::deploy::settings::Settings;
 
 pub(crate) const IMAGE_OF_MOSQUITTO: &str = "eclipse-mosquitto:2.0.18";
 pub(crate) const PORT_OF_MOSQUITTO: u16 = 1883;
-/// The name in the stack, the file and the text of each of Mosquitto's settings.
+/// Mosquitto's configuration files, each as its Docker config name, its path in the bundle, and its text.
 pub(crate) const MOSQUITTO_CONFIGS: [(&str, &str, &str); 3] = [
     ("mosquitto", "mosquitto/container.conf", include_str!("../../../../cross/mosquitto/container.conf")),
     ("mosquitto-fogfun", "mosquitto/fogfun.conf", include_str!("../../../../cross/mosquitto/fogfun.conf")),
     ("mosquitto-access", "mosquitto/access.conf", include_str!("../../../../cross/mosquitto/access.conf")),
 ];
 pub(crate) const ACCESS_FILE: &str = "mosquitto/access.acl";
-/// The file in the bundle, and its path in the containers.
+/// The bundle's file with the secret that a node sends to `fogfun replica`.
 pub(crate) const REPLICA_SECRET: &str = "replica-secret";
 pub(crate) const REPLICA_SECRET_TARGET: &str = "/run/secrets/replica-secret";
 const PAGE_PORT: u16 = 8094;
-/// The directories that a container needs from its image. The first is the root.
+/// The directories that a container needs from its image, so no snapshot directory may be mounted over them.
+/// The empty string stands for `/`.
 const OF_IMAGE: [&str; 8] = ["", "/etc", "/opt", "/tmp", "/usr", "/usr/local", "/var", "/var/lib"];
 /// `steps.sh` sets this variable to `pause` if the update must not be rolled back.
 const ON_FAILURE: &str = "${FOGFUN_ON_FAILURE:-rollback}";
@@ -46,7 +47,8 @@ impl Stack {
         format!("{}{}", self.node, self.broker.as_deref().unwrap_or_default())
     }
 
-    /// No registry can have this name, so the Swarm never pulls a stranger's image.
+    /// Returns the image's name. No registry can exist under `.invalid`, so the Swarm never pulls a
+    /// stranger's image.
     pub(crate) fn image(&self, settings: &Settings) -> String {
         format!("fogfun.invalid/{}:{}", settings.name, self.node)
     }
@@ -152,7 +154,7 @@ impl Stack {
             "labels": { "fogfun.replica": "" },
             "env_file": ["variables"],
             "networks": ["inside"],
-            // The functions may read any secret of the folder.
+            // A replica gets all secrets except the live page's users, because the functions may read any.
             "secrets": self.mounts(|target| target != PAGE_USERS_TARGET),
             "volumes": [{ "type": "tmpfs", "target": "/tmp" }, { "type": "tmpfs", "target": "/var/lib/fogfun" }],
             "read_only": true,
@@ -214,7 +216,8 @@ fn mosquitto() -> Value {
     })
 }
 
-/// An update waits for `delay` between two boards.
+/// Returns the `deploy` section of a service that runs once on every board. The Swarm updates one board at a
+/// time, and waits for `delay` between them.
 fn on_each_board(delay: &str) -> Value {
     json!({
         "mode": "global",
