@@ -51,7 +51,7 @@ pub(super) enum Command {
     Deploy(Deploy),
     Install(Install),
     Uninstall(Uninstall),
-    #[cfg_attr(not(feature = "sim"), expect(dead_code, reason = "without the feature it only says so"))]
+    #[cfg_attr(not(feature = "sim"), expect(dead_code, reason = "only the simulator reads the options"))]
     Sim(Sim),
 }
 
@@ -601,7 +601,7 @@ pub(super) struct Uninstall {
     name = "sim",
     example = "{command_name} --minutes 5\n{command_name} --plant acknowledges-before-sync"
 )]
-#[cfg_attr(not(feature = "sim"), expect(dead_code, reason = "without the feature it only says so"))]
+#[cfg_attr(not(feature = "sim"), expect(dead_code, reason = "only the simulator reads the options"))]
 pub(super) struct Sim {
     /// the number of seeds (default: 1000, or unlimited with --minutes)
     #[argh(option)]

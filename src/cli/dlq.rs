@@ -138,7 +138,7 @@ fn add_result(data: &Path, egress: &str) -> Result<Exit, Failure> {
         return Err(Failure(Exit::NotFound, text));
     }
     print(&format!("set aside: 1; `fogfun dlq list --id {egress}` shows it"));
-    print("If it was a question, it is not listed: its sender gets the failure as the answer.");
+    print("A request that awaits an answer is not listed: its sender gets the failure as the answer.");
     Ok(Exit::Done)
 }
 

@@ -140,7 +140,7 @@ pub(super) fn check(status: &Status) -> Vec<CheckResult> {
             report.push(CheckResult::warn(
                 CHECK,
                 text,
-                "use `--compute auto`, or make the slow work an operation",
+                "use `--compute auto`, or move the slow work into an async operation",
             ));
         }
     }

@@ -335,7 +335,7 @@ fn reload(module: &Module, arguments: &Run, started: &BoardProfile, before: Stri
         let mut words = Vec::new();
         match board_with(&name, workers) {
             Ok(board) if board == started => {}
-            Ok(_) => words.push(format!("the board {name} has changed: restart needed")),
+            Ok(_) => words.push(format!("the board profile {name} has changed: restart needed")),
             Err(Failure(_, text)) => words.push(format!("a restart would fail: {text}")),
         }
         let now = module_text(&built_in, path.as_deref());

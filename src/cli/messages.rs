@@ -56,7 +56,7 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
     // Each request drops as many messages as fit into one commit. New ones may keep arriving, so the loop
     // stops at the number that was counted first.
     if let Err(Failure(exit, text)) = ask::repeat(&data, &question, waiting, &mut dropped) {
-        let text = if dropped == 0 { text } else { format!("{text} (dropped before: {dropped})") };
+        let text = if dropped == 0 { text } else { format!("{text} (dropped so far: {dropped})") };
         return Err(Failure(exit, text));
     }
     print(&format!("dropped: {dropped}"));

@@ -4,7 +4,7 @@
     not(all(feature = "flink", feature = "tools")),
     allow(
         dead_code,
-        reason = "the options and helpers of a missing command stay, and the full build uses them"
+        reason = "some options and functions are used only by commands that this build leaves out"
     )
 )]
 

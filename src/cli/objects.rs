@@ -46,7 +46,7 @@ pub(super) fn check_id(data: &Path, address: [&str; 2], class: &Class) -> Result
     }
     match &class.id {
         Some(own) if own != id => {
-            Err(Failure(Exit::NotFound, format!("not found: the id of {function_type} is `{own}`")))
+            Err(Failure(Exit::NotFound, format!("not found: {function_type} has the fixed id `{own}`")))
         }
         _ => class.check_id(id).map_err(Failure::usage),
     }

@@ -59,7 +59,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
             lines.push(String::new());
             used = 0;
         }
-        let Some(line) = lines.last_mut() else { unreachable!("there is a line from the beginning") };
+        let Some(line) = lines.last_mut() else { unreachable!("`lines` is never empty") };
         if used > 0 {
             line.push(' ');
             used += 1;

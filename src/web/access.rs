@@ -34,7 +34,8 @@ pub fn check(
     };
     if !is_ours(host, board) {
         return forbidden(format!(
-            "this board is not `{host}`: use its address, `localhost` or `{board}.local`"
+            "the page does not answer under the name `{host}`: use the board's IP address, `localhost` or \
+             `{board}.local`"
         ));
     }
     let is_of_page = |origin: &str| {
@@ -46,7 +47,7 @@ pub fn check(
     let is_page = !uri.path().starts_with("/v1/");
     let site = headers.get("sec-fetch-site").map_or("none".as_bytes(), |site| site.as_bytes());
     if !is_own || !is_page && !matches!(site, b"none" | b"same-origin") {
-        return forbidden("requests from other sites are not allowed".to_owned());
+        return forbidden("requests from other websites are not allowed".to_owned());
     }
     let has_token =
         headers.get(TOKEN_HEADER).is_some_and(|given| is_same(given.as_bytes(), token.as_bytes()));

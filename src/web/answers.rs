@@ -47,9 +47,9 @@ pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Resul
         }
         AdminReply::Done { count } => Ok(json!({ "count": count })),
         AdminReply::Error { text } => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
-        AdminReply::Damaged { .. } => unreachable!("the caller has noted what a reply lacks"),
+        AdminReply::Damaged { .. } => unreachable!("the caller has already unwrapped a `Damaged` reply"),
         AdminReply::Migration { .. } | AdminReply::StoredStates { .. } | AdminReply::Objects { .. } => {
-            unreachable!("the page does not ask")
+            unreachable!("the page sends no request that has this reply")
         }
         AdminReply::Status(_) => unreachable!("a status is read as it is"),
     }

@@ -82,7 +82,10 @@ fn show(RebuiltBase { kept, list }: &RebuiltBase) -> Result<(), Failure> {
         print(&line.map_err(failed)?);
     }
     let whose = if lines.next().is_some() { "the list continues" } else { "this list is also" };
-    print(&format!("{whose} in {}; ids and MQTT sessions that left no trace are not in it", list.display()));
+    print(&format!(
+        "{whose} in {}; it cannot name ids and MQTT sessions whose data was lost completely",
+        list.display()
+    ));
     Ok(())
 }
 

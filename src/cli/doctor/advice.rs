@@ -24,8 +24,8 @@ pub(super) fn compute(status: &Status) -> Option<CheckResult> {
             "`--compute auto` keeps such functions on the active board",
         ),
         None if status.node.compute.is_none() && cost_us >= LINE_US => {
-            let advice =
-                "if the functions keep everything in their state, `--compute auto` uses all cores and boards";
+            let advice = "`--compute auto` uses all cores and boards; it is safe if the functions keep no \
+                          data outside their state";
             CheckResult { advice: Some(advice.to_owned()), ..CheckResult::ok(CHECK, text) }
         }
         None => CheckResult::ok(CHECK, text),

@@ -80,7 +80,7 @@ pub(super) fn storage(storage: &Storage) -> CheckResult {
     let longest = at(100);
     let ms = |micros: u64| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
     let text = format!(
-        "a sync takes {} ({} in 99 of 100, at most {}; {} tried), a long write {} MB/s",
+        "a sync takes {} (99 % within {}, longest {}; {} measured), sequential writes reach {} MB/s",
         ms(median),
         ms(at(99)),
         ms(longest),

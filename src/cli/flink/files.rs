@@ -146,12 +146,15 @@ fn under_name_of_attempt(
     let problem = match (arguments.again, flink.is_here()) {
         (true, true) => return Ok(deployment.named(&next_name(&flink.name))),
         (true, false) if flink.has_left() => {
-            "the application has moved, so it needs no further attempt".to_owned()
+            "the application has already moved to Flink, so --again is not needed".to_owned()
         }
         (true, false) => "a move is under way: cancel it first with `fogfun flink move --cancel`".to_owned(),
         (false, _) if flink.name == deployment.name => return Ok(deployment),
         (false, _) => {
-            format!("the node uses the name `{}`, and this module `{}`", flink.name, deployment.name)
+            format!(
+                "the `name` for Flink is `{}` on the running node, but `{}` in this module",
+                flink.name, deployment.name
+            )
         }
     };
     Err(problem.into())

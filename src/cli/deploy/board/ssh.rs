@@ -397,7 +397,7 @@ fn text_of(mut errors: impl Read) -> String {
 /// Returns a command for the login shell. The assertion rules out the characters that shells treat
 /// differently within quotes.
 fn for_any_shell(words: &[&str]) -> String {
-    assert!(!words.concat().contains(['\'', '\\', '!', '\n']), "the words are FogFun's own");
+    assert!(!words.concat().contains(['\'', '\\', '!', '\n']), "a shell word is unsafe to quote");
     format!("sh -c '{}'", words.join("' '"))
 }
 
