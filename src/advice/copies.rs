@@ -89,7 +89,7 @@ pub fn computes(compute: &ComputeStatus) -> String {
     let cores = if compute.cores == 1 { "core" } else { "cores" };
     let busy = format!("{} {cores}, {} % busy", compute.cores, compute.busy_percent);
     match &compute.failure {
-        Some(why) => format!("nothing: helpers do not start ({why})"),
+        Some(why) => format!("nothing: helper processes do not start ({why})"),
         None if rates.is_empty() => busy,
         None => format!("{busy}: {rates}"),
     }

@@ -60,8 +60,8 @@ explain! {
         NotFolded, FoldFailed =>
             "The node cannot compact its log. Nothing is lost, but the log grows.";
         LogFull, LogFilled =>
-            "The log has reached twice `log_bytes_max`, so all work waits for a compaction. Without \
-             `not_folded`, the storage is only slow.";
+            "The log has reached twice `log_bytes_max`, so all work waits for a compaction. Unless \
+             `status` also reports that the compaction fails, the storage is only slow.";
         CopyFailed => "A board could not read or write a part of the state while it was being copied to \
             another board.";
         SnapshotFailed =>
@@ -85,7 +85,7 @@ explain! {
         BacklogUnread,
         IdsUnread,
         TimersUnread,
-        ListenerUnread => "A read failed, and the node retries.";
+        ListenerUnread => "A read from storage failed, and the node retries.";
         LogDamaged =>
             "A part of the log is unreadable, but its values are still in memory or on other boards.";
         BacklogDamaged,
@@ -94,7 +94,7 @@ explain! {
             "Stored results, delayed messages or values of a session are unusable. They are damaged, or a \
              newer version wrote them.";
         TickIncomplete =>
-            "Some ids missed a tick, because their key group is damaged or the schedule changed.";
+            "Some ids missed a schedule's tick, because their key group is damaged or the schedule changed.";
         CopiesDiffer =>
             "A board's data differs from the majority's, so it fetches a copy. Without a majority, [choose \
              the right copy](cluster.md#the-boards-copies-differ).";
@@ -110,9 +110,11 @@ explain! {
         BaseDamaged =>
             "Entries in the database are corrupt or missing. See [the repair](#repair-a-damaged-base).";
         KeyGroupsStopped =>
-            "The ids, ingresses and egresses of [damaged key groups](faults.md#a-damaged-base) wait.";
+            "The ids, ingresses and egresses that are stored in [damaged key \
+             groups](faults.md#a-damaged-base) are blocked until the repair.";
         StateDoubtful =>
-            "Functions may have read wrong state since the time in the text. No repair undoes the effects.";
+            "Functions may have read wrong state since the time that the alarm gives. No repair undoes the \
+             effects.";
         CopyNeeded =>
             "The cluster has lost acknowledged records that only this board had. Compare the state in \
              `given-up-TIME`, and accept the loss on this board.";
@@ -159,8 +161,8 @@ explain! {
             "Timers have [waited for records](schedules.md#after-a-downtime) as long as `catchUp` allows, so \
              a function may report a false timeout.";
         KafkaBatch =>
-            "A batch is damaged or too large for `memory_bytes`, so its partition is blocked. You can [skip \
-             it](kafka.md#a-batch-that-cannot-be-read).";
+            "A Kafka batch is damaged or too large for `memory_bytes`, so its partition is blocked. You can \
+             [skip it](kafka.md#a-batch-that-cannot-be-read).";
         KafkaQuota => "The node is over its [quota](kafka.md#quotas) at Kafka.";
         RequestTooLarge =>
             "Flink keeps sending a batch that exceeds `--request-mib` of `serve`.";
@@ -186,13 +188,14 @@ explain! {
         ProgramFailing =>
             "A program crashes on every message. A board without this problem takes over.";
         ProgramHung =>
-            "A program did not start or answer in time, and was replaced. The timeout for an answer is \
-             `call`.";
+            "A program did not start or answer in time, so the node restarted it. The endpoint's `call` \
+             timeout sets the time for an answer.";
         ProgramSilent => "A program does not listen on the socket in `FOGFUN_SOCKET`.";
         HelperEnded =>
             "A function crashed its [helper process](compute.md), or exceeded `invocation_max_ms` there.";
         HelperFailed =>
-            "A board's helpers do not start. `main` must reach `fogfun::run` in a second process too.";
+            "A board's helper processes do not start. Each one runs your program again, so `main` should do \
+             nothing but call `fogfun::run`.";
     }
 
     "Fix the replica":
@@ -216,14 +219,14 @@ explain! {
      Then run `dlq retry` or `dlq drop`." {
         DeadLetter => "A message or record has become a dead letter.";
         DeadLettersDropped =>
-            "A worker has 1,000 dead letters, or 4 MiB, of one function type, or of one ingress or egress \
-             and kind. It keeps the first 10 and the newest.";
+            "Dead letters were dropped, because a worker has 1,000 of them, or 4 MiB, for one function type, \
+             or for one ingress or egress and kind of reason. It keeps the first 10 and the newest.";
         DeadLettersFull =>
             "The limit on dead letters is reached under `whenFull: wait`, so the node stops accepting \
              records.";
         ClientLettersDropped =>
-            "A client caused 100 dead letters in one ingress. Further ones are only counted, except under \
-             `whenFull: wait`.";
+            "A client caused 100 dead letters in one ingress. Further ones are counted and dropped, except \
+             under `whenFull: wait`.";
     }
 
     "Build the program with a feature":
@@ -270,12 +273,14 @@ explain! {
         EgressRemoved, OtherKind =>
             "Results wait for an egress that was removed, or replaced by one of another kind.";
         FormerSession, SessionNotEnded =>
-            "The node cannot delete the session of a removed ingress, and gives up after a day. Delete it at \
-             the broker, if the broker still exists.";
+            "The node cannot delete a removed ingress's session at the broker, and gives up after a day. \
+             Delete the session there yourself, if the broker still exists.";
         KafkaNoOffsets =>
-            "The id in `storedAs` has no stored offsets, so `startupPosition` applies.";
+            "No Kafka offsets are stored under the id in `storedAs`, so the ingress starts reading at its \
+             `startupPosition`.";
         FlinkRenamed =>
-            "`name` has changed since the move to Flink. The node keeps the old one.";
+            "The Flink document's `name` has changed since the move to Flink. The node keeps using the old \
+             name.";
     }
 
     "Check the connection":
@@ -297,8 +302,8 @@ explain! {
         KafkaTransaction =>
             "Another producer's open transaction has blocked a partition for a minute.";
         HttpRetry, HttpFailing =>
-            "Requests of an HTTP egress fail, so results wait. You can [set one \
-             aside](http.md#a-stuck-sender).";
+            "Requests of an HTTP egress fail, so results wait. You can [make a dead letter of a stuck \
+             result](http.md#a-stuck-sender).";
         QuestionsFailing =>
             "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
              is overloaded, has not answered or does not know the path, an asked function keeps failing, or \
@@ -325,18 +330,21 @@ explain! {
         ResultsRefused =>
             "The dead letters of an egress are full, so [refused results wait](guarantees.md#refused-results).";
         HomeAssistantUnheard =>
-            "An egress may not read `homeassistant/status`, so deleted entities may not return.";
+            "The broker does not let an egress subscribe to `homeassistant/status`, so entities that are \
+             deleted in Home Assistant may not reappear.";
         MetricsRefused =>
-            "The broker refuses the client for the metrics, or its topics under `$fogfun/`.";
+            "The broker refuses the connection that publishes the metrics, or their topics under `$fogfun/`.";
         KafkaWaits =>
-            "A topic, a partition's leader or a [right](kafka.md#rights) is missing.";
+            "A Kafka topic, a partition's leader or an [access right](kafka.md#rights) is missing, so the \
+             ingress or egress waits.";
         KafkaDoubt =>
-            "The node could not read whether Kafka has some results, so they may arrive twice.";
+            "The node could not find out whether Kafka already received some results, so they may arrive \
+             twice.";
         HttpHeld =>
             "A server [refuses](http.md#answers) the login, the address or every result, so results wait.";
         HttpSeeOther =>
-            "A result was answered with 303, and counts as delivered. If the target is a login page, it is \
-             lost.";
+            "A server answered a result with a 303 redirect, which counts as delivered. If the redirect \
+             leads to a login page, the result is lost.";
         LoginRefused, TlsFailed =>
             "A client of the listener failed its login or its TLS handshake, or is a [foreign web \
              page](listener.md#websocket).";
@@ -351,7 +359,8 @@ explain! {
         UsersUnread,
         AccessUnread,
         CertificateUnread =>
-            "A changed file is unusable. The previous one still applies, but the next start would fail.";
+            "A changed users file, access list or certificate is unusable. The node keeps using the previous \
+             version, but its next start would fail.";
     }
 
     "Configure the broker":
@@ -360,7 +369,8 @@ explain! {
         SessionLost =>
             "The broker has forgotten the session. Its queued records are lost, and others may repeat.";
         SessionExpiryLowered =>
-            "The broker keeps the session for less than `sessionExpiry`.";
+            "The broker keeps the node's session for less than `sessionExpiry`, so a long outage can lose \
+             records.";
         QosGrantedLower,
         QosLowered,
         SubscribeUnanswered =>
@@ -415,10 +425,11 @@ explain! {
             "[Schedules](schedules.md#the-clock) with a time of day wait. If the clock is right without a \
              server, write `clock: trusted`.";
         ClockSetBack =>
-            "A schedule waits until the clock has passed its last tick. If that tick was wrong, give the \
-             schedule a new `name` (in Python and Rust, rename its method).";
+            "The clock was set back, so a schedule waits until the clock has passed its last tick. If that \
+             tick's time was wrong, give the schedule a new `name` (in Python and Rust, rename its method).";
         DowntimeNotCounted =>
-            "The clock was set late, so some timers and states last longer. Enable `systemd-time-wait-sync`.";
+            "The clock was set too late after the start to count the downtime, so some timers fire and some \
+             states expire later. Enable `systemd-time-wait-sync`.";
         KafkaClock =>
             "Kafka refuses the board's time, so results have no timestamp until a restart.";
     }
@@ -448,11 +459,12 @@ explain! {
         TwoModules, TwoPrograms =>
             "The boards have different modules, binaries or files of a program.";
         TwoUsersFiles =>
-            "The `usersFile` or the `accessFile` differs. Copying it needs no restart.";
+            "The `usersFile` or the `accessFile` differs between the boards. Copying it needs no restart.";
         OtherKey, Stranger => "A board or a connection does not have the cluster's key.";
         BoardsDisagree => "The boards have different values of `--boards`.";
         LinkFull, MessageMalformed =>
-            "Another board does not read its messages, or sends unknown ones.";
+            "Another board does not read what this board sends it, or sends messages that this board cannot \
+             parse.";
         ListenerWaits =>
             "The listener cannot start for the first time while a board is offline or runs an older version.";
     }
@@ -469,7 +481,8 @@ explain! {
         BoardTwice =>
             "Two boards have one identity, because [a disk was copied](cluster.md#a-copied-disk).";
         SetAside =>
-            "This board ran alone and has rejoined. Just inspect and remove the data that it set aside.";
+            "This board ran alone and has rejoined the cluster. The changes that it made alone were moved to \
+             a separate directory: inspect and remove it.";
     }
 
     "Flink":
@@ -478,7 +491,8 @@ explain! {
         FlinkSilent, FlinkBehind =>
             "Flink does not answer, or is more than 20 s behind. Messages wait in Kafka.";
         FlinkTrouble =>
-            "An endpoint or function fails, checkpoints are off, or the modules differ.";
+            "On Flink, an endpoint or function fails, checkpoints are off, or the module differs from the \
+             node's.";
         FlinkRestarted =>
             "The job restarted from older state, so its results are held until you \
              [decide](flink.md#if-flink-restarts).";
@@ -497,7 +511,8 @@ explain! {
         StatesMigrated,
         FlinkDecided => "The node has carried out your command.";
         SpareBoard =>
-            "The cluster is complete. This board replaces a board that is offline for `--replace-after`.";
+            "The cluster is complete, so this board is a spare. It will replace a board that stays offline \
+             for `--replace-after`.";
         SessionRenewed, CleanStart =>
             "The node has begun a new session at a broker. The text says what that means for records.";
         GuardHit, GivenAgain, RetainedAgain =>
@@ -518,12 +533,13 @@ explain! {
             "The listener has closed a connection that [arrived \
              late](listener.md#connections-that-arrive-late).";
         MetricsMoved =>
-            "The broker refuses `$`, so the [metrics](metrics.md#over-mqtt) are under `fogfun/<node>/`.";
+            "The broker refuses topics that begin with `$`, so the [metrics](metrics.md#over-mqtt) are under \
+             `fogfun/<node>/`.";
         MetricsLeftOut =>
             "Only 1,000 metrics are published over MQTT. The page for Prometheus has all.";
-        KafkaNewTopic => "A topic was created again, and is read from its beginning.";
+        KafkaNewTopic => "A Kafka topic was recreated, and is read from its beginning.";
         KafkaLeftOut =>
-            "A partition has no given offset, and begins at `autoOffsetResetPosition`.";
+            "`specific-offsets` omits a Kafka partition, so reading begins at `autoOffsetResetPosition`.";
         KafkaSkipped => "The ingress applied `skipTo`, which you can now remove.";
     }
 }
@@ -546,14 +562,14 @@ explain! {
             skips tombstones.";
         NotParcel => "Another program has written to the topic of Flink's results.";
         Router => "A router of the application failed.";
-        Storage => "The node could not read the message ids that it remembers.";
+        Storage => "The node could not read the stored message ids by which it detects duplicates.";
         Refused => "The broker or server refused the result, or `dlq add` set it aside.";
         Expired => "The result waited for longer than its egress's `giveUpAfter` (`give_up_after` in Python \
             and Rust).";
         NotPublishable => "The value cannot be published as a record.";
         Skipped => "Every method of a hub has skipped this record of [a site](listener.md#the-health-of-sites).";
         NoSession => "The module no longer has this egress.";
-        Other => "An earlier version stored the letter without a kind.";
+        Other => "An earlier version stored the dead letter without a kind.";
     }
 }
 
@@ -564,7 +580,7 @@ explain! {
     "These are counted in `fogfun_counted_total{counter}`, but not logged." {
         Invocations => "A function has consumed a message.";
         RecordsIn => "The node has accepted a record.";
-        RecordsRepeated => "A record was skipped, because its message id was known.";
+        RecordsRepeated => "A record was skipped as a duplicate, because its message id was known.";
         RecordsEmpty =>
             "An empty payload was skipped, because the `format` is `number` or `json`.";
         RecordsRetainedIgnored =>
@@ -577,7 +593,7 @@ explain! {
              field, and so does `status` if the method has skipped all its recent records.";
         RecordsRefused, RepliesOverHttp =>
             "A record that came over HTTP was refused, or got a reply.";
-        FieldsLeftOut => "A field of a point for InfluxDB was null, NaN or infinite.";
+        FieldsLeftOut => "A field of an InfluxDB point was omitted, because it was null, NaN or infinite.";
         OperationsEnded => "An asynchronous operation finished.";
         QuestionsFailed =>
             "The node answered a question with a failure instead of making a dead letter. `fogfun why` shows \
@@ -590,7 +606,7 @@ explain! {
             "Uncommitted changes reached `epoch_bytes`, so work waited for a commit. If that is frequent, \
              the storage is slow.";
         TooLargeForHelper =>
-            "An invocation ran in the node's own process because of its size.";
+            "An invocation was too large for a helper process, so it ran in the node's own process.";
         WaitedForMemory, FoldWanted =>
             "A lack of memory has delayed an invocation, or caused a compaction.";
     }

@@ -106,14 +106,14 @@ const CONTROL: &[Row<NodeStatus>] = &[
     ("fogfun_epoch_working", |of| of.epoch_working, "The current epoch."),
     ("fogfun_epoch_committed", |of| of.epoch_committed, "The last committed epoch."),
     ("fogfun_frames_total", |of| of.frames, "Epochs that were written."),
-    ("fogfun_folds_total", |of| of.folds, "Compactions of the log into the base."),
-    ("fogfun_store_failures_total", |of| of.store_failures, "Failed writes, syncs and folds."),
+    ("fogfun_folds_total", |of| of.folds, "Compactions of the log into the database."),
+    ("fogfun_store_failures_total", |of| of.store_failures, "Failed writes, syncs and compactions."),
 ];
 
 #[rustfmt::skip]
 const STORE: &[Row<StoreSummary>] = &[
     ("fogfun_syncs_total", |of| of.syncs, "Syncs of the log."),
-    ("fogfun_store_bytes_written_total", |of| of.bytes_written, "Bytes of pages written to log and base."),
+    ("fogfun_store_bytes_written_total", |of| of.bytes_written, "Bytes of pages written to the log and the database."),
     ("fogfun_log_bytes", |of| of.log_bytes, "Uncompressed size of the log that the node replays at startup."),
     ("fogfun_log_segments", |of| of.segments as u64, "Segments of the log."),
 ];
@@ -140,7 +140,7 @@ const WORKER: &[Row<WorkerStatus>] = &[
     ("fogfun_dead_letters", |of| of.dead_letters, "Dead letters that have not been retried or dropped."),
     ("fogfun_addresses_retrying", |of| of.addresses_retrying, "Addresses whose invocation failed and is tried again."),
     ("fogfun_addresses_held", |of| of.addresses_held, "Addresses held until the states of their function are known."),
-    ("fogfun_calls_out", |of| of.calls_out, "Requests to remote functions and helpers in flight."),
+    ("fogfun_calls_out", |of| of.calls_out, "Requests in flight to remote functions and helper processes."),
     ("fogfun_operations_running", |of| of.operations_running, "Running operations."),
     ("fogfun_operations_waiting", |of| of.operations_waiting, "Operations that have not begun."),
 ];
@@ -289,7 +289,7 @@ impl Exporter<'_> {
         if let Some(control) = &node.control {
             self.rows(CONTROL, &[(Vec::new(), control)]);
             self.rows(NETWORK, &[(Vec::new(), node)]);
-            let help = "Time from the cut of an epoch to its commit.";
+            let help = "Time from the end of an epoch until its changes are committed.";
             self.histogram("fogfun_commit_seconds", help, vec![(Vec::new(), &control.commit_latency)]);
         }
         if let Some(store) = &node.store {

@@ -43,7 +43,7 @@ impl Protocol for Missing {
     /// Fails, because this stub cannot mark a move to Flink as outdated. A later program with the feature
     /// would then continue the move from outdated data.
     fn outdated(&self, _: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        Err(format!("the data records a move of the application, but {}", lacks_feature(self.feature)))
+        Err(format!("the stored data shows a move to Flink, but {}", lacks_feature(self.feature)))
     }
 }
 

@@ -146,7 +146,7 @@ impl<'a> Arguments<'a> {
         let mut answers = std::mem::take(answers).into_iter();
         let error = match A::read(&mut answers, context) {
             Ok(answer) if answers.len() == 0 => return Ok(answer),
-            Ok(_) => "more were asked".into(),
+            Ok(_) => "there are more answers than the method takes".into(),
             Err(error) => error,
         };
         Err(Stop::Fault(FunctionError::terminal(format!(
@@ -172,7 +172,7 @@ impl<'a> Arguments<'a> {
     }
 
     fn only_for(&self, what: &str) -> Stop {
-        let text = format!("{}::{} takes {what}, and this message is none", self.title, self.method.name);
+        let text = format!("{}::{} takes {what}, but got another message", self.title, self.method.name);
         Stop::Fault(FunctionError::terminal(text))
     }
 

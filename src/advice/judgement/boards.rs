@@ -48,7 +48,8 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem>
     if let Some(why) = &cluster.outside {
         let text = format!("This board cannot use its state: {why}");
         let advice = "Only one board can continue with this state. To choose this board, restart the others \
-            with empty data directories. If they are lost for good, recover without them.";
+            with empty data directories. If the others are lost for good, recover the cluster from this \
+            board alone.";
         return Some(
             Problem::new(AlarmKind::StateElsewhere, text, advice)
                 .halting()

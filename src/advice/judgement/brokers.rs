@@ -46,8 +46,9 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
         } else {
             let text = because(format!("There is no connection to the broker {place}"), error);
             let advice = if connector.is_id_refused {
-                "If two boards run as this site, stop one, or give it a different user. Otherwise choose a \
-                 `clientId` that the broker accepts. The node reconnects automatically."
+                "The broker refuses this client id. If two boards run as this site, stop one, or give it a \
+                 different user. Otherwise choose a `clientId` that the broker accepts. The node \
+                 reconnects automatically."
             } else if connector.is_refused {
                 "Check the user name and password. The node reconnects automatically, and nothing with QoS 1 \
                  or 2 is lost."

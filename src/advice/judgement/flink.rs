@@ -58,11 +58,11 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
         });
     }
     if flink.is_renamed {
-        let text = format!("module.yaml has another `name` for Flink, but the node keeps `{}`", flink.name);
+        let text = format!("The Flink `name` in module.yaml changed, but the node keeps `{}`", flink.name);
         problems.push(Problem::new(
             AlarmKind::FlinkRenamed,
             text,
-            "Put that name back, and restart the node.",
+            "Put the old name back, and restart the node.",
         ));
     }
     if flink.is_outdated {

@@ -83,13 +83,14 @@ pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Problem> {
 fn advice_for(kind: AlarmKind) -> Option<&'static str> {
     let advice = match kind {
         AlarmKind::UsersUnread => {
-            "Correct the file. The earlier users still apply, but the next start would fail. The next login reads it again."
+            "Correct the users file; the node reads it again at the next login. The previous users still \
+             apply, but the node's next start would fail."
         }
         AlarmKind::AccessUnread => {
-            "Correct the file. The earlier list still applies, but the next start would fail."
+            "Correct the file. The previous access list still applies, but the node's next start would fail."
         }
         AlarmKind::CertificateUnread => {
-            "Correct the files. The earlier certificate still applies, but the next start would fail."
+            "Correct the files. The previous certificate still applies, but the node's next start would fail."
         }
         AlarmKind::PacketTooLarge => {
             "If a legitimate record was too large, raise the listener's `packetBytesMax`. Otherwise correct \

@@ -142,7 +142,7 @@ impl Inflate {
             self.into.write_all(piece.get(..given).unwrap_or_default())?;
             self.is_ended |= status == Status::StreamEnd;
             if self.is_ended && !data.is_empty() {
-                return Err(io::Error::new(ErrorKind::InvalidData, "it goes on behind its end"));
+                return Err(io::Error::new(ErrorKind::InvalidData, "extra bytes follow the stream"));
             }
             if self.is_ended || (given < piece.len() && data.is_empty()) {
                 return Ok(());

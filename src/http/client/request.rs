@@ -43,7 +43,7 @@ impl Headers {
     /// Builds the request for `call`. `url` is the call's own or the target of a redirect.
     pub fn request(&self, call: &Call, url: &Url) -> Result<Request<FullBody>, Failure> {
         let unfit = |what: &str| {
-            let text = format!("`{what}` cannot be asked for over HTTP");
+            let text = format!("`{what}` is not valid in an HTTP request");
             Failure::new(CallFailure::Unreachable, text)
         };
         let host = url.host_header();

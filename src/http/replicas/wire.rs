@@ -129,7 +129,7 @@ pub fn read_response(response: &Response<Bytes>) -> CallOutcome {
     let (failure, text) = match text(headers, OUTCOME).and_then(|name| named(&FAILURES, name)) {
         Some(failure) => (failure, printable(body)),
         None if status.is_success() => {
-            (CallFailure::Unreachable, "the server there is no replica".to_owned())
+            (CallFailure::Unreachable, "the server is not a `fogfun replica`".to_owned())
         }
         None if status.is_client_error() => (CallFailure::Refused, refusal()),
         None => (CallFailure::Unreachable, refusal()),

@@ -181,7 +181,7 @@ fn read_cron(node: &Yaml, report: &mut Report) -> Option<Rule> {
 fn cron_mistake(text: &str) -> Option<(String, String)> {
     let parts: Vec<&str> = text.split_whitespace().collect();
     let names = match parts[..] {
-        ["@reboot"] => return Some(("it has no time".to_owned(), "write `at: start`".to_owned())),
+        ["@reboot"] => return Some(("`@reboot` is unsupported".to_owned(), "write `at: start`".to_owned())),
         [one] if one.starts_with('@') => return None,
         [one] if time_of_day(one).is_some() => {
             return Some(("it is a time of day".to_owned(), format!("write `at: '{one}'`")));

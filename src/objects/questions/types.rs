@@ -125,7 +125,7 @@ pub trait Answers: Sized {
 #[diagnostic::do_not_recommend]
 impl<T: DeserializeOwned> Answers for Answer<T> {
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self> {
-        let mut answer = answers.next().ok_or_else(|| FunctionError::new("fewer were asked"))?;
+        let mut answer = answers.next().ok_or_else(|| FunctionError::new("there are too few answers"))?;
         if let Some(bytes) = answer.bytes {
             answer.failure = Some(too_large(bytes));
         }
