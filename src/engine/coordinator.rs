@@ -47,7 +47,8 @@ pub struct CoordinatorConfig {
     /// The minimum time between two cuts; zero where storage wear is no concern.
     pub pause: Duration,
     pub pacing: Pacing,
-    /// How long after the last frame a deferrable epoch is cut at the latest. With zero, no cut is late.
+    /// The longest time after the last frame that the cut of a deferrable epoch (one that nothing waits for)
+    /// is delayed, to spare the storage. Zero disables the delay.
     pub late: Duration,
     /// The maximum duration of an epoch under load.
     pub epoch_age: Duration,
@@ -74,7 +75,7 @@ pub struct EpochCoordinator {
     store: StorePhase,
     /// The index of the last entry passed to the store.
     entry: u64,
-    /// Appends that are not committed yet, oldest first.
+    /// The log appends that were passed to the store and are not committed yet, oldest first.
     proposed: VecDeque<Proposal>,
     /// The newest unwritten session entry of each key.
     records: BTreeMap<Vec<u8>, PendingRecord>,
@@ -90,28 +91,28 @@ pub struct EpochCoordinator {
     fold_retry: Option<(Instant, Duration)>,
     /// The latest pair of runtime time and synchronised Unix time since the start.
     proven: Option<(u64, u64)>,
-    /// Whether a frame must be written to store `proven`. A start after a power cut needs it to compute the
-    /// downtime.
+    /// Whether to write a frame even without changes, in order to store the clock reading in `proven`. After
+    /// a power cut, the next start needs that reading to compute the downtime.
     is_stamp_wanted: bool,
     /// After [`CoordinatorInput::Stop`]: which workers have finished.
     stopped: Option<Vec<bool>>,
     status: NodeStatus,
 }
 
-/// The progress of the epoch before the working one.
+/// How far the most recently cut epoch is on its way to being committed.
 #[derive(Debug)]
 enum Phase {
-    /// Committed.
+    /// No epoch is in flight: the last one is committed.
     None,
-    /// Cut; the workers' sections are arriving.
+    /// The epoch was cut, and the coordinator is collecting each worker's section of the frame.
     Gathering { must_stamp: bool, sections: Vec<Option<Vec<u8>>> },
-    /// Complete, but the store is busy.
+    /// The epoch's frame is complete, and waits until the store is free to append it.
     Gathered(LogEntry),
-    /// Passed to the store.
+    /// The epoch's frame was passed to the store, and is not committed yet.
     Storing,
 }
 
-/// What the store's thread does.
+/// The operation that the store's thread is currently running for the coordinator.
 #[derive(Debug)]
 enum StorePhase {
     Idle,
@@ -121,7 +122,7 @@ enum StorePhase {
     Rewriting { wait: Duration },
 }
 
-/// What becomes durable with an append.
+/// A log append that awaits its commit, with what the coordinator must then report as durable.
 #[derive(Debug)]
 struct Proposal {
     /// The index of the append's last entry.
@@ -292,13 +293,14 @@ impl EpochCoordinator {
         Some(rested.max(due))
     }
 
-    /// The time until which the cut is delayed, so that the work caused by an effect joins the same epoch.
+    /// The earliest time to cut an epoch with this first effect. The cut waits for busy workers and for quick
+    /// remote calls, so that the work caused by an effect joins the same epoch.
     fn ripe_at(&self, first_effect: Instant) -> Instant {
         let ripe = if self.is_at_rest() { first_effect } else { first_effect + self.config.epoch_age };
         let waits_for_reply = self.activities.iter().any(|activity| activity.expects_reply)
             && !self.activities.iter().any(|activity| activity.has_result);
-        // The workers are idle between the replies to a backlog. Without this wait, every few replies would
-        // cost a commit.
+        // While a remote function works through queued messages, the workers are idle between its replies.
+        // Delay the cut, or every few replies would cost a commit.
         let has_backlog = self.activities.iter().any(|activity| activity.has_backlog);
         if waits_for_reply || has_backlog { ripe.max(first_effect + QUICK_CALL) } else { ripe }
     }
@@ -345,7 +347,8 @@ impl EpochCoordinator {
         }
         self.status.frames += 1;
         self.late_cuts.on_frame(now);
-        // The clock may have advanced during the cut. The stamp must cover any time that a function has seen.
+        // Stamp the frame with the current time, not the time of the cut. A function may have seen a later
+        // time meanwhile, and the stored time must not be earlier than that.
         let time = TimeStamp { runtime_ms: now.as_millis(), proven: self.proven };
         self.phase = Phase::Gathered(LogEntry::Frame { view: self.config.view, epoch, time, sections });
     }
@@ -373,9 +376,9 @@ impl EpochCoordinator {
         Some(deadline.max(spared))
     }
 
-    /// When to start or continue a fold, if no write is pending.
+    /// When to start or continue a fold (a compaction of the log into the base), if no write is pending.
     fn fold_due(&self) -> Option<Instant> {
-        // The next start finishes a fold that a stop interrupts.
+        // Do not fold once the workers have stopped. The next start finishes an interrupted fold.
         let is_due = self.is_fold_wanted && !self.config.is_read_only && !self.have_workers_stopped();
         is_due.then(|| self.fold_retry.map_or(Instant::MIN, |(at, _)| at))
     }
@@ -518,8 +521,8 @@ impl EpochCoordinator {
         self.outputs.push_back(CoordinatorOutput::Broadcast(Broadcast::Committed(epoch)));
     }
 
-    /// Records the synchronised wall clock for the frames. After a reboot, the first such reading also yields
-    /// the downtime.
+    /// Remembers a reading of the synchronised wall clock, which later frames store. If the node started
+    /// without knowing its downtime, this also computes the downtime and broadcasts it to the workers.
     fn prove_clock(&mut self, now: Instant, wall_ms: u64) {
         let proven = (now.as_millis(), wall_ms);
         self.is_stamp_wanted |= self.proven.replace(proven).is_none() && self.status.frames > 0;
@@ -533,7 +536,8 @@ impl EpochCoordinator {
 
 /// How often the time is persisted while a delayed message waits, so that a crash loses little of it.
 const STAMP_EVERY: Duration = Duration::from_secs(600);
-/// The longest wait of a session entry for another write, on storage that does not wear (chosen).
+/// On storage that does not wear, the longest time that a session entry waits to share a write with other
+/// entries before it is written alone (chosen).
 const ENTRY_WAIT_WITHOUT_WEAR: Duration = Duration::from_millis(500);
 /// The waits before a failed write or fold is retried.
 const RETRY: Backoff = Backoff::millis(100, 5_000);

@@ -18,7 +18,8 @@ use fogfun_worker::io::ConnectorIndex;
 pub struct LeadershipCheck<T> {
     questions: u64,
     held: VecDeque<HeldAction<T>>,
-    /// For each connector, the last connection that has received bytes.
+    /// For each connector, the last connection that has received bytes. It identifies the first bytes of a
+    /// new connection, which wait for a leadership check.
     met: BTreeMap<ConnectorIndex, ConnectionNumber>,
 }
 
@@ -30,7 +31,8 @@ struct HeldAction<T> {
 }
 
 impl<T> LeadershipCheck<T> {
-    /// Whether this input must be held. Input that arrives after held input is held too, to keep the order.
+    /// Whether a connector's input must wait for a leadership check. That applies to the first bytes of a
+    /// connection, and to any input behind input that already waits, to keep the order.
     pub fn holds(&mut self, connector: ConnectorIndex, input: &ConnectorInput) -> bool {
         let is_first = match input {
             ConnectorInput::Received { connection, .. } => {
@@ -41,14 +43,16 @@ impl<T> LeadershipCheck<T> {
         is_first || self.held.iter().any(|held| held.connector == Some(connector))
     }
 
-    /// Holds `what` until the returned check number, or a later one, is confirmed.
+    /// Queues the action `what` until leadership is confirmed. Returns the number of the check that releases
+    /// the action; a later check releases it too.
     pub fn hold(&mut self, connector: Option<ConnectorIndex>, what: T) -> u64 {
         self.questions += 1;
         self.held.push_back(HeldAction { question: self.questions, connector, what });
         self.questions
     }
 
-    /// Pops the next action that waited for the confirmed check `question` or for an earlier one.
+    /// Pops the next action that may run now that the leadership check with the number `question` is
+    /// confirmed.
     pub fn pop_confirmed(&mut self, question: u64) -> Option<T> {
         self.held.pop_front_if(|held| held.question <= question).map(|held| held.what)
     }

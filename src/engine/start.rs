@@ -47,7 +47,7 @@ pub struct Blueprint {
 /// The log entries that are not in the base yet, grouped by owning worker.
 pub struct Replay {
     placement: Placement,
-    /// By worker.
+    /// The log entries of each worker, by worker index.
     records: Vec<Chunks>,
 }
 
@@ -61,7 +61,8 @@ impl Replay {
         Self { placement, records: vec![Chunks::default(); placement.worker_count()] }
     }
 
-    /// Takes an entry that [`Store::open`](fogfun_store::Store::open) hands out.
+    /// Adds a log entry from [`Store::open`](fogfun_store::Store::open) to the list of the worker that owns
+    /// its key. Entries about a migration or a move to Flink go to all workers.
     pub fn take(&mut self, key: &[u8], value: Option<&[u8]>) {
         if is_phase_key(key) || is_migration_key(key) {
             self.records.iter_mut().for_each(|records| records.push(key, value));
@@ -106,7 +107,8 @@ impl Blueprint {
     pub fn workers(self, recovered: &Recovered, replay: Replay) -> impl Iterator<Item = WorkerSeed> {
         let sessions = match recovered.degraded {
             _ if recovered.is_alone => SessionStart::Alone { is_clean: recovered.degraded.is_some() },
-            // After data loss, the brokers' sessions may be ahead of the store.
+            // After data loss, start clean MQTT sessions, because the brokers' sessions may be ahead of the
+            // store.
             Some(_) => SessionStart::Clean,
             None if recovered.is_shared => SessionStart::TakeOver,
             None => SessionStart::Resume,
@@ -137,7 +139,8 @@ impl Blueprint {
     }
 }
 
-/// Everything but the base that is needed to build a worker. It can be sent to another thread.
+/// Everything that is needed to build a worker, except its reader of the LMDB base. It can be sent to the
+/// worker's thread.
 pub struct WorkerSeed {
     awaits_downtime: bool,
     /// Whether the log is replicated to other boards.
@@ -178,7 +181,8 @@ impl WorkerSeed {
     }
 }
 
-/// The bytes at which a chunk ends (chosen: large enough that the allocator returns it to the kernel).
+/// The size at which a new chunk of replayed log records begins (chosen: large enough that the allocator
+/// returns a freed chunk to the kernel).
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 #[cfg(test)]

@@ -19,7 +19,7 @@
 use embassy_time::Instant;
 use fogfun_core::state::epoch::TimeStamp;
 
-/// What a start knows about the time, apart from the log.
+/// The clock readings that are available when a node starts, apart from the time stamp in the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Readings {
     /// The current runtime time, according to a clock that kept running while the node was down.
@@ -31,8 +31,8 @@ pub struct Readings {
 }
 
 impl Readings {
-    /// Returns the runtime time of the start, and sets the last frame's `stamp` to it. The stamp keeps its
-    /// proven pair only if the downtime is still unknown.
+    /// Returns the runtime time at which the node resumes, and sets the last frame's `stamp` to it. The stamp
+    /// keeps its wall-clock reading (`proven`) only if the downtime is unknown and must be computed later.
     pub fn resume(self, stamp: &mut TimeStamp) -> Instant {
         let stopped_ms = stamp.runtime_ms.max(self.reached_ms);
         let now = match (self.continued, self.wall_ms.zip(stamp.proven)) {

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::clock::STEP_MS_MIN;
 
-/// The bytes of entries at which a block is full (chosen: four windows of deflate).
+/// The uncompressed size at which a journal block is full (chosen: four windows of deflate).
 pub(super) const BLOCK_BYTES: usize = 128 * 1024;
 /// The limit when a block is decompressed: far more than a worker's burst that includes the largest call.
 const UNPACKED_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -42,7 +42,7 @@ pub(super) struct Block {
 
 #[derive(Encode, Decode, Clone, Copy, Default)]
 pub(super) struct Header {
-    /// Identifies the start of the node.
+    /// Identifies the run that wrote the block. A run lasts from a start of the node until its stop.
     #[n(0)]
     pub(super) run: u64,
     /// Counts the blocks of a run from 0.
@@ -77,7 +77,7 @@ impl Block {
         self.filter.is_some()
     }
 
-    /// Returns the header, with `extent` set to the earliest and the latest time of the block and its
+    /// Returns the block's header, with `extent` set to the earliest and the latest time of the block and its
     /// `entries`.
     pub(super) fn measured(&self, entries: impl IntoIterator<Item = Entry>) -> Header {
         let Header { from_unix_ms, until_unix_ms, .. } = self.head;
@@ -113,7 +113,7 @@ impl Block {
         Self { head: self.measured(self.plain_entries()), filter: Some(filter.into()), body }
     }
 
-    /// Returns a gap instead if the body is damaged.
+    /// Decodes the block's entries. If the body is damaged, returns a single gap entry instead.
     pub(super) fn entries(&self) -> Vec<Entry> {
         self.decode().unwrap_or_else(|| vec![self.lost()])
     }
@@ -140,7 +140,7 @@ impl Block {
         Entry::decode_all(&bytes)
     }
 
-    /// The times that the block's entries may have.
+    /// The range of Unix milliseconds in which the block's entries lie. It may be wider than necessary.
     pub(super) fn times(&self) -> RangeInclusive<u64> {
         let times = self.head.times();
         if self.head.extent.is_some() || self.body.is_empty() {
@@ -155,7 +155,8 @@ impl Block {
         self.filter.as_ref().and_then(|filter| filter.get(byte)).is_none_or(|byte| byte & mask != 0)
     }
 
-    /// The seed differs from block to block, so that no two names collide in all of them.
+    /// Returns the byte index and the bit mask of a name in the block's Bloom filter. The hash is seeded with
+    /// the block number, so that no two names collide in all blocks.
     fn bit_of(&self, name: &str) -> (usize, u8) {
         let [byte, bit, ..] = xxh3_64_with_seed(name.as_bytes(), self.head.number).to_le_bytes();
         (usize::from(byte) % FILTER_BYTES, 1 << (bit % 8))

@@ -21,7 +21,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::files::{DAY_MS, File};
 
-/// The most addresses that are tracked, in 400 KB. At this limit all shares are reset.
+/// The most addresses whose use of the journal's budget is tracked (400 KB). Beyond this, all counts are
+/// reset.
 const ADDRESSES_MAX: usize = 14_000;
 
 pub(super) struct Budget {
@@ -30,9 +31,10 @@ pub(super) struct Budget {
     level: f64,
     /// When the level was last lowered for the elapsed time, by the boot clock.
     boot_ms: u64,
-    /// By the hash of the address.
+    /// How much of the budget each address has used, by the hash of the address.
     shares: HashMap<u64, Share>,
-    /// The stored bytes for each byte of entries, in the last block of some size.
+    /// The compression ratio (stored size divided by plain size) of the last block that compression made
+    /// smaller.
     compression: f64,
 }
 
@@ -44,7 +46,8 @@ struct Share {
 }
 
 impl Budget {
-    /// Estimates the level from the files, so that restarts do not raise the bound.
+    /// Creates the budget, and estimates from the existing files how much of it is spent, so that a restart
+    /// does not grant a fresh budget.
     pub(super) fn new(bytes_max: u64, files: &[File], unix_ms: u64, boot_ms: u64) -> Self {
         let bytes_a_day = bytes_max as f64 / 2.0;
         let mut budget = Self { bytes_a_day, level: 0.0, boot_ms, shares: HashMap::new(), compression: 0.2 };
@@ -63,7 +66,8 @@ impl Budget {
         self.level < self.capacity()
     }
 
-    /// Returns the entries to store, encoded. [`spend`](Self::spend) must follow.
+    /// Encodes the entries to store, and omits those of addresses that use too much of the budget. The caller
+    /// must then call [`spend`](Self::spend).
     pub(super) fn thin(&mut self, entries: impl Iterator<Item = Entry>) -> Vec<u8> {
         let mut kept = Vec::new();
         if self.shares.len() > ADDRESSES_MAX {
@@ -92,7 +96,7 @@ impl Budget {
         kept
     }
 
-    /// Notes that entries of `plain_bytes` take `stored_bytes` in a file.
+    /// Charges a block to the budget. Its entries have `plain_bytes`, and take `stored_bytes` in the file.
     pub(super) fn spend(&mut self, plain_bytes: usize, stored_bytes: usize) {
         self.level += stored_bytes as f64;
         if plain_bytes > stored_bytes {

@@ -2,13 +2,13 @@
 
 use fogfun_process::clock::{boot_micros, wall_ms};
 
-/// A smaller step is ignored (chosen: more than a leap second).
+/// The smallest jump of the wall clock that counts as the clock being set (chosen: more than a leap second).
 pub(super) const STEP_MS_MIN: u64 = 2_000;
-/// After this time without a step, the wall clock may decide that a file is too old (chosen: a wrong clock is
-/// corrected sooner, as a rule).
+/// How long the wall clock must run without being set before the journal trusts it to delete old files
+/// (chosen: a wrong clock is usually corrected sooner).
 const SETTLED_MS: u64 = 6 * 3600 * 1000;
 
-/// One reading of both clocks.
+/// One reading of the wall clock and the boot clock, taken together.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Now {
     pub(super) unix_ms: u64,

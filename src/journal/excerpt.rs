@@ -17,7 +17,8 @@ use super::recording::{Recording, Saver};
 use super::timeline::{Section, Timeline};
 
 pub struct Excerpt {
-    /// In Unix milliseconds. The end is earlier than the start if the clock has gone back that far.
+    /// The period that the excerpt covers, in Unix milliseconds. The end is earlier than the start if the
+    /// clock was set back that far.
     pub span: RangeInclusive<u64>,
     /// Whether the journal has nothing before the span.
     pub is_at_beginning: bool,
@@ -27,7 +28,8 @@ pub struct Excerpt {
     sections: Vec<Section>,
     /// The first section's blocks before this time are left out.
     from_unix_ms: u64,
-    /// The block after the last section, whose number shows whether the span ends in a gap.
+    /// The header of the first block after the excerpt. Its number shows whether blocks are missing at the
+    /// end.
     next: Option<Header>,
 }
 
@@ -85,7 +87,8 @@ impl Excerpt {
         recording
     }
 
-    /// Writes the file of a recording, with no more than one file of the journal in memory.
+    /// Writes the excerpt as a recording file (`replay --save`). Holds only one journal file in memory at a
+    /// time.
     pub fn save(&self, to: &mut dyn Write) -> io::Result<()> {
         let mut saver = Saver::begin(&self.span, to)?;
         self.visit(&mut |block| saver.add(block))?;
@@ -121,8 +124,8 @@ impl Excerpt {
     }
 }
 
-/// Goes back from `start`, a time in the last section, by one segment of the node's uptime. Returns the
-/// position of the section reached, and the time in that section.
+/// Finds the point that lies `SEGMENT_MS` of the node's uptime before `start`, a time in the last section. A
+/// replay needs the baselines from there on. Returns the section's position, and the time in that section.
 fn segment_before(sections: &[Section], start: u64) -> (usize, u64) {
     let mut missing_ms = SEGMENT_MS;
     for (position, section) in sections.iter().enumerate().rev() {

@@ -10,11 +10,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The most expiries that are reported. The newest ones are kept.
 const EXPIRIES_MAX: usize = 32;
-/// Stands in `replaced_ms` for a replacement at which the earlier value had not expired.
+/// A marker in `replaced_ms`, in place of a time: the earlier value had not expired when it was replaced.
 const ALIVE: u64 = 0;
 
 pub(super) struct Expiries {
-    /// The runtime time of the next baseline, or else the present.
+    /// The runtime time up to which expiries can be inferred: that of the address's next baseline (a snapshot
+    /// of its states), or else the present.
     known_until_ms: u64,
     /// The runtime time at which each entry of a state is next replaced, by the hash of its name and subkey.
     replaced_ms: HashMap<u64, u64>,
@@ -33,7 +34,8 @@ pub(super) struct Expiry {
 enum Progress {
     NoEntry,
     AmongWanted,
-    /// A call before the wanted ones was read. Its baseline has all states that may have expired since.
+    /// The search has read a call older than those asked for, and continues to that call's baseline. The
+    /// baseline has all states that may have expired since.
     BeforeWanted,
     Complete,
 }
@@ -52,7 +54,8 @@ impl Expiries {
         self.progress == Progress::Complete
     }
 
-    /// A missing call may have renewed a state, and only a later baseline would show that.
+    /// Handles a gap in the journal. Unless a later entry of the address was read, no expiry can be inferred,
+    /// because a missing call may have renewed the state.
     pub(super) fn on_gap(&mut self) {
         if self.progress == Progress::NoEntry {
             self.known_until_ms = 0;
@@ -109,7 +112,8 @@ impl Expiries {
     }
 }
 
-/// A change without a subkey clears the whole state.
+/// Hashes one entry of a state. Without a subkey, the hash stands for the whole state, which a clear
+/// replaces.
 fn hash(name: &str, subkey: Option<&[u8]>) -> u64 {
     let of_name = xxh3_64(name.as_bytes());
     subkey.map_or(of_name, |subkey| xxh3_64_with_seed(subkey, of_name))

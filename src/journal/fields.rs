@@ -7,7 +7,8 @@ use serde_json::Value;
 /// more.
 const FIELDS_MAX: usize = 13;
 
-/// Returns no field unless both values are objects, or both are arrays.
+/// Lists the fields that differ between two JSON values. The list is empty unless both values are objects, or
+/// both are arrays.
 pub(super) fn changed(before: &[u8], after: &[u8]) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     if let (Ok(before), Ok(after)) = (serde_json::from_slice(before), serde_json::from_slice(after)) {

@@ -10,7 +10,7 @@ use fogfun_disk::files::{private, unless_missing};
 use super::block::{BLOCK_BYTES, Block, Header};
 
 pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
-/// A file is deleted this long after its last block. It has the blocks of one day at most.
+/// A journal file is deleted this long after its last block was written. A file spans at most one day.
 const AGE_MS_MAX: u64 = 7 * DAY_MS;
 /// The size at which a new file begins. A sixteenth of the journal's size limit is used if that is smaller.
 const FILE_BYTES: u64 = 1024 * 1024;
@@ -95,8 +95,8 @@ impl Files {
         written
     }
 
-    /// Deletes the oldest files while a bound is exceeded. Returns the bytes that are left. Age counts only
-    /// with a time that can be trusted.
+    /// Deletes the oldest files while the journal is too large, they are too old, or the disk is nearly full.
+    /// Returns the remaining bytes. Age is ignored unless `settled_unix_ms` gives a trustworthy time.
     pub(super) fn prune(
         &self,
         files: &[File],

@@ -5,8 +5,8 @@ use fogfun_core::journal::Gap;
 
 /// The most gaps that are listed. Beyond this, the last listed gap is extended to cover all older ones.
 const GAPS_MAX: usize = 100;
-/// Gaps of busy addresses are merged into one if their ends differ by at most this. Within one segment, the
-/// ends differ only by rounding.
+/// The gaps of several addresses that were too busy to record are shown as one if their ends differ by at
+/// most this. Gaps that end at the same segment boundary differ only by rounding.
 const SAME_END_MS_MAX: u64 = 1_000;
 
 #[derive(Default)]

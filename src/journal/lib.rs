@@ -51,16 +51,18 @@ use self::search::Search;
 use self::timeline::Timeline;
 use self::writer::{Job, Reply, Writer};
 
-/// How long a node that stops waits for its last block: as long as for its programs.
+/// How long a stopping node waits until the journal's last block is written. It waits equally long for its
+/// programs to exit.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
-/// How long a board that steps down waits for its last block. Its clients wait meanwhile, and a sound disk
-/// needs milliseconds.
+/// How long a leader that steps down waits until the journal's last block is written. It is short because
+/// clients wait meanwhile, and a healthy disk needs only milliseconds.
 const STEP_DOWN_TIME_MAX: Duration = Duration::from_millis(500);
 /// The most searches that may run or wait. The rest of the admin socket's connections stay free for other
 /// commands.
 const SEARCHES_MAX: usize = CLIENTS_MAX / 2;
 
-/// Clones share the journal. Until [`keep`](Self::keep) or [`start`](Self::start), it can only be searched.
+/// A handle to the board's journal of calls; clones share the journal. Before [`keep`](Self::keep) or
+/// [`start`](Self::start) is called, the journal can only be searched.
 #[derive(Clone)]
 pub struct Journal(Arc<Shared>);
 
@@ -69,14 +71,16 @@ struct Shared {
     renames: Vec<Rename>,
     writer: Writer,
     has_thread: OnceLock<bool>,
-    /// Searches take turns, because each needs a core and a few megabytes.
+    /// The index of the journal's times. Its lock also makes searches run one at a time, because each needs a
+    /// core and a few megabytes.
     timeline: Mutex<Timeline>,
-    /// Each search that runs or waits holds a clone.
+    /// Counts the searches that run or wait: each holds a clone of this `Arc`.
     searches: Arc<()>,
 }
 
 impl Journal {
-    /// `renames` are those that the module declares.
+    /// Creates the journal of the data directory `data`. `renames` are the module's renames, with which a
+    /// search also finds calls under a function's former name.
     pub fn new(data: &Path, bytes_max: u64, renames: Vec<Rename>) -> Self {
         Self(Arc::new(Shared {
             data: data.to_owned(),
@@ -109,20 +113,22 @@ impl Journal {
         self.0.writer.append(entries);
     }
 
-    /// Deletes the files whose space the store needs.
+    /// Asks the writer thread to delete old journal files if the disk is nearly full, to leave room for the
+    /// store.
     pub fn prune(&self) {
         if self.has_thread() {
             self.0.writer.jobs.push((Job::Flush, Box::new(drop)));
         }
     }
 
-    /// `None` unless the board is active.
+    /// Returns the journal's status; `None` unless this board is the active one.
     pub fn status(&self) -> Option<JournalStatus> {
         self.0.writer.status()
     }
 
-    /// Completes the workers' reply on another thread, if the request concerns the journal, and sends it.
-    /// `failure` says why the reply has not waited for its commit.
+    /// Sends the workers' reply to an admin request. If the request concerns the journal, another thread
+    /// first flushes, erases or searches the journal. `failure` says why the reply did not wait for its
+    /// commit.
     pub fn complete(
         &self,
         request: AdminRequest,
@@ -188,7 +194,7 @@ impl Journal {
         self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
     }
 
-    /// Writes the calls of an active board whose process is about to be replaced.
+    /// Writes the buffered calls to disk when the active board steps down, before its process is replaced.
     pub fn step_down(&self) {
         if self.status().is_some() {
             self.wait_for(Job::Flush, STEP_DOWN_TIME_MAX, || ());

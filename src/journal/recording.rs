@@ -14,16 +14,16 @@ use super::timeline::Timeline;
 
 const MAGIC: &[u8] = b"FogFun stretch\0";
 const VERSION: u8 = 1;
-/// The magic, the version and the span.
+/// The size of a recording file's header, which holds the magic number, the version and the time span.
 const HEADER_BYTES: usize = 32;
 /// The CRC-32C of any data that ends with its own CRC-32C.
 const CHECKSUM_OF_WHOLE: u32 = 0x4867_4BC7;
 
 pub struct Recording {
-    /// In Unix milliseconds, by the clocks of the first and of the last block.
+    /// The recorded period in Unix milliseconds. The clock may have been set between its start and its end.
     pub span: RangeInclusive<u64>,
     pub(super) blocks: Vec<Block>,
-    /// Has the entries that were pushed since the last full block.
+    /// The block that is being filled: it has the entries that were pushed since the last full block.
     open: Block,
 }
 
@@ -59,8 +59,8 @@ impl Recording {
         }
     }
 
-    /// Closes the open block at time 0. Each block then begins before the span ends, so all pushed entries
-    /// belong to the recording.
+    /// Compresses the open block and appends it to `blocks`. It gets the time 0, so that it begins before the
+    /// recording's span ends and `entries` omits nothing that was pushed.
     fn seal(&mut self) {
         self.blocks.push(self.open.seal(0).packed());
     }
@@ -94,7 +94,8 @@ impl Recording {
         })
     }
 
-    /// The span by the clocks of its first and its last entry, which may differ from those of its ends.
+    /// The recording's span, corrected for a wall clock that was set between the span's start and the first
+    /// entry, or between the last entry and the span's end.
     pub fn span_of_entries(&self) -> RangeInclusive<u64> {
         let start = *self.span.start();
         let mut blocks = self.blocks.iter().skip_while(|block| block.head.until_unix_ms < start);
@@ -104,8 +105,8 @@ impl Recording {
         next.map_or(start, |entry| entry.unix_ms.min(start))..=self.last_begun().1
     }
 
-    /// Returns the position of the last block with entries that begins within the span, and the end of the
-    /// span by that block's clock.
+    /// Returns the position of the last non-empty block that begins within the span. Also returns the span's
+    /// end, corrected for any steps of the clock after that block.
     fn last_begun(&self) -> (Option<usize>, u64) {
         let mut end = *self.span.end();
         for (position, Block { head, body, .. }) in self.blocks.iter().enumerate().rev() {
@@ -154,7 +155,8 @@ impl<'a> Saver<'a> {
     }
 }
 
-/// Passes the file of a recording on, and checks it on the way.
+/// A writer that forwards a recording file to `to`, and keeps its header and checksum so that it can be
+/// verified.
 pub struct Checker<'a> {
     to: &'a mut dyn Write,
     header: Vec<u8>,
@@ -167,7 +169,7 @@ impl<'a> Checker<'a> {
         Self { to, header: Vec::new(), checksum: 0, bytes: 0 }
     }
 
-    /// Returns the span if all that was written is one whole recording.
+    /// Returns the recording's time span, or an error unless the bytes written form one intact recording.
     pub fn span(&self) -> Result<RangeInclusive<u64>, RecordingError> {
         match self.header.strip_prefix(MAGIC).ok_or(RecordingError::Foreign)? {
             [version, ..] if *version != VERSION => Err(RecordingError::Version(*version)),

@@ -16,7 +16,8 @@ use super::series::Chart;
 use super::shown_call::{CallFormatter, has_text, searched};
 use super::timeline::{IN_MEMORY, Section, Timeline, WantedTimes};
 
-/// With [`VALUE_BYTES_MAX`], this bounds the reply, which thread 0 encodes.
+/// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that thread 0 needs
+/// to encode the reply.
 const CALLS_MAX: u32 = 1_000;
 const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// The longest chain of causes for one call. A timer that sets itself again would make the chain endless.
@@ -36,11 +37,12 @@ pub(super) struct Search {
     expiries: Option<Expiries>,
     /// The runtime time of the newest call for which the reply has no room.
     left_out_ms: Option<u64>,
-    /// The newest first.
+    /// The messages whose sending call the search is still looking for, the newest first.
     clues: Vec<Clue>,
-    /// The block that was read last, and what was wanted of it.
+    /// The header and the wanted times of the block that was read last. The search reads backwards, so that
+    /// block is later than the current one.
     later: Option<(Header, WantedTimes)>,
-    /// Whether the search has come as far back as the span.
+    /// Whether the search, which reads backwards, has reached the period that was asked for.
     has_reached_span: bool,
 }
 
@@ -51,7 +53,7 @@ struct Clue {
     value: TypedValue,
     handled_ms: u64,
     is_timer: bool,
-    /// The positions of the found calls that follow from the message.
+    /// The positions of the found calls that this message caused, directly or through other calls.
     calls: Vec<usize>,
 }
 
@@ -66,7 +68,8 @@ impl Search {
         query.text = query.text.as_deref().map(searched);
         let until_ms = query.until_unix_ms.unwrap_or(u64::MAX).min(now_unix_ms);
         let span_ms = until_ms.saturating_sub(query.since_unix_ms.unwrap_or(until_ms));
-        // A poll for one new call skips expiries, which would need a read back to the id's previous call.
+        // A query for a single call is a poll for new calls. It does not look for expired states, because
+        // that would require reading back to the id's previous call.
         let is_poll = query.calls_max == Some(1);
         Self {
             chart: (query.has_series && id.is_some()).then(|| Chart::new(span_ms)),
@@ -96,7 +99,8 @@ impl Search {
         self
     }
 
-    /// `in_memory` is empty unless the board is active. It may begin with blocks that are in a file by now.
+    /// Searches the blocks in memory and then the files, newest first. `in_memory` is empty unless the board
+    /// is active, and its first blocks may have been written to a file meanwhile.
     pub(super) fn run(
         mut self,
         mut in_memory: Vec<Block>,
@@ -118,7 +122,8 @@ impl Search {
             timeline.select(self.query.since_unix_ms, self.query.until_unix_ms, self.now_unix_ms);
         }
         if !is_active {
-            // The present is like the start of a run: it follows a gap, unless the node has stopped cleanly.
+            // The board is not recording. A placeholder header for the present makes the time since the last
+            // block show as a gap, unless the node stopped cleanly.
             self.later =
                 Some((Header { from_unix_ms: self.now_unix_ms, ..Header::default() }, WantedTimes::NONE));
         }
@@ -182,7 +187,8 @@ impl Search {
         self.has_reached_span && self.expiries.as_ref().is_some_and(|expiries| !expiries.is_complete())
     }
 
-    /// Without `sections`, all times are wanted.
+    /// Searches the blocks of one file, newest first. `sections` says which times are wanted; `None` means
+    /// all.
     fn read_file(&mut self, blocks: &[Block], sections: Option<&[Section]>) {
         for (position, block) in blocks.iter().enumerate().rev() {
             if !(self.wants_calls() || self.looks_back()) {
@@ -193,7 +199,8 @@ impl Search {
         }
     }
 
-    /// Notes what lies between the blocks from `first` to `last`, and the block that was read before.
+    /// Notes any gap or clock step between the blocks from `first` to `last` and the later block, which the
+    /// search has already read.
     fn pass(&mut self, first: Header, last: Header, wanted: &WantedTimes) {
         let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
         let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
@@ -278,7 +285,8 @@ impl Search {
         self.function_types.is_empty() || self.function_types.iter().any(|name| matches(name))
     }
 
-    /// Returns the call's position among those found.
+    /// Adds a call to the results if it matches the query and the reply has room. Returns its position in
+    /// them.
     fn add_if_wanted(&mut self, entry: &Entry, call: &Call) -> Option<usize> {
         let is_early_enough =
             self.query.until_runtime_ms.is_none_or(|until_ms| entry.runtime_ms() <= until_ms);
@@ -302,8 +310,8 @@ impl Search {
         Some(position)
     }
 
-    /// Adds the call as the cause of the messages that it has sent. Returns the found calls that follow from
-    /// it.
+    /// If this call sent a message whose origin the search is looking for, lists it as a cause of the found
+    /// calls that the message led to. Returns the positions of those whose chain of causes may still grow.
     fn resolve_clues(&mut self, entry: &Entry, call: &Call) -> Vec<usize> {
         let mut following = Vec::new();
         for effect in call.effects() {

@@ -8,7 +8,8 @@ use super::shown_call::text_of;
 
 const SERIES_MAX: usize = 8;
 const STEPS_PER_SPAN: u64 = 200;
-/// Bounds a chart without a span, in which each millisecond is a step.
+/// The most time steps per state in a chart. A query without a time span needs this limit, because each of
+/// its steps is only a millisecond.
 const STEPS_MAX: usize = 500;
 
 pub(super) struct Chart {
@@ -23,7 +24,7 @@ type Sample = (u64, f64);
 struct Step {
     low: Sample,
     high: Sample,
-    /// The value that the state keeps until the next step.
+    /// The last sample in this time step. The state keeps that value until the next step.
     last: Sample,
 }
 
@@ -32,7 +33,8 @@ impl Chart {
         Self { step_ms: (span_ms / STEPS_PER_SPAN).max(1), states: Vec::new() }
     }
 
-    /// Takes calls from the newest to the oldest.
+    /// Adds the numeric values that a call wrote to the chart. Calls must be passed from the newest to the
+    /// oldest.
     pub(super) fn add(&mut self, unix_ms: u64, call: &Call) {
         for effect in call.effects().iter().rev() {
             if let Effect::State { name, subkey: Some(subkey), after: Some(state), .. } = effect

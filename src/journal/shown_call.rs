@@ -20,13 +20,13 @@ use super::fields;
 
 /// How many changes, sent values, cancellations and messages of a batch are shown of one call.
 const SHOWN_MAX: usize = EARLIER_VALUES_MAX;
-/// Approximate bytes of a value in a reply, beyond its own.
+/// The approximate bytes that a value adds to a reply, on top of its content.
 const VALUE_OVERHEAD_BYTES: usize = 100;
 
 pub(super) struct CallFormatter {
-    /// Whether long values stay whole.
+    /// Whether long values are shown in full instead of being truncated.
     pub(super) is_whole: bool,
-    /// The size of all that has been shown.
+    /// The approximate size of all values formatted so far, by which the search limits its reply.
     pub(super) bytes: usize,
 }
 
@@ -54,7 +54,7 @@ impl CallFormatter {
         ExpiryEntry { at_ms: runtime_ms, unix_ms, value: self.state(&state.value), name: state.name, subkey }
     }
 
-    /// Leaves the effects out.
+    /// Formats a call and its last message for `why`, without the call's effects.
     pub(super) fn message(&mut self, entry: &Entry, call: &Call) -> Option<CallEntry> {
         let message = call.messages.last()?;
         Some(CallEntry {
@@ -78,7 +78,8 @@ impl CallFormatter {
 
     fn add(&mut self, effect: &Effect, shown: &mut CallEntry) {
         match effect {
-            // A removal deletes each declared state, stored or not.
+            // Hide the delete of a state that did not exist. Removing an object deletes each declared state,
+            // whether it is stored or not.
             Effect::State { name, before: None, after: None, .. }
                 if shown.changes.iter().all(|it| it.name != *name) => {}
             Effect::State { name, subkey, before, after } if shown.changes.len() < SHOWN_MAX => {
@@ -91,7 +92,8 @@ impl CallFormatter {
                 match shown.changes.iter_mut().find(|known| known.name == *name && known.subkey == subkey) {
                     Some(known) => {
                         known.after = after;
-                        // Each change is recorded against the value before the call.
+                        // The call changed this state again. Each change is recorded against the value before
+                        // the call, so the latest list of changed fields replaces the earlier one.
                         known.fields = fields;
                     }
                     None => {
@@ -175,7 +177,8 @@ pub(super) fn has_text(call: &Call, wanted: &str) -> bool {
         is_in(topic, &text)
             || method_of(message).is_some_and(|method| is_in(topic, &format!("{method}({text})")))
     };
-    // Do not match the earlier value alone, because that would also find the call after the wanted one.
+    // Match a state's new value, or `before → after`. Matching the old value alone would also find the call
+    // after the wanted one.
     let is_in_change = |name: &str, before: Option<&str>, after: Option<&str>| {
         let [before, after] = [before, after].map(|text| text.unwrap_or("nothing"));
         is_in(name, after) || wanted.contains('→') && is_in(name, &format!("{before} → {after}"))

@@ -16,7 +16,7 @@ use fogfun_core::admin::Period;
 use super::block::{Block, Header};
 use super::files::{DAY_MS, File};
 
-/// Stands for the blocks in memory, which follow all files.
+/// The file number used for the blocks that are still in memory. It sorts after all real files.
 pub(super) const IN_MEMORY: u64 = u64::MAX;
 /// Two periods as the active board are merged if the time between them is at most this.
 const RESTART_MS_MAX: u64 = 60_000;
@@ -41,7 +41,7 @@ pub(super) struct Section {
     pub(super) wanted: WantedTimes,
 }
 
-/// The recorded times of a section that are in the span.
+/// The times within one section of the journal that belong to the queried period, as they were recorded.
 #[derive(Clone)]
 pub(super) struct WantedTimes([RangeInclusive<u64>; 2]);
 
@@ -85,7 +85,8 @@ impl Timeline {
         }
     }
 
-    /// Sets what is [wanted](Section::wanted) of each section.
+    /// Computes which recorded times of each section are [wanted](Section::wanted) for the queried period,
+    /// allowing for steps of the wall clock.
     pub(super) fn select(&mut self, since_unix_ms: Option<u64>, until_unix_ms: Option<u64>, now_ms: u64) {
         let since = since_unix_ms.unwrap_or(0);
         let until = until_unix_ms.unwrap_or(u64::MAX);
@@ -106,7 +107,8 @@ impl Timeline {
                 since.saturating_sub_signed(correction_ms)..=until.saturating_sub_signed(correction_ms);
             section.wanted = WantedTimes([since..=recorded_until, corrected]);
         }
-        // A clock that was far ahead until its run ended must not make all later calls recent.
+        // Distrust times more than a day in the future. Otherwise a run that ended with its clock far ahead
+        // would make all later calls count as part of the queried period.
         let credible_until = now_ms.max(since).saturating_add(DAY_MS);
         let mut follows_span = false;
         for position in 1..self.sections.len() {
@@ -125,7 +127,7 @@ impl Timeline {
         within(&self.sections, file)
     }
 
-    /// The latest times in which the board was active, the newest first.
+    /// The latest periods in which this board was the active one, the newest first.
     pub(super) fn periods(&self) -> Vec<Period> {
         let mut periods = Vec::<Period>::new();
         let mut later_run = None;

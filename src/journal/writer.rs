@@ -29,12 +29,14 @@ use super::files::{File, Files, NotStored};
 const BLOCK_AGE_MS_MAX: u64 = 60_000;
 /// The delay of the write after a failed call, so that calls that fail together share one write.
 const FAILURE_DELAY_MS: u64 = 200;
-/// While calls keep failing, they cause one write per interval, after the first [`FAILURE_WRITES_AT_ONCE`].
+/// Limits the early journal writes that failed calls trigger: after the first [`FAILURE_WRITES_AT_ONCE`],
+/// there is one per this interval.
 const FAILURE_INTERVAL_MS: u64 = 20_000;
 const FAILURE_WRITES_AT_ONCE: u64 = 10;
 /// How often an idle thread looks for old files.
 const PRUNE_INTERVAL_MS: u64 = 3600 * 1000;
-/// The memory for the sealed blocks (chosen: a burst of the workers).
+/// The most memory for full blocks that wait to be written; beyond it, the oldest are dropped (chosen: enough
+/// for one burst of entries from the workers).
 const SEALED_BYTES_MAX: Limit<usize> = Limit { real: 2 * 1024 * 1024, tiny: 4 * 1024 };
 
 pub(super) struct Writer {
@@ -43,7 +45,7 @@ pub(super) struct Writer {
     clock: Clock,
     /// No thread holds this lock during I/O.
     buffer: Mutex<Buffer>,
-    /// Only the thread that writes uses it. `None` until the first block.
+    /// The journal's daily budget of bytes, used only by the writer thread. `None` until the first block.
     budget: Mutex<Option<Budget>>,
     /// The queue needs no limit, because the number of the admin socket's clients is limited.
     pub(super) jobs: Inbox<(Job, Reply)>,
@@ -64,7 +66,7 @@ pub(super) enum Job {
 
 struct Buffer {
     sealed: VecDeque<Arc<Block>>,
-    /// `None` until the board is active.
+    /// The block that new entries are appended to. `None` until the board is active.
     open: Option<Block>,
     /// When the open block must be sealed, by the boot clock. `None` while it is empty.
     due_ms: Option<u64>,
@@ -94,7 +96,8 @@ impl Writer {
     pub(super) fn begin(&self, run: u64) {
         let (mut buffer, now) = self.buffer();
         buffer.open = Some(Block::empty(Header { run, from_unix_ms: now.unix_ms, ..Header::default() }));
-        // Even a run that crashes within its first minute leaves a trace.
+        // Write an empty block at once, so that even a run that crashes in its first minute appears in the
+        // journal.
         buffer.seal(now.unix_ms);
         self.jobs.wake_up();
     }
@@ -124,7 +127,8 @@ impl Writer {
         buffer.sealed.iter().cloned().chain(open).collect()
     }
 
-    /// `None` unless the board is active.
+    /// Returns the journal's status, with the bytes that are still unwritten; `None` unless the board is
+    /// active.
     pub(super) fn status(&self) -> Option<JournalStatus> {
         let (buffer, _) = self.buffer();
         let waiting_bytes = (buffer.sealed_bytes() + buffer.open.as_ref()?.body.len()) as u64;
@@ -148,13 +152,15 @@ impl Writer {
         }
     }
 
-    /// Returns how long the thread may sleep.
+    /// Writes the blocks that are due and prunes old files. Returns how long the writer thread may then
+    /// sleep.
     pub(super) fn write_due(&self) -> Duration {
         let (mut buffer, now) = self.buffer();
         if buffer.due_ms.is_some_and(|due_ms| due_ms <= now.boot_ms) {
             buffer.seal(now.unix_ms);
         }
-        // A wake-up that only announces the open block needs no look at the directory.
+        // Skip the directory scan if no block is ready and the thread only woke up to learn the open block's
+        // due time.
         let has_work = !buffer.sealed.is_empty() || buffer.due_ms.is_none();
         drop(buffer);
         if has_work {
@@ -198,7 +204,8 @@ impl Writer {
             self.files.check_room(self.bytes_max)?;
             if !block.is_packed() {
                 let packed = Arc::new(self.pack(&block, files)?);
-                // If the write fails, the next attempt must not thin the block again.
+                // Keep the packed block in the queue, so that a retry after a failed write does not filter it
+                // and charge it to the budget again.
                 if let Some(first) = self.buffer().0.sealed.front_mut().filter(|it| Arc::ptr_eq(it, &block)) {
                     *first = Arc::clone(&packed);
                 }
@@ -248,7 +255,8 @@ impl Writer {
 }
 
 impl Buffer {
-    /// Returns the time of the boot clock at which to write.
+    /// Schedules an early, rate-limited write because a call failed. Returns the boot-clock time of that
+    /// write.
     fn plan_write_of_failure(&mut self, boot_ms: u64) -> u64 {
         self.has_failure = true;
         let burst_ms = FAILURE_WRITES_AT_ONCE * FAILURE_INTERVAL_MS;

@@ -344,7 +344,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if count > 0 && !has_room {
                 break;
             }
-            // A retry that failed again at once may have displaced this dead letter.
+            // The dead letter may be gone: an earlier retry in this loop may have failed at once, and its new
+            // dead letter may have displaced this one.
             let Some(dead) = self.read_dead_letter(&key)? else { continue };
             let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(&key) else { continue };
             let Some(target) = address_of(function_type, id) else { continue };
@@ -354,7 +355,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 continue;
             }
             self.connectors.forget_refusals(&key);
-            // Deleting first leaves room in the group if the retry fails.
+            // Delete the dead letter before retrying it, so that there is room to store it again if the retry
+            // fails.
             self.dead_letters.remove(now, key, &dead, &mut self.storage, &mut self.epochs);
             if is_record {
                 self.retry_record(now, &target, dead.letter);
@@ -413,7 +415,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::State { entries, next: None })
     }
 
-    /// Accepts the operator's message whenever a record would be accepted.
+    /// Sends an operator's message to a function. It is refused whenever the node would not accept a record.
     fn send_test_message(
         &mut self,
         now: Instant,
@@ -435,8 +437,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.config.application.is_in_program(function_type)
             && let Some(time_ms) = self.notes.wall_ms()
         {
-            // The header `manual` lets a Python class choose a method, which it never does for a client's
-            // record.
+            // With the header `manual`, a Python class picks the method that fits the value. It never does
+            // that for a client's record.
             let mut marked = Headers::new();
             marked.push("manual", b"true".as_slice());
             headers = Some(marked.into());
@@ -455,7 +457,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    /// Drops messages until the epoch is full, and at least one. Damaged mailboxes are skipped.
+    /// Drops the waiting messages of a function type or of one id, for `messages drop`. Drops at least one,
+    /// and stops when the epoch is full. Damaged mailboxes are skipped.
     fn drop_messages(
         &mut self,
         now: Instant,
@@ -515,7 +518,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Done { count })
     }
 
-    /// Returns whether the address had a message.
+    /// Drops the first message in an address's mailbox. Returns whether there was one to drop.
     fn drop_first(&mut self, now: Instant, index: InstanceIndex) -> Result<bool, BaseError> {
         let group = self.instances.at(index).group;
         if !self.storage.is_sound(group) {

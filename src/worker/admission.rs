@@ -31,14 +31,16 @@ pub(super) struct Admission {
     /// The addresses that are suspended because their messages would wake too many ids. The newest resumes
     /// first, so that a tree of messages is processed depth first.
     senders: Vec<InstanceIndex>,
-    /// The sender whose next effects are applied however many ids they wake.
+    /// The suspended sender that was resumed last. Its next effects are applied even if their messages exceed
+    /// the limit on ids with waiting messages.
     turn: Option<InstanceIndex>,
-    /// The number of consumed messages that have not been spent on admitting a timer yet.
+    /// Consumed messages that have not yet been exchanged for a timer. While too many ids have waiting
+    /// messages, each `CONSUMED_PER_TIMER` of them let one due timer fire.
     consumed: u32,
-    /// The evictions in a row that have left no room to run any address.
+    /// The number of consecutive evictions after which there was still too little memory to run any address.
     vain_evictions: u32,
-    /// The bytes of waiting ids that the account ignores. The value only decreases, until the worker is stuck
-    /// again.
+    /// The memory of ids with waiting messages that is exempt from the memory limit, so that a stuck worker
+    /// can run them. The value only decreases, until the worker is stuck again.
     overdraft_bytes: usize,
 }
 
@@ -53,14 +55,15 @@ impl Admission {
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Returns whether one more due timer or retried dead letter may be delivered.
     pub(super) fn admit_stored_message(&mut self) -> bool {
-        // If the waiting ids make no progress, as with a broken function, use the larger share, so that the
-        // timers of other functions still fire.
+        // If the ids with waiting messages make no progress, as with a broken function, apply the higher
+        // memory limit, so that the timers of other functions still fire.
         let is_draining = self.is_finishing_work() || self.channels.unsent_count() > 0;
         let share = if is_draining { Share::WaitingIds } else { Share::WaitingIdsMax };
         if self.woken_bytes() < self.account.share(share) {
             return true;
         }
-        // A steady overload with records must not hold up all timers.
+        // Above the limit, still admit one timer per `CONSUMED_PER_TIMER` consumed messages, so that a steady
+        // overload of records does not block all timers.
         let has_earned = self.admission.senders.is_empty() && self.admission.consumed >= CONSUMED_PER_TIMER;
         if has_earned {
             self.admission.consumed -= CONSUMED_PER_TIMER;
@@ -80,7 +83,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.memory_bytes().saturating_sub(needed_bytes) > self.account.share(Share::WaitingIds)
     }
 
-    /// Whether an invocation that consumes `envelopes` messages must wait, because it adds waiting ids.
+    /// Whether an invocation that consumes `envelopes` messages must wait, because its own messages would go
+    /// to idle ids while too many ids already have waiting messages.
     #[inline]
     pub(super) fn wakes_too_many(&self, index: InstanceIndex, envelopes: u32, effects: &Effects) -> bool {
         if effects.messages.is_empty() || self.admission.turn == Some(index) {
@@ -105,7 +109,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.admission.senders.push(index);
     }
 
-    /// Gives the next sender its turn if there is room, and shrinks the overdraft as ids finish.
+    /// Resumes one sender that was suspended for messaging too many ids, if there is room again. Also shrinks
+    /// the memory overdraft as ids finish their messages.
     #[inline]
     pub(super) fn balance_waiting_ids(&mut self) {
         if self.admission.overdraft_bytes > 0 {
@@ -119,14 +124,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Overdraws the account if evictions leave no room to run any address.
+    /// Lets the worker exceed its memory limit if evictions leave no room to run any address. Only running
+    /// them can free the memory of their waiting messages.
     pub(super) fn overdraw_if_stuck(&mut self) {
         let lacks_room = self.instances.awaited_bytes().is_some_and(|bytes| !self.fits(bytes));
         if !lacks_room || self.is_finishing_work() {
             return;
         }
         self.admission.vain_evictions += 1;
-        // The changes of the last calls can be evicted only after their commit and the next fold.
+        // Further evictions cannot help once all changes are committed and folded.
         let is_final = !self.epochs.can_fold() && self.epochs.uncommitted().is_none();
         if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
@@ -136,23 +142,23 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// The bytes in use that do not count against the effects of invocations.
+    /// The bytes by which a stuck worker may exceed its memory limit when it applies an invocation's effects.
     #[inline]
     pub(super) fn overdraft_bytes(&self) -> usize {
         self.admission.overdraft_bytes
     }
 
     fn has_room_for_sender(&self) -> bool {
-        // Wait for unsent messages first: the ids that they wake on other workers belong to the last sender's
-        // work.
+        // Resume no sender while messages for other workers are unsent. Those are the last sender's work, and
+        // will give more ids waiting messages.
         if self.channels.unsent_count() > 0 {
             return false;
         }
         if self.is_finishing_work() {
             return !self.has_most_waiting_ids() && !self.is_turn_under_way();
         }
-        // Exclude the suspended senders, or they would wait for each other forever. Any other id waits for
-        // its function, or for memory.
+        // Count the memory of waiting ids without the suspended senders, or those would wait for each other
+        // forever. Any other id waits for its function, or for memory.
         let of_senders = self.admission.senders.len() * INSTANCE_BYTES;
         let of_others = self.instances.held().waiting_bytes.saturating_sub(of_senders);
         of_others < self.account.stage(Stage::CloseIntake)
@@ -190,11 +196,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// One timer is admitted per this many consumed messages. Timers then get half of the functions' time, and
-/// the waiting ids from a burst of timers decrease.
+/// While too many ids have waiting messages, one due timer may fire per this many consumed messages. Timers
+/// then get half of the functions' time, and the waiting ids from a burst of timers decrease.
 const CONSUMED_PER_TIMER: u32 = 2;
 /// Caps the count of consumed messages, so that at most eight timers are admitted at once (chosen).
 const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
-/// The worker overdraws its account after this many useless evictions, because other writes may always keep
-/// an epoch uncommitted (chosen: two folds cover every earlier call).
+/// After this many useless evictions in a row, the worker exceeds its memory limit without waiting for a last
+/// commit, because other writes may never cease (chosen: two folds cover every earlier call).
 const VAIN_EVICTIONS_MAX: u32 = 3;

@@ -25,8 +25,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.lifecycle.is_at_rest() || self.connectors.phase() == Phase::Resting
     }
 
-    /// Sends due messages while memory and the epoch have room. [`settle`](Self::settle) sends the rest
-    /// later. Once the functions have moved to Flink, all timers go to the gateway.
+    /// Fires due timers while memory and the epoch have room. [`settle`](Self::settle) fires the rest later.
+    /// Once the functions have moved to Flink, all timers are passed to the Flink gateway, due or not.
     pub(crate) fn fire_timers(&mut self, now: Instant) {
         if !self.timers.resume(now) || self.holds_timers() {
             return;
@@ -78,7 +78,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Begins with a catch-up, unless this is the first start of the application.
+    /// Starts a catch-up, which holds timers back until the records from the downtime are handled. The very
+    /// first start of an application needs none.
     pub(super) fn prepare_catch_up(&mut self, last_committed: Epoch) {
         let mut catch_up = CatchUp::new(&self.config);
         if let Some(catch_up) = catch_up.as_mut()
@@ -171,8 +172,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Passes a new hold to the timers and the connectors, which then send the timers and ticks that it
-    /// releases.
+    /// If the catch-up has changed which timers and ticks must wait, tells the timers and the connectors,
+    /// which then send those that are released.
     fn apply_hold(&mut self, now: Instant) {
         let Some(catch_up) = self.lifecycle.catch_up_mut() else { return };
         let Some(hold) = catch_up.take_new_hold(now, self.storage.arrivals()) else { return };
@@ -196,7 +197,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// A node that stops leaves the rest of a migration to its next start.
+    /// When the running migration takes its next step. `None` while the node stops: the next start resumes
+    /// it.
     pub(super) fn poll_migration_timeout(&self) -> Option<Instant> {
         if self.lifecycle.is_stopping() { None } else { self.passes.migrator.poll_timeout() }
     }
@@ -233,7 +235,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.downtime = Some(Box::new(Downtime::new(self.storage.arrivals())));
     }
 
-    /// The clock is synchronised, and the board was off for this long before the start.
+    /// Handles the news that the board was off for `time` before this start, which is known only once the
+    /// clock is synchronised. Begins to subtract that downtime from older timers and expiry times.
     pub(super) fn learn_downtime(&mut self, now: Instant, time: Duration) {
         self.downtime.take_if(|_| time == Duration::MIN);
         let Some(downtime) = &mut self.downtime else { return };
@@ -250,9 +253,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.downtime.as_ref()?.poll_timeout()
     }
 
-    /// Rewrites the next page if there is room.
+    /// Subtracts the downtime from the next page of timers or expiring states, if memory and the epoch have
+    /// room.
     pub(super) fn subtract_downtime(&mut self, now: Instant) {
-        // Wait during a migration, whose pass would miss a timer that moves to an earlier time.
+        // Wait during a migration, because its scan would miss a timer that this step moves to an earlier
+        // time.
         let has_room = self.has_spare_room() && !self.must_pause() && !self.instances.has_pause();
         let Self { downtime: Some(downtime), storage, timers, instances, epochs, account, .. } = self else {
             return;
@@ -273,6 +278,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 const UNREAD_RETRY: Duration = Duration::from_secs(1);
 /// A process that is not frozen handles a timeout at most this late (chosen).
 const WAKE_DELAY_MAX: Duration = Duration::from_millis(100);
-/// After a freeze shorter than this, records still count as live, so that a busy board skips no command
-/// (chosen).
+/// If the process was frozen for longer than this, the connectors are told that the records in their sockets
+/// may be stale. A shorter delay is ignored, so that a busy board skips no command (chosen).
 const LIVE_DELAY_MAX: Duration = Duration::from_secs(5);

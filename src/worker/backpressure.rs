@@ -28,8 +28,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             + self.connectors.bytes().all
     }
 
-    /// Memory in use, excluding records that wait for the intake. Their connectors bound those, and
-    /// accepting them takes no further memory.
+    /// The memory in use, without the records that connectors hold while the intake is closed. The connectors
+    /// bound those themselves, and accepting them takes no further memory.
     pub fn memory_bytes(&self) -> usize {
         self.memory_used() - self.connectors.bytes().held
     }
@@ -47,8 +47,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.dead_letters.assert_sum();
     }
 
-    /// Whether effects of this size fit. The rest of the account is reserved for messages from other workers
-    /// and for one remote call.
+    /// Whether an invocation's effects of this size fit below `Stage::Suspend`. The memory above that level
+    /// is reserved for messages from other workers and for one remote call.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.memory_used() - self.overdraft_bytes() + bytes <= self.account.stage(Stage::Suspend)
     }
@@ -92,7 +92,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             && self.account.may_write(self.memory_bytes(), self.storage.overlay().memory_bytes())
     }
 
-    /// Whether a page of ids may get their messages without bringing the intake near to closing.
+    /// Whether there is enough free memory to send a message to each id of another page, as a schedule for
+    /// all ids does, without coming near to closing the intake.
     pub(super) fn has_room_to_list(&self) -> bool {
         !self.is_above(Stage::OpenIntake)
     }
@@ -121,8 +122,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.memory_used() > self.account.stage(stage)
     }
 
-    /// Whether invocations must pause: the worker is at rest, storage is full, or the working epoch is full
-    /// while the previous one is uncommitted.
+    /// Whether invocations must pause: the worker only serves an offline command, storage is full, or the
+    /// working epoch is full while the previous one is uncommitted.
     pub(super) fn must_pause(&self) -> bool {
         let is_shut = self.epochs.is_full() && self.epochs.in_flight().is_some();
         self.lifecycle.is_at_rest() || self.account.is_storage_full() || is_shut
@@ -142,7 +143,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let held = self.instances.held();
         let unsent = self.channels.memory_bytes();
         let states = self.instances.memory_bytes() - held.envelope_bytes;
-        // Until they are folded, the records of a backlog are most of the overlay.
+        // Attribute the overlay (the writes since the last fold) to the connectors if they have a backlog,
+        // because backlog records then make up most of it.
         let backlogs = if self.connectors.has_backlog() { self.storage.overlay().memory_bytes() } else { 0 };
         let calls = self.remote.calls().memory_bytes() + self.offload.calls().memory_bytes();
         let holders = [
@@ -163,8 +165,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             || self.has_most_messages()
     }
 
-    /// The size of the store's copy of the overlay. It is counted only if clients' queues can make the
-    /// overlay most of the account.
+    /// The memory of the store's own copy of the unfolded writes (the overlay). It is counted only with an
+    /// MQTT listener, whose client queues can make those writes fill most of the worker's memory.
     fn copied_bytes(&self) -> usize {
         if self.connectors.has_listener() { self.storage.overlay().memory_bytes() } else { 0 }
     }
@@ -173,7 +175,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.held().envelopes >= self.config.limits.messages_max
     }
 
-    /// Whether work waits for a fold, which frees only what is committed.
+    /// Whether the intake is closed or other work waits for memory. Only committed data can be folded and
+    /// evicted, so the commit must then not be deferred.
     pub(super) fn lacks_room(&self) -> bool {
         !self.account.is_intake_open() || self.is_blocked_on_memory()
     }
@@ -194,8 +197,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         !self.is_above(Stage::Suspend) && !self.is_full_of_messages()
     }
 
-    /// If an address waits for its function and memory is short, releases what the base holds. Otherwise the
-    /// first messages of thousands of such addresses would close the intake for all functions.
+    /// Evicts the stored messages and states of an address that waits for its function, if memory is short.
+    /// Otherwise thousands of such addresses would fill the memory and close the intake for all functions.
     pub(super) fn park(&mut self, index: InstanceIndex) {
         if self.instances.at(index).status().waits_for_function() && self.is_above(Stage::Evict) {
             let instance = self.instances.at(index);
@@ -212,8 +215,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// The memory that counts towards [`Stage::Fold`]. Calls count in full while the intake is closed,
-    /// because a fold must then make up for them.
+    /// The memory use that is compared with [`Stage::Fold`] to request a fold. A fold cannot free calls in
+    /// flight, so part of their memory is left out, except while the intake is closed.
     fn bytes_towards_fold(&self) -> usize {
         let used = self.memory_used() + self.copied_bytes();
         if !self.account.is_intake_open() {
@@ -261,7 +264,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Some(IntakeClosed { why: self.why_closed(), since_ms: since.as_millis() })
     }
 
-    /// The base holds every epoch up to `folded`. Drops redundant copies, and evicts if memory is short.
+    /// Handles a finished fold: the LMDB base now holds every epoch up to `folded`. Drops the copies in
+    /// memory that are now redundant, and evicts more if memory is short.
     pub(super) fn handle_folded(&mut self, now: Instant, folded: Epoch) {
         let before = self.memory_used();
         self.epochs.fold(folded);
@@ -279,7 +283,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn wait_for_memory(&mut self, index: InstanceIndex, bytes: usize) {
         self.outputs.count(Counter::WaitedForMemory);
         self.instances.wait_for_memory(index, bytes, self.epochs.folded(), self.account.page_bytes());
-        // If an epoch was committed since the last fold, the next fold evicts.
+        // If every runnable address waits for memory and there is nothing to fold, evict now. Otherwise the
+        // eviction follows the next fold.
         if self.instances.is_saturated() && !self.epochs.can_fold() {
             self.evict();
         }
@@ -298,8 +303,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Messages that a spilled mailbox keeps in memory, unless it waits for its function, or an address or
-/// another worker waits for memory.
+/// How many leading messages of a mailbox stay in memory when the others are evicted. None stay if the
+/// address waits for its function, or if an address or another worker waits for memory.
 const MAILBOX_KEPT_MESSAGES: usize = 16;
 /// Session entries cannot be spilled, and have this many copies outside the account: one in the store's
 /// unfolded changes, and one while a fold or a start merges those changes. See [`Share::Sessions`].

@@ -17,7 +17,8 @@ use super::outputs::Outputs;
 use super::storage::Storage;
 use super::{Notes, WorkerConfig};
 
-/// The arguments of each step of a protocol.
+/// The parts of the worker that the code for remote calls or helper processes may use while it handles the
+/// address at `index`.
 pub(super) struct CallContext<'a, B> {
     pub(super) now: Instant,
     pub(super) index: InstanceIndex,
@@ -32,10 +33,11 @@ pub(super) struct CallContext<'a, B> {
     pub(super) outputs: &'a mut Outputs,
 }
 
-/// What the worker must do with the address after a step.
+/// What the worker must do with an address after the code for remote calls or helper processes has handled
+/// it.
 #[must_use]
 pub(super) enum NextAction {
-    /// The protocol has queued or suspended the address.
+    /// The address is already queued or suspended, so the worker has nothing to do.
     Nothing,
     Retry(Duration),
     /// Retry a message that exceeds a size limit. The text describes the limit.
@@ -51,9 +53,10 @@ pub(super) enum NextAction {
 
 /// Why none of an invocation's effects were applied.
 pub(crate) enum ApplyError {
-    /// The account has no room for this many bytes at the moment.
+    /// The effects need this many bytes, which exceeds the worker's free memory at the moment.
     NoRoom(usize),
-    /// The messages would wake more ids, and waiting ids already fill their share of the account.
+    /// The effects send messages to idle ids, but ids with waiting messages already use all the memory
+    /// allowed for them.
     TooManyIds,
     Failed(FunctionError),
 }
@@ -68,7 +71,8 @@ impl<B: BaseRead> CallContext<'_, B> {
         NextAction::Nothing
     }
 
-    /// Fills `effects` from an answer, through a context that checks them as it does an invocation's.
+    /// Collects the effects in the reply of a remote function or helper process. `read` replays them on a
+    /// `Context`, which validates them like those of a local invocation.
     pub(super) fn collect<T>(
         &mut self,
         effects: &mut Effects,

@@ -40,7 +40,7 @@ impl<T> CallTable<T> {
         self.batches.get_mut(&index).map(|(batch, _)| batch)
     }
 
-    /// The batch of an address that has one.
+    /// Returns an address's open batch. Panics if it has none.
     pub(super) fn batch(&mut self, index: InstanceIndex) -> &mut T {
         &mut self.entry(index).0
     }

@@ -57,7 +57,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         mut handled: HandledMessages,
         effects: &mut Effects,
     ) -> Result<HandledMessages, ApplyError> {
-        // A function that has stopped at the first message has no effects.
+        // If the function failed at the batch's first message, the reply has no effects to apply.
         if handled.messages > 0 {
             self.apply(now, index, handled.messages, effects)?;
         }
@@ -85,7 +85,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Handles the outcome of a helper's call if there is one, or else makes a call.
+    /// Runs an address whose function is invoked in a helper process: handles the outcome of its last call if
+    /// there is one, or else makes a call.
     #[inline(never)]
     pub(super) fn run_in_helper(
         &mut self,
@@ -133,7 +134,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(NextAction::Nothing)
     }
 
-    /// Applies the steps in order, and schedules the address again. An error concerns its first message.
+    /// Applies a helper process's response, one invocation at a time, and schedules the address again. An
+    /// error belongs to the message that is then first in the mailbox.
     fn apply_response(
         &mut self,
         now: Instant,

@@ -51,23 +51,26 @@ pub(super) struct CatchUp {
     /// Only worker 0 has one.
     coordinator: Option<Coordinator>,
     hold: Hold,
-    /// The hold that timers and connectors currently obey.
+    /// Which due timers and ticks must wait, as last passed to the timers and the connectors.
     applied: Hold,
-    /// The round for which this worker has not reported yet.
+    /// The catch-up round that the coordinator has opened, until this worker reports it as done.
     round: Option<OpenRound>,
-    /// What that round last waited for.
+    /// What this worker was waiting for when it last checked the open catch-up round.
     awaited: Option<WaitReason>,
     /// The last reading of the wall clock. `None` unless a connector of the module uses the clock.
     clock: Option<WallClock>,
     /// Whether the node has learned its downtime, and the connectors have not seen the new time yet.
     is_clock_outdated: bool,
-    /// After a freeze, the shell gets until this time to read its sockets.
+    /// After the process was frozen, timers wait until this time, so that the host can first read its
+    /// sockets.
     reading_until: Instant,
-    /// `None` while the applied hold is `Nothing`.
+    /// The timers set by new records during the catch-up, which may fire although overdue ones wait. `None`
+    /// outside a catch-up.
     live: Option<LiveTimers>,
     /// The addresses of all workers that have failed during this catch-up.
     failing: Vec<Address>,
-    /// When to look for more failing addresses; `None` while the applied hold is `Nothing`.
+    /// When to look again for failing addresses, which a catch-up does not wait for. `None` outside a
+    /// catch-up.
     search_at: Option<Instant>,
     outbox: VecDeque<(WorkerIndex, CatchUpItem)>,
 }
@@ -101,7 +104,7 @@ enum WaitReason {
     Function(TypeName),
 }
 
-/// The parts of the worker that a step reads.
+/// The parts of the worker that `CatchUp::step` uses to check whether a catch-up round is done.
 pub(super) struct Parts<'a> {
     pub(super) connectors: &'a Connectors,
     pub(super) timers: &'a Timers,
@@ -138,7 +141,8 @@ impl CatchUp {
         })
     }
 
-    /// Holds everything back, and asks the coordinator for a catch-up.
+    /// Holds back all timers and ticks on this worker, and asks the coordinator on worker 0 to start a
+    /// catch-up.
     pub(super) fn begin(&mut self) {
         self.hold = Hold::Everything;
         self.outbox.push_back((COORDINATOR, CatchUpItem::Wanted));
@@ -153,7 +157,8 @@ impl CatchUp {
         self.begin();
     }
 
-    /// Notes a call that consumes the first `messages` of its mailbox, before its effects are applied.
+    /// Notes whether a call was caused by a new record or by the downtime, which decides whether its timers
+    /// must wait. The call consumes the first `messages` of its mailbox; its effects are not applied yet.
     #[inline]
     pub(super) fn on_call(&mut self, instance: &Instance, messages: usize, channels: &mut Channels) {
         if let Some(live) = &mut self.live
@@ -168,13 +173,14 @@ impl CatchUp {
         self.live.as_mut()
     }
 
-    /// Timers from before the start become overdue, because the node has learned how long it was off.
+    /// Starts a catch-up when the node learns how long it was off, because older timers then become overdue.
     pub(super) fn on_downtime(&mut self) {
         self.is_clock_outdated = self.clock.is_some_and(|clock| !is_synchronised(clock));
         self.begin();
     }
 
-    /// Ticks become overdue when the clock is synchronised, or is set forward.
+    /// Starts a catch-up if the wall clock was just synchronised or set forward, because that can make
+    /// schedule ticks overdue.
     pub(super) fn on_clock(&mut self, reading: WallClock) {
         self.is_clock_outdated &= !is_synchronised(reading);
         let Some(before) = self.clock.replace(reading) else { return };
@@ -230,7 +236,8 @@ impl CatchUp {
             && self.coordinator.as_ref().is_none_or(Coordinator::is_idle)
     }
 
-    /// Returns the hold if it has changed. The worker must pass it to its timers and connectors.
+    /// Returns which timers and ticks must wait, if that has changed since the last call. The worker must
+    /// pass it to its timers and connectors.
     pub(super) fn take_new_hold(&mut self, now: Instant, arrivals: &[u64]) -> Option<Hold> {
         if self.hold == Hold::Nothing {
             self.live = None;
@@ -242,7 +249,8 @@ impl CatchUp {
         (std::mem::replace(&mut self.applied, self.hold) != self.hold).then_some(self.hold)
     }
 
-    /// Passes one item on, or reports if the round is done. Returns whether another step may follow.
+    /// Advances the catch-up: sends one queued item to a worker, or reports to the coordinator if the open
+    /// round is done. Returns whether to call it again at once.
     pub(super) fn step(&mut self, now: Instant, mut parts: Parts<'_>) -> bool {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.handle_timeout(now);
@@ -264,7 +272,8 @@ impl CatchUp {
             self.find_failing(&mut parts);
         }
         let Some(mut open) = self.round.take() else { return false };
-        // While the application moves to another engine, timers and ticks follow the rules of the move.
+        // During and after a move to Flink, a round waits for nothing, because the move controls timers and
+        // ticks.
         let is_here = parts.connectors.phase() == Phase::Here;
         self.awaited = if is_here { self.find_awaited(now, &mut open, &mut parts) } else { None };
         if self.awaited.is_some() {
@@ -321,7 +330,8 @@ impl CatchUp {
         }
     }
 
-    /// Checks the four conditions of a round, in their order.
+    /// Returns what this worker still waits for in the open catch-up round; `None` if the round is done. It
+    /// checks the four conditions of the module comment in order.
     fn find_awaited(&self, now: Instant, open: &mut OpenRound, parts: &mut Parts<'_>) -> Option<WaitReason> {
         let round = &open.round;
         if now < self.reading_until {
@@ -390,7 +400,8 @@ fn fails(instance: &Instance, instances: &Instances, remote: &Remote) -> bool {
     match instance.status() {
         Status::Idle => false,
         Status::Unbound | Status::Damaged | Status::WaitingForLimit { .. } => true,
-        // Without a running migration, a paused function waits for an absent board or for the operator.
+        // A function that is paused although no migration runs waits for an absent board or for the operator.
+        // That may take long, so it counts as failing.
         Status::Paused if !instances.has_pause() => true,
         _ => {
             let remotely = instances.find(&instance.address).and_then(|index| remote.has_failed(index));
@@ -411,7 +422,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 /// A worker that knows this many failing addresses looks for no more. Chosen: about 20 KB.
 const FAILING_MAX: usize = 256;
-/// Chosen: enough to accept the connections that have waited, and to pass their records between threads.
+/// How long timers wait after the process was frozen, so that the sockets are read first. Chosen: enough to
+/// accept the waiting connections, and to pass their records between threads.
 const READING_TIME: Duration = Duration::from_millis(200);
 /// If the clock jumps forward by this much between two readings, it was set. Chosen: a time server corrects
 /// smaller errors gradually.

@@ -46,9 +46,11 @@ struct Channel {
     received: u64,
     /// Bytes that may still be sent; below zero by at most one message.
     credit: i64,
-    /// Capacity not yet granted to the peer: at first all of it, later the bytes of the received messages.
+    /// The credit, in bytes, that this worker has yet to grant to the other worker: at first the channel's
+    /// whole capacity, later the bytes of the received messages.
     owed: u32,
-    /// Set between this worker's cut and the peer's barrier, while messages belong to the epoch in flight.
+    /// Set from this worker's cut until the other worker's barrier arrives. Messages that arrive in between
+    /// belong to the epoch that was cut.
     awaits_barrier: bool,
 }
 
@@ -58,7 +60,7 @@ struct UnsentMessage {
     /// The sender's key group, which together with `number` identifies the message.
     group: KeyGroup,
     number: u64,
-    /// The epoch whose frame holds it; 0 if none does yet.
+    /// The epoch whose log frame stores this message; 0 if it is not stored yet.
     persisted: Epoch,
     message: Message,
 }
@@ -107,13 +109,15 @@ impl Channels {
         self.pass(to, ChannelItem::Post(message));
     }
 
-    /// Counts a received post. Returns whether it is late.
+    /// Counts a received post (a message that needs no credit). Returns whether it is late: it arrived after
+    /// this worker's cut, but before the sender's barrier.
     pub(super) fn receive_post(&mut self, from: WorkerIndex) -> bool {
         self.posts_received += 1;
         self.with(from).awaits_barrier
     }
 
-    /// The messages for a worker since the start, whether they wait or have been sent.
+    /// The number of messages passed to the channel to worker `to` since the start, including those that
+    /// still wait for credit.
     pub(super) fn queued(&mut self, to: WorkerIndex) -> u64 {
         self.with(to).sent + self.with(to).unsent.len() as u64
     }
@@ -141,7 +145,8 @@ impl Channels {
         }
     }
 
-    /// Counts a received message, whose bytes return to the peer as credit. Returns whether it is late.
+    /// Counts a received message, whose bytes are later granted to the sender as credit. Returns whether it
+    /// is late: it arrived after this worker's cut, but before the sender's barrier.
     pub(super) fn receive(&mut self, from: WorkerIndex, message: &Message) -> bool {
         let channel = self.with(from);
         channel.received += 1;
@@ -174,7 +179,7 @@ impl Channels {
         }
     }
 
-    /// The peer's barrier has come.
+    /// Notes that the barrier of worker `peer` has arrived, so its further messages belong to the new epoch.
     pub(super) fn end_barrier(&mut self, peer: WorkerIndex) {
         self.with(peer).awaits_barrier = false;
     }

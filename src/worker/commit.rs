@@ -28,8 +28,8 @@ use super::operations::BLOCKED;
 use super::{Notes, SESSION_TYPE, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Ends the working epoch. `barrier_from` is the worker whose barrier caused the cut; `None` for the
-    /// node.
+    /// Ends the working epoch, and writes its changes into the frame. `barrier_from` is the worker whose
+    /// barrier caused the cut; `None` if the coordinator asked for it.
     pub(super) fn cut(&mut self, now: Instant, epoch: Epoch, barrier_from: Option<WorkerIndex>) {
         assert_eq!(epoch, self.epochs.working(), "a cut of an epoch that is not worked in");
         if let Some(before) = self.epochs.in_flight() {
@@ -91,7 +91,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Delivers a message from a channel. If it is late, the epoch in flight stores it.
+    /// Delivers a message from another worker. `is_late` says that it was sent in an epoch that this worker
+    /// has already cut, whose frame must then store it.
     fn receive(&mut self, now: Instant, mut message: Message, is_late: bool) {
         self.epochs.mark_deferrable(now);
         self.follow_rename(&mut message);

@@ -74,7 +74,8 @@ pub(super) struct Connectors {
     /// The stored sessions that the module does not name, with their unsent records; or why they cannot be
     /// read. A running node lists only those that have some.
     orphans: Result<Vec<Orphan>, String>,
-    /// The stored keys that no connector of the module uses, but that their connector kind still keeps.
+    /// Stored keys that no connector of the module uses. They are kept because a later module may need them
+    /// again.
     kept: Vec<Box<dyn KeptKeys>>,
     /// The messages of one record. Kept to save an allocation.
     routed: Vec<Message>,
@@ -100,7 +101,7 @@ struct Slot {
     posted_types: &'static [&'static str],
     /// `None` if the connector runs on every worker.
     home: Option<Home>,
-    /// The first slot with the same flow name.
+    /// The index of the first slot with the same `flow_name`. Such connectors share their counts in `status`.
     flow: usize,
     /// `None` if it does not run on this worker, and while the worker calls it.
     connector: Option<Box<dyn Connector>>,
@@ -109,10 +110,12 @@ struct Slot {
     ids: MessageId,
     condition: Condition,
     is_unflushed: bool,
-    /// The news to deliver to the connector at its next flush.
+    /// Updates about a shared MQTT session from its other connectors, delivered at this connector's next
+    /// flush.
     news: Vec<News>,
     backlog: Backlog,
-    /// The records that the connector has passed in since the start, or that its outbox has held.
+    /// Counts since the start the records that an ingress has received, or the results that have entered an
+    /// egress's outbox.
     records: u64,
     away_since: Option<Instant>,
     outflow: Outflow,
@@ -242,7 +245,8 @@ impl Connectors {
         }
     }
 
-    /// Whether the ingress of this name still needs its oldest message ids, however long it was away.
+    /// Whether the peer of the ingress with this name may still resend old records. The worker then keeps
+    /// their message ids, even if they have expired.
     pub(super) fn expects_repeats(&self, now: Instant, name: &str) -> bool {
         let connector = self.find(name).and_then(|index| self.slots[index].connector.as_ref());
         connector.is_some_and(|connector| connector.expects_repeats(now))
@@ -287,8 +291,8 @@ impl Connectors {
         Ok(status)
     }
 
-    /// Clears a connector's refusals, because the operator has retried or dropped its dead letter with this
-    /// key.
+    /// Resets the refusal statistics of the connector that owns the dead letter with this key, because the
+    /// operator has retried or dropped that dead letter.
     pub(super) fn forget_refusals(&mut self, dead_letter: &[u8]) {
         if let Some(Key::DeadLetter { id, function_type, .. }) = Key::decode(dead_letter)
             && function_type == SESSION_TYPE.as_str()
@@ -299,7 +303,7 @@ impl Connectors {
         }
     }
 
-    /// Checks that the sum has each connector's current size, in debug builds only.
+    /// Asserts that the cached memory size of each flushed connector is current, in debug builds only.
     pub(super) fn assert_sum(&self) {
         let is_counted = |slot: &Slot| {
             slot.connector
@@ -309,18 +313,20 @@ impl Connectors {
         debug_assert!(self.slots.iter().all(|slot| slot.is_unflushed || is_counted(slot)));
     }
 
-    /// Why the node must not start with the kept keys, one reason in each line.
+    /// Why the node must not start while stored keys of removed connectors are unused, one reason per line.
+    /// `None` if it may start.
     fn refusal(&self) -> Option<String> {
         let refusals: Vec<String> = self.kept.iter().flat_map(|kept| kept.refusals()).cloned().collect();
         (!refusals.is_empty()).then(|| refusals.join("\n"))
     }
 
-    /// Returns the entries that record in the kept keys that the operator has accepted a loss.
+    /// Handles `doctor --accept` for the stored keys of removed connectors. Returns the entries to write,
+    /// which record that the operator has accepted the data loss.
     fn accept_loss(&mut self) -> StoredEntries {
         self.kept.iter_mut().flat_map(|kept| kept.accept_loss()).collect()
     }
 
-    /// The slot of the connector that runs here and has its home under this name.
+    /// The slot of the connector that runs on this worker and stores its data under this name.
     fn find(&self, name: &str) -> Option<usize> {
         self.open.iter().copied().find(|&index| self.slots[index].is_named(name))
     }
@@ -331,8 +337,8 @@ impl Connectors {
         self.phase().closes_ingresses() && self.slots[index].is_ingress()
     }
 
-    /// The slot of the ingress that a dead letter belongs to. If several ingresses share the home, the
-    /// letter's topic decides.
+    /// The slot of the ingress that a dead letter belongs to. If several ingresses store their data under
+    /// this name, the dead letter's topic decides.
     fn find_ingress(&self, name: &str, letter: &Envelope) -> Option<usize> {
         let topic = letter.headers.as_ref().and_then(|headers| headers.text("topic")).unwrap_or_default();
         let reads = |slot: &Slot| slot.is_named(name) && slot.config.pattern_of(topic).is_some();
@@ -378,13 +384,15 @@ impl Connectors {
         slot.condition
     }
 
-    /// Whether an outbox is within its part of `outboxes_bytes`.
+    /// Whether an egress's outbox can take more: it is within its equal share of `outboxes_bytes`, and the
+    /// connector itself has room.
     fn has_outbox_room(&self, index: usize, outboxes_bytes: usize) -> bool {
         let slot = &self.slots[index];
         slot.current_condition().bytes.outbox <= outboxes_bytes / self.egress_count() && slot.room() > 0
     }
 
-    /// Whether a new value of this sender must enter the backlog, even if values of other senders bypass it.
+    /// Whether a new result of this sender must go to the stored backlog instead of the outbox, because the
+    /// sender already has results held there, or has used up its share of the outbox.
     fn holds_back(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> bool {
         let slot = &self.slots[index];
         let queue = slot.queue_of(sender);
@@ -394,7 +402,7 @@ impl Connectors {
             || allowance.room(queue, outboxes_bytes / self.egress_count()) == Room::Used
     }
 
-    /// The room in an outbox for a sender's records from the backlog.
+    /// How much of its share of an outbox a sender has left for records from the stored backlog.
     fn room_of(&self, index: usize, sender: Option<&Address>, outboxes_bytes: usize) -> Room {
         let queue = self.slots[index].queue_of(sender);
         let is_trusted = queue.is_moving && self.has_outbox_room(index, outboxes_bytes);
@@ -402,7 +410,8 @@ impl Connectors {
         allowance.room(queue, outboxes_bytes / self.egress_count())
     }
 
-    /// Where the next read for the held senders of a backlog begins, if one of them needs records.
+    /// If a sender whose records were left in the backlog has room in the outbox again, returns the arrival
+    /// number from which to read them.
     fn held_due(&self, index: usize, outboxes_bytes: usize) -> Option<u64> {
         let is_due = |sender: Option<&Address>| self.room_of(index, sender, outboxes_bytes) == Room::Half;
         self.slots[index].backlog.held.first_of(is_due)
@@ -438,7 +447,8 @@ impl Slot {
         self.condition.is_away || self.has_expiring_backlog
     }
 
-    /// Whether another connector has posted this value. It may have crossed a channel or a backlog since.
+    /// Whether this value comes from another connector of the node, and not from a function. It is recognised
+    /// by its type, because it may have crossed a channel or a backlog since.
     #[inline]
     fn is_posted(&self, Envelope { caller, value: argument, .. }: &Envelope) -> bool {
         caller.is_none()
@@ -491,7 +501,8 @@ impl Slot {
     fn add_progress(&self, now: Instant, status: &mut WorkerStatus) {
         let Some(connector) = &self.connector else { return };
         connector.add_progress(now, status);
-        // The HTTP ports have no home. Their server counts their requests.
+        // Skip a connector that runs on every worker (it has no `home`). Those are the HTTP ports, whose
+        // server counts their requests.
         if self.home.is_none() || !matches!(self.role, ConnectorRole::Ingress | ConnectorRole::Egress) {
             return;
         }

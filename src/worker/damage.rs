@@ -22,7 +22,8 @@ use fogfun_core::state::base::Visit;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::Key;
 
-/// The base as a start reads it: without checks.
+/// A view of the LMDB base that reads without verifying the key group first, so that a start need not read
+/// the whole base.
 pub(super) struct Peek<'b, B>(pub(super) &'b B);
 
 impl<B: BaseRead> BaseRead for Peek<'_, B> {
@@ -42,7 +43,8 @@ impl<B: BaseRead> BaseRead for Peek<'_, B> {
     }
 }
 
-/// What can still be read of a damaged group. A seek takes its first key as a prefix.
+/// A view of the LMDB base that returns what can still be read of a damaged key group. A seek treats its
+/// first key as a prefix.
 pub(super) struct SurvivingEntries<'b, B>(pub(super) &'b B);
 
 impl<B: BaseRead> BaseRead for SurvivingEntries<'_, B> {
@@ -56,7 +58,8 @@ impl<B: BaseRead> BaseRead for SurvivingEntries<'_, B> {
     }
 }
 
-/// Peeks at every key with a prefix. `visit` returns `None` for an entry that it cannot decode.
+/// Visits every key with a prefix in the LMDB base, without verifying its key group. `visit` returns `None`
+/// for an entry that it cannot decode, which ends the scan with a damage error.
 pub(super) fn scan<B: BaseRead>(
     base: &B,
     prefix: &[u8],

@@ -101,13 +101,15 @@ impl DeadLetters {
         debug_assert_eq!(self.memory_bytes, letters.map(|(_, key)| INDEXED_BYTES + key.len()).sum::<usize>());
     }
 
-    /// Whether the module forbids drops, and a group may lack room for another dead letter.
+    /// Whether the worker must stop accepting records: the module forbids dropping dead letters, and a group
+    /// of them may have no room for another.
     pub(crate) fn closes_intake(&self) -> bool {
         self.when_full == WhenFull::Wait
             && self.groups.iter().any(|(name, it)| !self.drops(name) && self.is_full(it))
     }
 
-    /// Summarises each group that has or has dropped dead letters, with its newest one.
+    /// Summarises each group of dead letters for `status`: how many it holds and has dropped, and its newest
+    /// one.
     pub(crate) fn status(&self, storage: &Storage<impl BaseRead>) -> Vec<DeadLetterSummary> {
         let groups =
             self.groups.iter().filter(|(_, group)| !group.letters.is_empty() || !group.dropped.is_empty());
@@ -313,7 +315,8 @@ impl fmt::Display for GroupName {
     }
 }
 
-/// Returns `None` if storage is damaged, which is reported elsewhere.
+/// Reads the dead letter with this key for `status`. Returns `None` if storage is damaged, which is reported
+/// elsewhere.
 fn newest(storage: &Storage<impl BaseRead>, key: &[u8]) -> Option<NewestDeadLetter> {
     let Key::DeadLetter { id, .. } = Key::decode(key)? else { return None };
     let DeadLetter { letter, reason, at_ms, .. } = decode_dead_letter(&storage.read(key).ok()??)?;

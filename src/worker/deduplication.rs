@@ -13,11 +13,12 @@ use fogfun_core::state::value::{decode_remembered, encode_remembered};
 
 use super::storage::Storage;
 
-/// One entry, between reading it and writing it back.
+/// A stored entry that prevents repeats, such as a list of recent message ids, while it is read and updated.
 pub(super) struct DeduplicationEntry {
     key: Vec<u8>,
     data: Vec<u8>,
-    /// `None` if the entry is new or changed, or if a version without expiry wrote it.
+    /// When the stored entry expires. `None` if the entry is new or changed, or if an older release wrote it
+    /// without an expiry time.
     expires_at_ms: Option<u64>,
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct Timers {
     fired: TimerKey,
     /// Cancelled messages that the base may still hold, with the epoch that deletes each.
     cancelled: BTreeMap<TimerKey, Epoch>,
-    /// Messages that no frame holds yet.
+    /// The delayed messages scheduled in the working epoch, which the next cut must store.
     fresh: Vec<TimerKey>,
     tokens: Tokens,
     count: usize,
@@ -67,7 +67,7 @@ pub(crate) struct DelayedMessage {
     pub(crate) target: Address,
     pub(crate) envelope: Envelope,
     pub(crate) token: Option<SmolStr>,
-    /// The epoch whose frame holds it; 0 if none does yet.
+    /// The epoch whose log frame stores this message; 0 if it is not stored yet.
     pub(crate) persisted: Epoch,
 }
 
@@ -251,7 +251,7 @@ impl Timers {
         }
     }
 
-    /// Forgets the cancellations that the base has applied.
+    /// Forgets the cancelled messages that a fold up to epoch `folded` has deleted from the LMDB base.
     pub(crate) fn folded(&mut self, folded: Epoch) {
         self.cancelled.retain(|timer, deleted| {
             let is_kept = *deleted > folded;
@@ -260,7 +260,8 @@ impl Timers {
         });
     }
 
-    /// Evicts the messages that the base holds.
+    /// Frees the memory of the delayed messages that are stored in the LMDB base. They are read again when
+    /// due.
     pub(crate) fn spill(&mut self, folded: Epoch) {
         let mut heads: BTreeMap<KeyGroup, TimerKey> =
             std::mem::take(&mut self.heads).into_iter().map(|head| (head.group(), head)).collect();
@@ -309,8 +310,8 @@ impl Timers {
         Ok(())
     }
 
-    /// Visits the messages of one sender, as far as a bounded search finds them. Returns the search's cost,
-    /// as a number of messages in memory.
+    /// Visits the delayed messages of one sender, and may miss some because the search stops at
+    /// `SEARCH_COST_MAX`. Returns the search's cost, in the units of that limit.
     pub(crate) fn visit_sent_by<B: BaseRead>(
         &self,
         base: &B,
@@ -590,7 +591,8 @@ impl TimerKey {
         group.unwrap_or_else(|| unreachable!("a timer has a group"))
     }
 
-    /// The first timer in the group of `other` that may follow this one.
+    /// The key from which to seek in the key group of `other`, to find the timers that may fire after this
+    /// one.
     fn in_group_of(&self, other: &Self) -> Self {
         let due_ms = self.0.get(..8).unwrap_or_default();
         let group = if due_ms.is_empty() { &[] } else { &other.0[8..HEAD_BYTES] };
@@ -605,8 +607,8 @@ impl DelayedMessage {
         Some(Self { target, envelope, token, persisted: REPLAYED })
     }
 
-    /// The mark that the message gets in its mailbox, if it is a timer that its target set for itself with a
-    /// token.
+    /// If this is a timer that its target set for itself with a token, returns the token's hash, by which it
+    /// can still be cancelled in the mailbox.
     pub(crate) fn mark(&self) -> Option<TimerMark> {
         let token = self.token.as_deref()?;
         (self.envelope.caller.as_ref() == Some(&self.target)).then(|| TimerMark::of(token))

@@ -32,7 +32,8 @@ use super::instances::Instances;
 use super::memory::Account;
 use super::storage::Storage;
 
-/// Exists from a start with an unknown downtime until the worker has subtracted it.
+/// The progress of subtracting a downtime from older timers and expiry times. It exists from a start with an
+/// unknown downtime until the subtraction is done.
 #[derive(Debug)]
 pub(super) struct Downtime {
     /// The last arrival number of each key group at the start.
@@ -45,14 +46,14 @@ pub(super) struct Downtime {
     cursor: Cursor,
 }
 
-/// The last entry that the pass has examined.
+/// The last timer or state that the subtraction of the downtime has examined.
 #[derive(Debug)]
 enum Cursor {
     Timers(TimerKey),
     States(Vec<u8>),
 }
 
-/// The arguments of a step: the parts whose entries it rewrites.
+/// The parts of the worker that are needed to subtract a downtime from a page of timers or states.
 pub(super) struct Pass<'a, B> {
     pub(super) now: Instant,
     pub(super) storage: &'a mut Storage<B>,
@@ -69,7 +70,7 @@ impl Downtime {
         Self { arrivals: arrivals.to_vec(), written, time: Duration::MIN, due: None, cursor }
     }
 
-    /// The clock is synchronised, and the board was off for this long.
+    /// Starts the subtraction, now that the synchronised clock shows that the board was off for `time`.
     pub(super) fn learn(&mut self, now: Instant, time: Duration) {
         self.time = time;
         self.due = Some(now);
@@ -84,7 +85,7 @@ impl Downtime {
         self.due
     }
 
-    /// Waits, because memory, the epoch or the log is full.
+    /// Delays the next page of the subtraction, because memory, the epoch or the log is full.
     pub(super) fn postpone(&mut self, now: Instant) {
         self.due = Some(now + NO_ROOM_PAUSE);
     }
@@ -98,7 +99,8 @@ impl Downtime {
         }
     }
 
-    /// Rewrites the next page. Returns whether another follows. The error is a text for the log.
+    /// Subtracts the downtime from the next page of timers or states. Returns whether another page follows.
+    /// The error is a text for the log.
     pub(super) fn step(&mut self, pass: Pass<'_, impl BaseRead>) -> Result<bool, String> {
         self.due = Some(pass.now + STEP_PAUSE);
         let seconds = self.time.as_secs();
@@ -117,7 +119,8 @@ impl Downtime {
         Ok(true)
     }
 
-    /// Returns the last timer examined, or `None` if no timers remain.
+    /// Makes a page of the timers from before the start due earlier, by the downtime. Returns the last timer
+    /// examined, or `None` if no timers remain.
     fn shorten_timers(
         &self,
         pass: Pass<'_, impl BaseRead>,
@@ -149,7 +152,8 @@ impl Downtime {
         Ok(last)
     }
 
-    /// Returns the key of the last state examined, or `None` if no states remain.
+    /// Makes a page of the states from before the start expire earlier, by the downtime. Returns the key of
+    /// the last state examined, or `None` if no states remain.
     fn shorten_states(&self, pass: Pass<'_, impl BaseRead>, after: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let Pass { now, storage, instances, epochs, account, .. } = pass;
         let Some(written) = &self.written else {

@@ -18,7 +18,8 @@ use super::io::WorkerOutput;
 #[derive(Default, Debug)]
 pub(super) struct Epochs {
     working: Epoch,
-    /// Collects the working epoch's deletes as they happen. The parts add their puts at the cut.
+    /// This worker's part of the working epoch's frame. Deletes are added as they happen, and puts at the
+    /// cut.
     section: Section,
     /// When the working epoch became awaited or, if it is not awaited, when it got its first effect. `None`
     /// if there is nothing to commit.
@@ -32,7 +33,7 @@ pub(super) struct Epochs {
     committed: Epoch,
     /// The last epoch that the base is known to hold.
     folded: Epoch,
-    /// A builder's memory, kept for the next cut.
+    /// The buffer of an earlier frame, reused at the next cut to save an allocation.
     spare: FrameBuilder,
 }
 
@@ -40,7 +41,7 @@ pub(super) struct Epochs {
 #[derive(Default, Debug)]
 struct Section {
     frame: FrameBuilder,
-    /// Groups whose arrival counter the section must carry.
+    /// The key groups whose last arrival number must be stored with this section.
     counters: GroupSet,
 }
 
@@ -48,7 +49,8 @@ struct Section {
 #[derive(Debug)]
 struct InFlight {
     epoch: Epoch,
-    /// Late messages are added until every barrier has arrived.
+    /// This worker's part of the frame. Messages that other workers sent before their cut are still added,
+    /// until every barrier has arrived.
     section: Section,
     is_complete: bool,
 }
@@ -157,7 +159,8 @@ impl Epochs {
         (&mut section.frame, &mut section.counters)
     }
 
-    /// Returns the epoch in flight and its frame, for a late message to this key group.
+    /// Returns the epoch that was cut last and its frame, to store a message for this key group that another
+    /// worker sent in that epoch. `None` if no epoch is in flight.
     pub(super) fn late_frame(&mut self, group: KeyGroup) -> Option<(Epoch, &mut FrameBuilder)> {
         let InFlight { epoch, section, .. } = self.in_flight.as_mut()?;
         section.counters.insert(group);

@@ -34,10 +34,11 @@ pub(crate) struct Expiry {
     found: BTreeSet<Vec<u8>>,
     /// Expiring states written since the sweep's last step.
     written: usize,
-    /// Whether the round is complete. The next round starts after a fold, because until then the base still
-    /// has the deleted keys.
+    /// Whether the sweep has scanned all of this worker's keys. It restarts only after a fold, because until
+    /// then the LMDB base still has the deleted keys.
     is_over: bool,
-    /// Whether this round has seen, or the worker has since written, an entry that will expire.
+    /// Whether any entry will expire, so that another sweep is needed: this sweep saw one, or the worker has
+    /// written one since.
     is_any: bool,
     /// The time of the next step, during a round that a full log has triggered.
     urgent: Option<Instant>,
@@ -60,13 +61,14 @@ impl Expiry {
         self.urgent
     }
 
-    /// Begins a round without waiting for commits, because the log is full.
+    /// Restarts the sweep for expired entries and runs it without waiting for commits, because the log is
+    /// full.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.from.clear();
         self.urgent = Some(now);
     }
 
-    /// Continues the sweep, and returns the keys that are due. The worker decides which to
+    /// Continues the sweep, and returns the keys of expired entries. The worker decides which to
     /// [`delete`](Self::delete).
     pub(super) fn step(&mut self, now: Instant, storage: &Storage<impl BaseRead>) -> Vec<Vec<u8>> {
         let is_urgent = self.urgent.is_some();
@@ -88,7 +90,7 @@ impl Expiry {
         self.urgent = None;
     }
 
-    /// Deletes a key at the next cut. Returns whether that is new.
+    /// Marks an expired key for deletion at the next cut. Returns false if it was marked already.
     pub(super) fn delete(&mut self, key: Vec<u8>) -> bool {
         self.found.insert(key)
     }
@@ -185,9 +187,9 @@ fn due_ms(key: &[u8], value: &[u8]) -> Option<u64> {
 
 /// The kinds whose entries can expire, in key order.
 const SWEPT: [Kind; 3] = [Kind::Seen, Kind::State, Kind::Announced];
-/// Entries examined after each commit, and the extra ones per expiring entry written. Fewer leave more
-/// expired states in the base; more delay commits. Chosen: each takes about 50 µs on a Raspberry Pi 3, and at
-/// most a quarter of the stored entries has expired.
+/// The entries that the expiry sweep examines after each commit, and the extra ones per expiring entry
+/// written. Fewer leave more expired states stored; more delay commits. Chosen: each takes about 50 µs on a
+/// Raspberry Pi 3, and at most a quarter of the stored entries has expired.
 const ENTRIES_MIN: usize = 32;
 const ENTRIES_PER_WRITTEN: usize = 4;
 /// Entries per step while the log is full, and the pause between steps for connectors and commits.

@@ -68,7 +68,8 @@ pub(super) fn entry<T: Default>(entries: &mut Vec<T>, index: usize) -> &mut T {
     &mut entries[index]
 }
 
-/// Kept out of line: it runs once per index, while `entry` runs for every message.
+/// Extends the list to include `index`. It is not inlined, because it runs once per index, while `entry` runs
+/// for every message.
 #[cold]
 fn grow<T: Default>(entries: &mut Vec<T>, index: usize) {
     entries.resize_with(index + 1, T::default);

@@ -29,14 +29,15 @@ pub(crate) struct Functions {
     flows: Flows,
 }
 
-/// The stable index of a remote function at one of its processes.
+/// The stable index of a remote function type at one process of its endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteIndex(pub(crate) usize);
 
 /// What a type is bound to.
 pub(crate) enum Bound<'a> {
     Embedded(&'a mut dyn StatefulFunction),
-    /// An embedded function that helpers may invoke. The worker creates its own only if it needs one.
+    /// An embedded function that may run in helper processes. The worker creates the function object only
+    /// when it must invoke the function itself.
     Movable(&'a mut Option<Box<dyn StatefulFunction>>),
     Remote(RemoteIndex),
     Nowhere,
@@ -64,7 +65,8 @@ impl Functions {
         index
     }
 
-    /// Returns the function of `function_type`, at `index`. `remote` registers a remote function.
+    /// Returns the function of `function_type` at `index`, and creates it on first use. If it is a remote
+    /// function, `remote` is called then to register it.
     pub(crate) fn at(
         &mut self,
         index: FunctionIndex,
@@ -115,7 +117,8 @@ impl Functions {
         self.flows.status(connectors, &names)
     }
 
-    /// `cost` returns the measured cost of a function, and whether helpers invoke it.
+    /// Returns the status of each function type. `cost` gives a function's measured time per invocation in
+    /// microseconds, and whether helper processes invoke it.
     pub(crate) fn status(
         &self,
         cost: impl Fn(FunctionIndex) -> (Option<u64>, bool),

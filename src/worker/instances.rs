@@ -49,7 +49,8 @@ pub(crate) struct Instance {
     /// How quickly the remote function answered the last call for this address.
     pub(crate) pace: Pace,
     pub(crate) timed_size: TimedSize,
-    /// The last epoch that listed this instance as touched; [`WORKING`] while it is listed.
+    /// [`WORKING`] while the instance is in the list of those with changes for the next cut. Otherwise the
+    /// last epoch in which it had changes.
     touched: Epoch,
 }
 
@@ -58,7 +59,7 @@ impl Instance {
         self.status
     }
 
-    /// Spills the messages that the base holds, except the first `kept` and those in a remote call.
+    /// Evicts the messages that the LMDB base holds, except the first `kept` and those in a remote call.
     pub(super) fn spill(&mut self, folded: Epoch, kept: usize) {
         self.mailbox.spill(folded, kept.max(self.called_envelopes as usize));
     }
@@ -131,7 +132,7 @@ pub(crate) enum Status {
     Unbound,
     /// The instance's key group is damaged.
     Damaged,
-    /// A migration is changing the states of the instance's function type, or a rename holds that type.
+    /// The function type must not run: a migration is changing its states, or a rename of it is unresolved.
     Paused,
 }
 
@@ -160,7 +161,7 @@ pub(crate) struct Instances {
     groups: Vec<KeyGroup>,
     free: Vec<InstanceIndex>,
     by_address: HashMap<Address, InstanceIndex, FixedState>,
-    /// The clock hand of eviction.
+    /// The slot that eviction examined last. Eviction goes round the slots, as in the clock algorithm.
     hand: usize,
     /// The instance that [`at`](Self::at) returned last.
     lent: Option<InstanceIndex>,
@@ -255,7 +256,8 @@ impl Instances {
         }
     }
 
-    /// Kept out of line, because [`at`](Self::at) is inlined everywhere and mostly gets the same instance.
+    /// Makes `index` the one instance that the running memory total excludes, because the caller may change
+    /// it. It is not inlined, because [`at`](Self::at) is inlined everywhere and rarely needs it.
     #[inline(never)]
     fn lend(&mut self, index: InstanceIndex) {
         self.held_by_others = self.held().minus(self.held_at(index));
@@ -360,7 +362,7 @@ impl Instances {
         }
     }
 
-    /// Lists an instance for the next cut.
+    /// Adds an instance to the list of those whose changes the next cut stores.
     #[inline]
     pub(super) fn touch(&mut self, index: InstanceIndex) {
         if std::mem::replace(&mut self.at(index).touched, WORKING) != WORKING {
@@ -409,7 +411,8 @@ impl Instances {
         !self.run_queue.is_empty()
     }
 
-    /// Sets the status of an instance that is in no queue: it is idle, or waits for another part.
+    /// Sets the status of an instance that is in none of the queues here: it is idle, or waits for something
+    /// else, such as a call.
     pub(super) fn set_status(&mut self, index: InstanceIndex, status: Status) {
         debug_assert!(!matches!(
             status,
@@ -485,8 +488,8 @@ impl Instances {
     ) {
         let envelopes = self.at(index).mailbox.memory_bytes();
         let released = self.suspend(index, folded);
-        // On resuming, the instance reads back what it released here or lost to eviction. It must wait for
-        // those bytes too, or it would retry forever. A page may exceed its bound by one message.
+        // On resuming, the instance reads its evicted states and messages back, so it must wait for room for
+        // those too, or it would retry forever. A page of messages may exceed its bound by one message.
         self.memory_waiters.push_back((index, bytes + released + envelopes.min(2 * page_bytes)));
     }
 
@@ -518,8 +521,8 @@ impl Instances {
         self.run_queue.is_empty() && !self.memory_waiters.is_empty()
     }
 
-    /// Evicts what the base holds, for one round of the clock hand or until `is_enough`. A busy mailbox keeps
-    /// `kept` messages.
+    /// Evicts states and messages that the LMDB base holds, until `is_enough` or all instances were visited.
+    /// A mailbox keeps its first `kept` messages in memory, unless it waits for its function.
     pub(super) fn evict(&mut self, folded: Epoch, kept: usize, is_enough: impl Fn(&Self) -> bool) {
         for _ in 0..self.slots.len() {
             self.hand = (self.hand + 1) % self.slots.len();

@@ -52,7 +52,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
         if !self.fits(0) {
-            // Even reading the message takes memory.
+            // Memory is full, and even reading the message would take more. Give up any reply that the
+            // address holds, and wait.
             self.remote.yield_reply(index, &mut self.instances);
             self.offload.discard_response(index);
             self.wait_for_memory(index, 0);
@@ -60,7 +61,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let outcome = self.call(now, index, effects);
         self.instances.touch_if_dirty(index);
-        // A function may have ignored the error of a read.
+        // Check here whether a state was too large or damaged, because the function may have ignored the read
+        // error.
         if self.waits_for_limit(now, index) || self.waits_for_repair(now, index) {
             return;
         }
@@ -237,7 +239,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let deletes = self.prepare_clears(index, effects, bytes).map_err(ApplyError::Failed)?;
         let bytes = bytes + deletes.bytes;
         if !self.fits(bytes) {
-            // The address must not wait for memory that its own tables can release.
+            // Evict this address's stored table entries and check again, so that it does not wait for memory
+            // that it holds itself.
             self.instances.at(index).states.shed(self.epochs.folded());
             if !self.fits(bytes) {
                 return Err(ApplyError::NoRoom(bytes));
@@ -291,8 +294,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             let mut delayed = effects.delayed.drain(..).peekable();
             while let Some(effect) = delayed.next() {
-                // Skip a cancel if the next effect has the same token. That effect cancels the timer too, and
-                // may then count as a mere postponement.
+                // Skip a cancel if the next effect has the same token. That effect replaces the timer anyway,
+                // and can then be recognised as a postponement, whose commit may be deferred.
                 let is_redundant = matches!(effect, DelayedEffect::Cancel { .. })
                     && delayed.peek().is_some_and(|next| next.token() == effect.token());
                 if !is_redundant {
@@ -326,7 +329,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    /// Reads which entries an invocation's clears will delete. Its other effects take `bytes`.
+    /// Lists the entries of the states that an invocation clears, so that deleting them cannot fail. Returns
+    /// an error if the deletes are too large, given the `bytes` of the other effects.
     fn prepare_clears(
         &mut self,
         index: InstanceIndex,
@@ -418,8 +422,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.epochs.mark_deferrable(now);
     }
 
-    /// Clears a suspect that was processed or became a dead letter, so that an equal message is invoked
-    /// again.
+    /// Stops suspecting a message of crashing the process, once it was processed or became a dead letter. A
+    /// later equal message is then invoked normally.
     fn clear_suspect(&mut self, now: Instant, address_hash: u64, message_hash: u64) {
         let suspects = &mut self.config.suspects;
         let before = suspects.len();
@@ -485,8 +489,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.instances.queue_next(at);
     }
 
-    /// Sends a failure reply to the client that waits for a method. Clients of other functions get none,
-    /// because they rely on the status 202.
+    /// Sends a failure reply to the client that waits for a method call, if this dead letter is one. Clients
+    /// of other functions get no reply, because they rely on HTTP status 202.
     fn reply_with_failure(&mut self, now: Instant, letter: &Envelope) {
         if let (Some(client), Some(headers)) = (&letter.caller, &letter.headers)
             && *client.function_type() == REPLY_TYPE
@@ -498,8 +502,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Makes an address wait for the repair if its group is stopped, and returns whether it does. The address
-    /// must have no call in flight.
+    /// Suspends an address until storage is repaired if its key group is damaged, and returns whether it did.
+    /// The address must have no call in flight.
     #[inline]
     pub(super) fn waits_for_repair(&mut self, now: Instant, at: InstanceIndex) -> bool {
         let group = self.instances.at(at).group;
@@ -532,8 +536,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// Whether a timer is postponed so long before it is due that a crash may safely undo the change. The
-/// postponement is about the time until the sensor's next reading, which must still arrive before the old due
+/// Whether a timer's postponement may be lost in a crash without harm. The postponement is about the interval
+/// of the sensor that renews the timer, so this holds if the next reading will arrive well before the old due
 /// time.
 fn is_postponed_early(now: Instant, old_due_ms: u64, new_due_ms: u64) -> bool {
     let left_ms = old_due_ms.saturating_sub(now.as_millis());
@@ -544,7 +548,7 @@ fn is_postponed_early(now: Instant, old_due_ms: u64, new_due_ms: u64) -> bool {
 /// restart).
 const DUE_SOON_MS: u64 = 10_000;
 
-/// The reason of a dead letter that a suspect becomes without another attempt.
+/// The dead-letter reason for a message that crashed the process too often, and is not invoked again.
 const POISON_REASON: &str =
     "it ended the process too often: an abort, no memory, or longer than invocation_max_ms";
 

@@ -31,7 +31,7 @@ pub enum WorkerInput {
     Cut { epoch: Epoch },
     /// A broadcast from the node or from a worker.
     Broadcast(Broadcast),
-    /// Entries of this worker's session are durable up to and including `record`.
+    /// The connector's session entries are durable, up to and including number `record`.
     Synced { connector: ConnectorIndex, record: u64 },
     /// Something happened to a connector's socket: `Connected`, `Received` or `Disconnected`.
     Connector { connector: ConnectorIndex, input: ConnectorInput },
@@ -41,7 +41,8 @@ pub enum WorkerInput {
     Computed { number: u64, outcome: Outcome },
     /// Answers [`ShellRequest::Leave`], once the peers have ended the sessions.
     Left(Box<Leaving>),
-    /// A parcel for a connector, from its kind's driver.
+    /// A value for a connector from its driver, which is the host code that owns that kind of connector's
+    /// sockets.
     Parcel { connector: ConnectorIndex, parcel: Parcel },
     /// Answers [`ShellRequest::Operate`]: what the operation returned, or why it failed.
     Operated { number: OperationNumber, result: Result<TypedValue, String> },
@@ -60,19 +61,20 @@ pub enum Broadcast {
     Folded(Epoch),
     /// Whether the log is full. While it is, workers accept and invoke nothing.
     LogFull(bool),
-    /// Another client keeps taking over this session's connection. All sessions
+    /// Another client keeps taking over this connector's session, so the node yields. All sessions
     /// [at its peer](fogfun_core::wiring::Wiring::connectors_beside) that are as new as this one stay
-    /// disconnected until this time.
+    /// disconnected until the given time.
     GiveWay(ConnectorIndex, Instant),
     /// The board was off for this long before the start, and runtime time does not include that.
     Downtime(Duration),
-    /// News for every connector.
+    /// A notice that each worker passes on to all its connectors.
     Notice(Notice),
-    /// This process of an endpoint, or a replica, has begun to serve, so its addresses may retry at once.
+    /// This process of an endpoint, or a `fogfun replica`, has begun to serve, so the addresses that wait for
+    /// it may retry at once.
     Serving(EndpointIndex, ProcessIndex),
     /// `dev` replaces all programs by new versions, which may declare other states.
     Reloaded,
-    /// Every member of the cluster has this board's module, so its renames may begin.
+    /// All boards of the cluster now have the same module as this one, so the module's renames may begin.
     SameModule,
     /// The features that all members of the cluster support have changed.
     Support(Support),
@@ -162,19 +164,21 @@ pub struct JournalEntries {
     pub has_failure: bool,
 }
 
-/// Sessions to end at their peers. The shell returns this value when it has ended them.
+/// A request to end obsolete sessions at their peers, such as MQTT brokers. The shell passes it back to the
+/// worker when they have ended.
 #[derive(Debug)]
 pub struct Leaving {
-    /// The sessions, as their kind describes them.
+    /// The sessions to end, in a form that only the driver of their connector kind reads.
     pub formers: Parcel,
     pub(super) of: LeftBy,
 }
 
 #[derive(Debug)]
 pub(super) enum LeftBy {
-    /// A connector of the module, which has moved to another peer.
+    /// The former session of this connector, which the module now points at another peer.
     Session(ConnectorIndex),
-    /// A session that the module no longer names. This entry records that it has ended.
+    /// The session of a connector that the module no longer declares. The worker stores `value` under `key`
+    /// to record that the session has ended.
     Unnamed { key: Vec<u8>, value: Vec<u8> },
 }
 
@@ -185,7 +189,7 @@ pub enum ChannelItem {
     Message(Message),
     /// A message between the connectors of a shared session; needs no credit.
     Post(Message),
-    /// Needs no credit.
+    /// An update about a shared session, for the given connector; needs no credit.
     News(Box<(ConnectorIndex, News)>),
     /// The sender has cut this epoch; needs no credit.
     Barrier(Epoch),
@@ -195,15 +199,15 @@ pub enum ChannelItem {
     IdQuery(Box<(ConnectorIndex, IdQuery)>),
     /// Answers `IdQuery`; needs no credit.
     IdPage(Box<(ConnectorIndex, IdPage)>),
-    /// Needs no credit.
+    /// A query or report about a move to Flink; needs no credit.
     Move(Box<MoveItem>),
-    /// Needs no credit.
+    /// Coordinates the release of overdue timers after a downtime; needs no credit.
     CatchUp(Box<CatchUpItem>),
-    /// Needs no credit.
+    /// Coordinates the renaming or deletion of states; needs no credit.
     Migration(Box<MigrationItem>),
 }
 
-/// A query of the gateway, or a worker's answer to it.
+/// During a move to Flink, a query from the gateway to a worker, or the worker's answer.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MoveItem {
     Query(Query),
@@ -235,12 +239,15 @@ pub struct MigrationReport {
 pub enum CatchUpItem {
     /// The sender holds back all its timers and ticks, and asks the coordinator to start rounds.
     Wanted,
-    /// Opens a round. It replaces the previous round, if that is still open.
+    /// The coordinator starts a catch-up round, which each worker answers with a report. It replaces the
+    /// previous round, if that is still open.
     Round(Round),
     Report(RoundReport),
-    /// The next messages of the address with this hash follow from a live record.
+    /// The next messages from the address with this hash were caused by a new record, so the timers that they
+    /// cause need not wait for the catch-up.
     Live(u64),
-    /// The next messages of the address with this hash follow from the downtime.
+    /// The next messages from the address with this hash stem from the downtime, so the timers that they
+    /// cause wait for the catch-up.
     NotLive(u64),
     /// This address keeps failing, so no round waits for it to handle its ticks.
     Failing(Address),
@@ -254,7 +261,8 @@ pub struct Round {
     pub hold: Hold,
     /// Whether the worker waits for its ingresses and functions before it reports.
     pub waits_for_records: bool,
-    /// For each worker, the messages that it had sent to the receiver by its last report.
+    /// For each worker, how many messages it had sent to this round's receiver by its last report. The
+    /// receiver waits for them before it reports.
     pub sent_here: Vec<u64>,
 }
 
@@ -269,7 +277,7 @@ pub struct RoundReport {
     pub first_timer_ms: Option<i64>,
     /// The due time of the first held tick, in milliseconds of runtime time.
     pub first_tick_ms: Option<i64>,
-    /// What the worker has stopped waiting for, in words.
+    /// What the worker was still waiting for when the catch-up's time ran out, as a text for the log.
     pub given_up: Option<String>,
 }
 

@@ -26,7 +26,8 @@ const BYTES_PER_SECOND: u64 = 128 * 1024;
 /// A burst may use the budget of this much time, which is 2 MiB. Chosen: the records that a home queues in a
 /// quarter of an hour.
 const BURST: Duration = Duration::from_secs(16);
-/// The shortest gap. The budget that accumulates during a gap must cover the baselines after it.
+/// The shortest pause in recording. The budget that accumulates during the pause must cover the baselines
+/// (snapshots of states) that follow it.
 const GAP_MIN: Duration = Duration::from_secs(4);
 /// The most addresses that are remembered (200 KB). When this limit is reached, all addresses need a new
 /// baseline.
@@ -38,26 +39,27 @@ pub(crate) struct JournalBuffer {
     working: JournalEntries,
     in_flight: JournalEntries,
     workers: u64,
-    /// The time until which the budget is spent.
+    /// The time up to which the journal's byte rate is used up. Recording pauses if it lies more than `BURST`
+    /// ahead.
     spent_until: Instant,
-    /// `Instant::MAX` until the shell asks for a journal.
+    /// No call is recorded before this time. It is `Instant::MAX` until the shell enables the journal.
     paused_until: Instant,
     /// Whether the next call that is not recorded must write the entry that marks the gap.
     owes_gap: bool,
-    /// By the hash of the address.
+    /// The last recorded call of each address, by the hash of the address.
     last_calls: HashMap<u64, LastCall, FixedState>,
     /// Counts the occasions on which all baselines became outdated.
     generation: u32,
     fired: VecDeque<(KeyGroup, u64)>,
     next_call: NextCall,
-    /// The wall clock of a replay, in Unix microseconds.
+    /// During `fogfun replay`, the simulated wall clock in Unix microseconds. `None` in a normal run.
     replayed_unix_us: Option<u64>,
 }
 
 struct LastCall {
     runtime_ms: u64,
     generation: u32,
-    /// Whether the call was too large, and has begun a gap of its address.
+    /// Whether the call was too large to record, so that the journal omits its address's calls for `GAP_MIN`.
     begins_gap: bool,
 }
 
@@ -132,7 +134,8 @@ impl JournalBuffer {
         self.spend(now, self.working.bytes.len() - before);
     }
 
-    /// Charges bytes to the budget. Callers also charge other work, as an equivalent number of bytes.
+    /// Charges bytes to the journal's rate limit, and pauses recording if the limit is exceeded. Callers also
+    /// charge other work, as an equivalent number of bytes.
     pub(crate) fn spend(&mut self, now: Instant, bytes: usize) {
         let cost = Duration::from_micros(bytes as u64 * self.workers * 1_000_000 / BYTES_PER_SECOND);
         self.spent_until = self.spent_until.max(now) + cost;
@@ -146,7 +149,8 @@ impl JournalBuffer {
         self.spent_until > now + BURST / 2
     }
 
-    /// Begins a gap of one address, in place of a call that is too large to record.
+    /// Writes a gap entry in place of a call that is too large to record. The journal then omits this
+    /// address's calls for `GAP_MIN`.
     pub(crate) fn leave_out(&mut self, now: Instant, unix_ms: u64, address: Address, hash: u64) {
         let until_unix_ms = unix_ms + GAP_MIN.as_millis();
         let busy = Some(Busy { address, is_too_large: Some(true) });
@@ -161,7 +165,7 @@ impl JournalBuffer {
         last.is_some_and(|last| last.begins_gap && now < Instant::from_millis(last.runtime_ms) + GAP_MIN)
     }
 
-    /// Marks the rest of the pause as a gap.
+    /// Writes a gap entry that says that no calls are recorded until the rate limit's pause ends.
     pub(crate) fn begin_gap(&mut self, now: Instant, unix_ms: u64) {
         let until_unix_ms = unix_ms + (self.paused_until - now).as_millis();
         self.write(now, unix_ms, Event::Gap(Gap { until_unix_ms, cause: GapCause::Overload, busy: None }));
@@ -179,7 +183,7 @@ impl JournalBuffer {
         })
     }
 
-    /// Returns the address's call before this one.
+    /// Remembers an address's latest call, and returns the previous one, if that is known.
     fn remember(&mut self, hash: u64, call: LastCall) -> Option<LastCall> {
         if self.last_calls.len() >= ADDRESSES_MAX.get() {
             self.last_calls.clear();

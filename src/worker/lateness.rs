@@ -16,8 +16,8 @@ use super::{Notes, Worker};
 pub(super) struct Lateness {
     messages: Trend,
     operations: Trend,
-    /// Timers have two trends. After a burst they are catching up if their number falls, and periodic timers
-    /// if their delay falls.
+    /// Two trends show whether late timers are catching up: their number, which falls after a burst, and
+    /// their delay, which falls for periodic timers.
     timer_count: Trend,
     timer_delay: Trend,
 }
@@ -36,7 +36,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.lateness.timer_delay.observe(now, due.map_or(0, |due| (now - due).as_millis()));
     }
 
-    /// Has an entry for the mailboxes of each of `functions`, even if they are empty.
+    /// Reports the length and the delay of the queues of messages, operations and timers. Each of `functions`
+    /// gets an entry for its mailboxes, even if they are empty.
     pub(super) fn queue_status<'a>(
         &'a self,
         now: Instant,

@@ -145,7 +145,7 @@ pub struct Suspect {
     pub address_hash: u64,
     /// Hash of the caller, type, bytes and headers.
     pub message_hash: u64,
-    /// How often that board crashed while invoking the message.
+    /// How often the board that reports this suspect crashed while invoking the message.
     pub ends: u64,
 }
 
@@ -160,9 +160,11 @@ pub struct WorkerStart {
     pub epoch: Epoch,
     /// The data directory's identity, part of message ids.
     pub identity: u64,
-    /// A further component of message ids: see the store's `Recovered`.
+    /// A part of message ids that differs for each leadership of a cluster, so that leaders never reuse an
+    /// id.
     pub ids: u64,
-    /// How sessions start. With `None` the worker is at rest: it only answers admin requests.
+    /// How the connectors' sessions start. With `None`, the worker opens no connector and only answers admin
+    /// requests.
     pub sessions: Option<SessionStart>,
     /// If set, the worker accepts and invokes nothing until a fold has made room, even in its first turn.
     pub is_log_full: bool,
@@ -178,7 +180,7 @@ pub trait Notes {
     /// The invocation returned or panicked, and the process survived. This does not clear a suspect: a
     /// message that merely returns an error on its first attempt may crash the process on its second.
     fn end(&mut self);
-    /// The working epoch has consumed a suspect.
+    /// The working epoch has consumed a message that was suspected of crashing the process.
     fn consumed(&mut self, address_hash: u64, message_hash: u64);
     fn cut(&mut self);
     /// The epoch that was cut is durable, which clears the suspects that it consumed.
@@ -248,8 +250,8 @@ pub struct Worker<B, N> {
     open_requests: OpenRequests,
     dead_letters: DeadLetters,
     remote: Remote,
-    /// The addresses that have made a quick call in the working epoch. Each is removed when its reply is
-    /// applied.
+    /// The addresses with a remote call in the working epoch whose reply is expected soon, so that the cut
+    /// waits for it. Each is removed when its reply is applied.
     quick_calls: HashSet<InstanceIndex, FixedState>,
     /// The addresses that wait for a higher size limit, each with the reason. Each is removed at its next
     /// turn.
@@ -264,7 +266,7 @@ pub struct Worker<B, N> {
 /// The rarely run passes over all of a worker's stored data.
 #[derive(Default)]
 struct Passes {
-    /// Empty after the start.
+    /// The replayed log records, until `start` merges them with the LMDB base. Empty afterwards.
     recovery: Recovery,
     migrator: Migrator,
 }
@@ -326,8 +328,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Call this before the replay of a shared log. A new leader's first fold may end within that log,
-    /// because the board started the fold as a follower, or because the log contains a checkpoint.
+    /// Tells recovery that the first fold may cover only a part of the replayed log. Call it before replaying
+    /// a cluster's log: a new leader may have begun that fold as a follower, or the log may contain a
+    /// checkpoint.
     pub fn expect_short_fold(&mut self) {
         self.passes.recovery.expect_short_fold(&self.config.application.connectors());
     }
@@ -352,7 +355,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Reads pending work from the base, opens the connectors, and queues the addresses that have messages.
     pub fn start(&mut self, now: Instant, start: WorkerStart) -> Result<(), BaseError> {
         self.epochs = Epochs::after(start.epoch, self.config.limits.epoch_bytes);
-        // The replayed log may hold entries that expire, so the first fold starts another sweep.
+        // The replayed log may hold entries that expire, so schedule another expiry sweep for after the first
+        // fold.
         self.expiry.note_written(1);
         self.account.set_log_full(start.is_log_full);
         self.connectors.set_features(start.features);
@@ -372,8 +376,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.epochs.delete(&Key::Unsent { group, number });
                 self.send(now, group, message);
             }
-            // This flushes the connectors, so their records queue behind the messages that were just sent
-            // again.
+            // Notify the ingresses only now: that flushes them, and their records must queue behind the
+            // messages that were just resent.
             if self.connectors.moving().take_change() {
                 self.tell_intake(now);
             }
@@ -586,8 +590,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.deliver(now, key.group, operation.into_message(outcome, &self.config.limits.sizes));
     }
 
-    /// Follows each input and run: grants credit, opens or closes the intake, flushes the channels, and
-    /// reports the worker's activity.
+    /// Does the housekeeping after each input and run: grants credit, opens or closes the intake, flushes
+    /// connectors and channels, and reports the worker's activity.
     fn settle(&mut self, now: Instant) {
         self.advance_catch_up(now);
         if self.timers.waits_for_room() {
@@ -618,7 +622,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             handled,
             working: self.epochs.working(),
         };
-        // Messages that a full log or backlog blocks are already durable.
+        // A stopping worker need not wait for messages that full storage blocks, because they are already
+        // durable.
         let is_quiet = is_stopping
             && self.connectors.are_stopped()
             && (!self.instances.has_runnable() || self.account.is_storage_full())
@@ -631,7 +636,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// such entries.
 const REPLAYED: Epoch = Epoch(1);
 
-/// Stands for the working epoch until the cut. No fold covers it.
+/// A placeholder for the working epoch's number until the cut. It exceeds every folded epoch, so data with
+/// this number is never evicted.
 const WORKING: Epoch = Epoch(u64::MAX);
 
 /// The stable index of a function.

@@ -11,9 +11,10 @@ use super::outputs::Outputs;
 
 #[derive(Default, Debug)]
 pub(super) struct Lifecycle {
-    /// A worker at rest only answers admin requests.
+    /// Whether the worker only answers admin requests, for a command on a stopped node's data directory.
     is_at_rest: bool,
-    /// `None` unless the worker runs, and its module lets timers wait.
+    /// Holds timers back after a downtime. `None` unless the worker is running and the module enables
+    /// catch-ups.
     catch_up: Option<CatchUp>,
     stop_deadline: Option<Instant>,
     is_stopped: bool,
@@ -56,7 +57,8 @@ impl Lifecycle {
         before.is_some_and(|before| now >= before + FREEZE_MIN) && !self.reported.runnable
     }
 
-    /// A stopping worker accepts no more records, so the timers that wait for records stay held.
+    /// Begins the shutdown. It abandons a catch-up without releasing the held timers, because the records
+    /// that they wait for are no longer accepted.
     pub(super) fn stop(&mut self, deadline: Instant) {
         self.catch_up = None;
         self.stop_deadline = Some(deadline);
@@ -71,7 +73,8 @@ impl Lifecycle {
         stop.or_else(|| self.catch_up.as_ref()?.poll_timeout())
     }
 
-    /// `is_quiet` says whether a stopping worker has nothing left to finish.
+    /// Reports a changed activity to the coordinator, and `Stopped` once a stopping worker has nothing left
+    /// to finish (`is_quiet`) or its deadline has passed.
     pub(super) fn report(&mut self, now: Instant, activity: Activity, is_quiet: bool, outputs: &mut Outputs) {
         if activity != self.reported {
             self.reported = activity;

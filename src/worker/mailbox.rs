@@ -37,7 +37,7 @@ pub(crate) struct Mailbox {
 pub(crate) struct WaitingMessage {
     /// The message's number in its key group, which together with the address identifies it.
     pub(crate) arrival: u64,
-    /// The epoch whose frame holds it; 0 if none does yet.
+    /// The epoch whose log frame stores this message; 0 if it is not stored yet.
     pub(crate) persisted: Epoch,
     /// When it entered the mailbox; `Instant::MIN` if that was before the start.
     pub(crate) since: Instant,
@@ -100,7 +100,8 @@ impl Mailbox {
         self.front.front().into_iter().chain(following)
     }
 
-    /// The mark of the message that [`first`](Self::first) returned.
+    /// If the message that [`first`](Self::first) returned is a timer that the address set for itself with a
+    /// token, returns the token's hash or `Cancelled`.
     #[inline]
     pub(crate) fn first_mark(&self) -> Option<TimerMark> {
         self.timers.mark_of(self.front.front()?.arrival)
@@ -114,7 +115,7 @@ impl Mailbox {
         !self.timers.is_empty()
     }
 
-    /// The marks of the timers that are not cancelled.
+    /// The token hashes of the address's own timers that wait in this mailbox and are not cancelled.
     pub(crate) fn timer_marks(&self) -> impl Iterator<Item = TimerMark> {
         self.timers.marks().filter(|mark| *mark != TimerMark::Cancelled)
     }
@@ -239,9 +240,9 @@ impl Mailbox {
         }
     }
 
-    /// Called at startup for each message in the base, in order. Returns whether the message can stay
-    /// spilled, and then drops its replayed copy. It cannot if the log has an older message that the base
-    /// lacks, which happens when a late message is folded before its predecessor.
+    /// Called at startup for each message in the LMDB base, in order. Returns whether the message can stay
+    /// there unloaded, and then drops its replayed copy. It cannot if the log has an older message that the
+    /// base lacks, which happens when a late message is folded before its predecessor.
     pub(crate) fn leave_in_base(&mut self, arrival: u64) -> bool {
         let first = self.front.front().map(|first| first.arrival);
         if first == Some(arrival)
@@ -252,7 +253,7 @@ impl Mailbox {
         first.is_none_or(|first| arrival <= first)
     }
 
-    /// At startup: the base holds these messages, all older than those in memory.
+    /// At startup, adds a range of messages that stay in the LMDB base. All are older than those in memory.
     pub(crate) fn adopt_spilled(&mut self, spilled: SpilledRange) {
         debug_assert!(self.spilled.is_none() && self.back.is_empty());
         debug_assert!(self.front.front().is_none_or(|first| spilled.to < first.arrival));
@@ -282,7 +283,7 @@ impl Mailbox {
         self.memory_bytes + self.mark_bytes()
     }
 
-    /// The memory of the marks of timers, which cannot be spilled.
+    /// The memory used to track which waiting messages are cancellable timers. It cannot be evicted.
     pub(crate) fn mark_bytes(&self) -> usize {
         self.timers.memory_bytes()
     }
@@ -301,7 +302,7 @@ impl Mailbox {
         self.spilled.map_or(0, |spilled| spilled.count)
     }
 
-    /// Whether no frame holds the newest message yet.
+    /// Whether the newest message has not been written to a log frame yet.
     pub(crate) fn has_unstored(&self) -> bool {
         self.back.back().or(self.front.back()).is_some_and(|newest| newest.persisted == Epoch(0))
     }

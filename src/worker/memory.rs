@@ -12,27 +12,32 @@ use fogfun_core::admin::intake::CLOSED_GRACE_MS;
 use fogfun_core::connector::io::Intake;
 use fogfun_core::limits::CHANNELS_PERCENT;
 
-/// What a worker does as its memory fills, in percent of the account.
+/// The levels of memory use at which a worker takes action, in percent of its memory limit (the *account*).
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage {
-    /// Eviction stops here, unless the first address that waits for memory needs more.
+    /// Eviction stops once memory use has fallen to this percentage, unless the first address that waits for
+    /// memory needs more.
     Calm = 20,
-    /// Above this, each fold is followed by evicting instances and spilling mailboxes and timers.
+    /// Above this percentage of its memory limit, the worker evicts instances, messages and timers after each
+    /// fold.
     Evict = 30,
-    /// Above this, the worker requests a fold, which makes data evictable.
+    /// Above this percentage of its memory limit, the worker requests a fold of the log into the LMDB base,
+    /// after which it can evict the folded data.
     Fold = 40,
-    /// A closed intake opens again at this level. Above it, a list of all ids waits for a fold.
+    /// The worker accepts records again once memory use has fallen to this percentage. Above it, a listing of
+    /// all ids waits for a fold.
     OpenIntake = 50,
-    /// Above this, the intake closes.
+    /// Above this percentage of its memory limit, the worker stops accepting records.
     CloseIntake = 65,
-    /// An address whose effects would exceed this waits. The rest is reserved for data that cannot wait.
+    /// An address waits if its effects would raise memory use above this percentage. The rest is reserved for
+    /// data that cannot wait.
     Suspend = 75,
-    /// Above this, other workers get no credit, unless this worker has unsent messages too. The rest of the
-    /// account is [`Share::Channels`] plus 6 %, because a channel's last message may exceed its credit, and
-    /// each new address needs an instance.
+    /// Above this percentage, other workers get no credit to send messages, unless this worker has unsent
+    /// messages too. The rest is [`Share::Channels`] plus 6 %, because a channel's last message may exceed
+    /// its credit, and each new address needs an instance.
     WithholdCredit = 82,
-    /// Only the recovery at a start exceeds this by much. Messages must then spill before other workers get
-    /// credit.
+    /// The memory limit itself. Only the recovery at a start exceeds it by much, and messages must then be
+    /// evicted before other workers get credit.
     Full = 100,
 }
 
@@ -41,32 +46,36 @@ pub(super) enum Stage {
 pub(super) enum Share {
     /// Reserved for messages that are read back from the base.
     Page = 5,
-    /// Reserved for one call of a remote function, because only its reply frees memory.
+    /// Reserved so that one remote call can always be made, because only its reply lets the worker consume
+    /// messages and free memory.
     Call = 8,
-    /// Beyond this, records for an absent peer wait on storage. Chosen: on a Raspberry Pi it holds some
-    /// thousand small records, which is more than a peer's window.
+    /// The memory for all outboxes. Beyond it, results for an absent peer wait on storage. Chosen: on a
+    /// Raspberry Pi it holds a few thousand small records, which is more than a peer's window.
     Outboxes = 10,
     /// Reserved for messages that other workers already have credit for.
     Channels = CHANNELS_PERCENT as isize,
-    /// Replaces `Messages` above [`Stage::WithholdCredit`].
+    /// The lower limit on mailbox memory that applies instead of `Messages` while total memory use is above
+    /// [`Stage::WithholdCredit`].
     MessagesWithoutRoom = 13,
-    /// Beyond this, an address whose operations are blocked gets no further ones.
+    /// If async operations use more memory than this, new ones are refused for an address whose earlier ones
+    /// are blocked.
     Operations = 15,
-    /// While ids with messages use this much, timers wait. An overdraft may exclude their bytes above this
-    /// share.
+    /// While the ids with waiting messages use this much memory, due timers wait. A stuck worker may exempt
+    /// their memory above this share from its limit.
     WaitingIds = 16,
     /// Calls in flight may use this much without causing a fold, because a fold cannot free their memory.
     /// Most of it is reserved for replies that turn out to be small.
     CallsWithoutFold = 20,
-    /// While mailboxes take this, other workers get no credit.
+    /// While mailboxes use this much memory, other workers get no credit to send more messages.
     Messages = 25,
-    /// Beyond this, the copies of connectors' entries outside the account are counted too. So results for a
-    /// slow peer close the intake at 47 %.
+    /// Connector memory above this share counts three times, because the store keeps two more copies of those
+    /// entries. So results for a slow peer close the intake at 47 %.
     Sessions = 38,
-    /// While ids with messages use this much, functions and other workers [wake no more](super::admission)
-    /// ids.
+    /// While the ids with waiting messages use this much memory, functions and other workers
+    /// [must wait](super::admission) before they send messages to further ids.
     WaitingIdsMax = 40,
-    /// The deletes of a clear. They must fit after an eviction, or their address would wait forever.
+    /// The memory for the deletes when a function clears a table. They must fit after an eviction, or the
+    /// address would wait forever.
     Clear = 50,
 }
 
@@ -89,7 +98,7 @@ pub(crate) struct Account {
     limit: usize,
 
     is_fold_wanted: bool,
-    /// Set while memory stays short after a fold.
+    /// When to request another fold. It is set while memory stays short after the last fold.
     next_fold: Option<NextFold>,
     /// Folds do not keep up with the log, or fail.
     is_log_full: bool,
@@ -199,8 +208,8 @@ impl Account {
         (used <= self.stage(Stage::Suspend) || is_reserved) && (!self.is_log_full || self.is_fold_failing)
     }
 
-    /// Whether a connector may write. If memory is full of data that waits for this write, the connector may
-    /// use the reserve `Share::Page`.
+    /// Whether a connector may write entries, which stay in memory until the next fold. If memory is full,
+    /// possibly of data that waits for this write, the connector may use the reserve `Share::Page`.
     pub(super) fn may_write(&self, used: usize, overlay_bytes: usize) -> bool {
         !self.is_log_full
             && (used <= self.stage(Stage::CloseIntake) || overlay_bytes < self.share(Share::Page))
@@ -259,7 +268,8 @@ impl Account {
         self.is_fold_wanted = true;
     }
 
-    /// A fold has lowered the bytes in use from `before` to `used`. The next will free `overlay_bytes`.
+    /// Schedules the next fold, after one has lowered the bytes in use from `before` to `used`. The next fold
+    /// will free `overlay_bytes`. It is delayed if both amounts are small.
     pub(super) fn folded(&mut self, now: Instant, before: usize, used: usize, overlay_bytes: usize) {
         self.is_fold_wanted = false;
         self.is_fold_failing = false;
@@ -289,8 +299,8 @@ const FOLD_STEP_PERCENT: usize = 5;
 /// The pause after a fold that freed little, while the intake is closed. A shorter one wears the disk; a
 /// longer one keeps the intake closed needlessly.
 const FRUITLESS_WAIT: Duration = Duration::from_secs(10);
-/// The deletes of a clear share one frame, which a link to a board of an older release (64 MiB) must be
-/// able to carry.
+/// The most bytes of deletes when a table is cleared. They share one log frame, which must fit the 64 MiB
+/// that a link to a board with an older release can carry.
 const CLEAR_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The most bytes that are read back from the base at a time.
 const PAGE_BYTES_MAX: usize = 64 * 1024;

@@ -55,10 +55,12 @@ use super::io::{ChannelItem, MigrationItem, WorkerIndex};
 
 #[derive(Default)]
 pub(super) struct Migrator {
-    /// Before the start: what the log says about the stored migration and the former names.
+    /// The replayed log's values for the keys of the stored migration and the former names. They override the
+    /// LMDB base during the start.
     logged: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     renames: Renames,
-    /// Whether a member of the cluster may have another module.
+    /// Whether the module's renames must wait, because another board of the cluster may have a different
+    /// module.
     awaits_boards: bool,
     /// Why the next of the module's renames was refused. It is tried again after each command.
     refusal: Option<String>,
@@ -76,7 +78,8 @@ pub(super) struct Migrator {
 }
 
 impl Migrator {
-    /// Looks for the migration in a record of the log, whichever worker owns the key.
+    /// Remembers a replayed log record if it holds the stored migration or the former names. Every worker
+    /// does so, not only the key's owner.
     pub(super) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
         if is_migration_key(key) {
             self.logged.insert(key.to_vec(), value.map(<[u8]>::to_vec));
@@ -116,7 +119,8 @@ impl Migrator {
         Ok(is_found.then_some(value))
     }
 
-    /// Compares the module's renames with the former names. Must precede the first message.
+    /// Compares the module's renames with the stored former names, blocks or redirects the affected function
+    /// types, and begins a pending rename if it can. Must be called before the first message.
     pub(super) fn declare(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
         if parts.phase.has_left() {
             return;
@@ -151,7 +155,7 @@ impl Migrator {
     ) {
         self.renames.set_name_check(&parts.config.renames[index], check);
         parts.instances.set_detours(self.renames.detours());
-        // A migration resumes the functions at its end.
+        // Resume the paused functions, unless a migration is running, which resumes them when it ends.
         if !parts.instances.has_pause() {
             parts.instances.resume();
         }
@@ -176,7 +180,8 @@ impl Migrator {
         coordinator_of(config) == config.index && self.coordinator.is_none()
     }
 
-    /// Tells all workers to run the coordinator's stage, unless they were told already.
+    /// On the coordinating worker, tells all workers to run the migration's current stage, unless they were
+    /// told already.
     pub(super) fn resume(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
         if let Some(item) = self.coordinator.as_mut().and_then(Coordinator::announce) {
             self.send_to_all(parts, &item);
@@ -246,7 +251,7 @@ impl Migrator {
         status
     }
 
-    /// Queues an item for the next step.
+    /// Queues a migration order or report from worker `from`, to be handled by the next `step`.
     pub(super) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MigrationItem) {
         self.inbox.push_back((from, item));
         self.due = Some(now);
@@ -261,7 +266,7 @@ impl Migrator {
         self.sweep.as_ref().is_some_and(Sweep::waits_for_fold)
     }
 
-    /// Handles the items that have come, and migrates a page.
+    /// Handles the queued orders and reports from the workers, and migrates one page of entries.
     pub(super) fn step(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
         // Wait for all barriers. A late message is stored with the epoch in flight, so the mailboxes must not
         // change before it arrives.

@@ -51,7 +51,7 @@ pub(crate) struct Offload {
 struct TypeProfile {
     cost: Cost,
     reads: TypeReads,
-    /// Twice the size of recent responses.
+    /// The room to reserve for a helper process's response: twice the size of the largest recent one.
     response_bytes: usize,
 }
 
@@ -62,10 +62,11 @@ struct Batch {
     first: u64,
     /// The arrival number of the call's last message.
     last: u64,
-    /// The wall clock in the request.
+    /// The wall-clock time that was sent to the helper process, in Unix milliseconds.
     wall_ms: u64,
     reads: MessageReads,
-    /// The room that the first message's effects are known to need.
+    /// The bytes to reserve for the response, because an earlier call showed that the first message's effects
+    /// need them.
     response_bytes: usize,
     /// How often a helper process has exited during a call with the first message.
     ends: u64,
@@ -145,7 +146,8 @@ impl Offload {
         self.load_first(context).map(|()| outcome)
     }
 
-    /// Closes the batch, unless it has a call in flight or holds information about the first message.
+    /// Ends an address's turn. Its batch is discarded, unless a call is in flight or the batch holds
+    /// information that the next call with the first message needs.
     pub(super) fn end_turn(&mut self, index: InstanceIndex, instance: &Instance) {
         let knows = |it: &Batch| it.ends > 0 || it.response_bytes > 0 || !it.reads.is_empty() || it.stays;
         let is_needed = instance.status() == Status::Calling || self.calls.get(index).is_some_and(knows);
@@ -181,7 +183,8 @@ impl Offload {
         self.release(usize::from(self.may_call(context.account)), context.instances);
     }
 
-    /// Learns from the size of a response. Returns the arrival number of its call's last message.
+    /// Updates the function's usual response size with a helper process's response of `bytes`. Returns the
+    /// arrival number of the call's last message.
     pub(super) fn begin_response(
         &mut self,
         index: InstanceIndex,
@@ -202,7 +205,8 @@ impl Offload {
         self.calls.batch(context.index).first <= last && !context.instance().mailbox.is_empty()
     }
 
-    /// Handles one step of a response. Returns whether it has filled `effects` for the first message.
+    /// Handles what a helper process reports for the address's first message: its effects, an error, or what
+    /// it needs to proceed. Returns whether `effects` was filled.
     pub(super) fn read_step(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
@@ -332,7 +336,8 @@ impl Offload {
 }
 
 impl Batch {
-    /// Forgets what concerned only the previous first message.
+    /// If the mailbox has a new first message, with the arrival number `first`, forgets what earlier calls
+    /// showed about the previous one.
     fn advance(&mut self, first: u64) {
         if self.first != first {
             let suspects_until = self.suspects_until;
@@ -342,7 +347,8 @@ impl Batch {
     }
 }
 
-/// The calls of one worker: enough to keep seven boards with four cores each busy.
+/// The most calls to helper processes that one worker has in flight: enough to keep seven boards with four
+/// cores each busy.
 const CALLS_MAX: Limit<usize> = Limit { real: 256, tiny: 4 };
 /// The least room for a response. It holds the effects of about five small invocations.
 const RESPONSE_BYTES_MIN: usize = 1024;

@@ -38,7 +38,7 @@ pub(crate) struct Operations {
     fresh: Vec<OperationKey>,
     /// Operations in the frame of an uncommitted epoch.
     put: VecDeque<(Epoch, OperationKey)>,
-    /// Has each address with an operation that is ready or running.
+    /// The committed operations of each address that has any that are ready or running.
     lines: BTreeMap<Address, Line>,
     /// The addresses with ready operations, which take turns.
     turns: VecDeque<Address>,
@@ -50,10 +50,11 @@ pub(crate) struct Operations {
 /// The committed operations of one address.
 #[derive(Debug)]
 struct Line {
-    /// Each with the time of its commit.
+    /// The operations that wait for a free slot, each with the time of its commit.
     ready: VecDeque<(Instant, OperationKey)>,
     running: usize,
-    /// When an operation last ended, or else when the first was committed.
+    /// When an operation of this address last ended, or else when its first was committed. The address counts
+    /// as blocked if its operations still wait `BLOCKED_AFTER` later.
     moved: Instant,
 }
 

@@ -32,7 +32,7 @@ impl Outputs {
         self.push(WorkerOutput::ShellRequest(request));
     }
 
-    /// Emits a request when `awaited` is committed, or at once without an epoch.
+    /// Emits a request to the shell once the epoch `awaited` is committed, or at once if `awaited` is `None`.
     pub(super) fn promise(&mut self, awaited: Option<Epoch>, request: ShellRequest) {
         match awaited {
             Some(epoch) => self.promised.push_back((epoch, request)),

@@ -29,7 +29,7 @@ struct Entry {
 }
 
 impl Overlay {
-    /// Writes or deletes in the working epoch.
+    /// Writes a key in the working epoch, or deletes it if `value` is `None`.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         let was_dirty = self.insert(&key, Entry { value: value.map(Box::from), written: WORKING });
         if !was_dirty {
@@ -37,7 +37,8 @@ impl Overlay {
         }
     }
 
-    /// Replays a log record. A delete is kept only if it `hides` a key of the base.
+    /// Applies a replayed log record. A delete is remembered only if `hides` is set, which means that the
+    /// LMDB base may still have the key.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) {
         if value.is_some() || hides {
             self.insert(key, Entry { value: value.map(Box::from), written: REPLAYED });
@@ -97,7 +98,7 @@ impl Overlay {
         }
     }
 
-    /// Drops what the base now holds.
+    /// Drops the entries written up to `epoch`, which a fold has copied into the LMDB base.
     pub(crate) fn folded(&mut self, epoch: Epoch) {
         let memory_bytes = &mut self.memory_bytes;
         self.entries.retain(|key, entry| {
@@ -120,7 +121,7 @@ impl Overlay {
         );
     }
 
-    /// Returns whether the replaced entry was written in the working epoch.
+    /// Inserts an entry. Returns whether it replaced one that was written in the working epoch.
     fn insert(&mut self, key: &[u8], entry: Entry) -> bool {
         self.memory_bytes += entry_bytes(key, &entry);
         let Some(old) = self.entries.insert(key.into(), entry) else { return false };

@@ -36,11 +36,13 @@ pub(crate) enum Pace {
     Quick,
     /// The call has no messages, so it does not run the function.
     Probe,
-    /// An earlier call with the same first message got no answer from the program.
+    /// The call may hang the program: an earlier call with the same first message got no answer.
     Suspect,
-    /// A call with this first message has made the node replace the program.
+    /// The call probably hangs the program: an earlier one with the same first message made the node restart
+    /// it.
     PrimeSuspect,
-    /// The call is in [quarantine](super::quarantine).
+    /// The address or its function keeps hanging the program, so the call is in
+    /// [quarantine](super::quarantine).
     Offender,
 }
 
@@ -51,7 +53,8 @@ impl Pace {
 }
 
 impl<T: Copy> Permits<T> {
-    /// Creates a function's share of the URL's `of_url` permits.
+    /// Creates the permits of one function, which may use three quarters of the `of_url` concurrent calls
+    /// that its URL allows.
     pub(crate) fn new(of_url: usize) -> Self {
         Self {
             most: most_of(of_url),
@@ -63,7 +66,8 @@ impl<T: Copy> Permits<T> {
         }
     }
 
-    /// Takes a permit and returns its pace, or queues `who` until [`released`](Self::released) returns it.
+    /// Takes a permit for a call, and returns the `Pace` to pass to `leave`. If none is free, queues `who`
+    /// until [`released`](Self::released) returns it.
     #[must_use]
     pub(crate) fn ask(&mut self, now: Instant, who: T, pace: Pace) -> Option<Pace> {
         if !self.has_room(now, pace) {
@@ -73,7 +77,8 @@ impl<T: Copy> Permits<T> {
         Some(self.take(pace))
     }
 
-    /// Returns a permit taken with this pace. Drain [`released`](Self::released) afterwards.
+    /// Gives back a permit, with the `Pace` under which it was taken. Drain [`released`](Self::released)
+    /// afterwards.
     pub(crate) fn leave(&mut self, pace: Pace) {
         assert!(self.taken > 0, "more permits returned than taken");
         self.taken -= 1;

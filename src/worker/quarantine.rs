@@ -15,9 +15,9 @@ use embassy_time::{Duration, Instant};
 /// The quarantine of one function.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Quarantine {
-    /// The messages that have hung since the function last answered.
+    /// How many different messages have hung the program since the function last answered.
     messages: u32,
-    /// The pauses since an offender was last answered.
+    /// How often the quarantine pause has doubled since a quarantined address last got an answer.
     pauses: u32,
     of_offenders: Pause,
     of_prime_suspects: Pause,
@@ -27,7 +27,7 @@ pub(crate) struct Quarantine {
 pub(crate) enum Pause {
     #[default]
     None,
-    /// The pause lasts until the program serves, and then for this time.
+    /// The pause lasts until the restarted program serves again, and then for this long.
     AfterStart(Duration),
     /// The pause lasts until this time, which may already have passed.
     Until(Instant),
@@ -73,7 +73,8 @@ impl Quarantine {
         }
     }
 
-    /// Whether every address of the function is an offender.
+    /// Whether all addresses of the function are in quarantine, because two messages have hung it without an
+    /// answer in between.
     pub(crate) fn covers_all(&self) -> bool {
         self.messages >= 2
     }
@@ -92,19 +93,21 @@ impl Pause {
         self == Self::None || self.end().is_some_and(|end| now >= end)
     }
 
-    /// Returns `None` unless the pause has begun.
+    /// When the pause ends; `None` if there is none, or if it still waits for the program to serve again.
     pub(crate) fn end(self) -> Option<Instant> {
         if let Self::Until(end) = self { Some(end) } else { None }
     }
 }
 
-/// The longest wait of a prime suspect. Chosen: enough to clear the backlog of one timeout, and short
-/// compared with the minutes that a hang costs anyway.
+/// The longest time that a message waits after its call forced a restart of the program. Chosen: enough for
+/// other addresses to clear the backlog of one timeout, and short compared with the minutes that a hang costs
+/// anyway.
 const REST_MAX: Duration = Duration::from_secs(30);
-/// How often the pause may double. The longest pause leaves four fifths of the time to other calls, and a
-/// longer one would delay the recovery.
+/// How often the pause between calls that hang a program may double. The longest pause leaves four fifths of
+/// the time to other calls, and a longer one would delay the recovery.
 const DOUBLINGS_MAX: u32 = 2;
-/// Longer timeouts are capped at this value.
+/// The longest call timeout from which a quarantine pause is computed. Longer timeouts are capped at this
+/// value.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 #[cfg(test)]

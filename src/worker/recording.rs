@@ -37,7 +37,8 @@ enum CallSize {
 }
 
 impl<B: BaseRead> CallContext<'_, B> {
-    /// Records a call with the address's first messages, before its effects of `bytes` are applied.
+    /// Writes the journal entries for a call that handled the address's first `messages`. Call it before the
+    /// effects, whose size is `bytes`, are applied.
     #[inline(never)]
     pub(super) fn record_call(&mut self, messages: usize, effects: &Effects, bytes: usize) {
         let mut next = std::mem::take(self.journal.next_call());
@@ -91,7 +92,8 @@ impl<B: BaseRead> CallContext<'_, B> {
         if exceeds_limits || must_give_way { CallSize::TooLarge } else { CallSize::Fits }
     }
 
-    /// Writes the gap or the baseline that is due. Returns whether the call may be recorded.
+    /// Writes the gap entry or the baseline (a snapshot of the address's states) that must precede a call in
+    /// the journal. Returns whether the call may be recorded.
     fn prepare_entry(&mut self, size: CallSize) -> bool {
         if !self.journal.is_recording(self.now) {
             self.journal.begin_gap(self.now, self.unix_ms());
@@ -134,7 +136,7 @@ impl<B: BaseRead> CallContext<'_, B> {
         self.journal.write(self.now, self.unix_ms(), Event::Baseline(Baseline { address, states, timers }));
     }
 
-    /// `positions` are those of the call's messages in the mailbox.
+    /// Writes one call to the journal. `positions` are those of the call's messages in the mailbox.
     fn write_call(&mut self, positions: Range<usize>, next: &NextCall, outcome: Outcome) {
         let unix_ms = self.unix_ms();
         let Instance { address, mailbox, failures, group, .. } = self.instances.at(self.index);
@@ -158,7 +160,8 @@ impl<B: BaseRead> CallContext<'_, B> {
         self.journal.write(self.now, unix_ms, Event::Call(call));
     }
 
-    /// `earlier` has the effects of the messages before this one in its batch, which are not applied yet.
+    /// Converts a message's effects to their journal form, with the previous value of each changed state.
+    /// `earlier` has the effects of the batch's earlier messages, which are not applied yet.
     fn effects_of(&mut self, effects: &Effects, earlier: &[Effects]) -> Vec<Effect> {
         let Instance { address, states, .. } = self.instances.at(self.index);
         let mut view = self.storage.view(address, states, self.now.as_millis(), SizeLimits::HIGHEST);

@@ -43,9 +43,11 @@ pub(crate) struct Recovery {
     /// backlogs are read from their first live entry on, and all other kinds are read during the start or
     /// keep every delete.
     expects_short_fold: bool,
-    /// If a short fold is expected, the egresses whose records leave their backlog out of order.
+    /// The egresses whose records leave their backlog out of order, so that the replay must keep all their
+    /// deletes. It is filled only if `expects_short_fold` is set.
     backlogs_with_gaps: Vec<String>,
-    /// The base's keys of [`READ_WHOLE`]; read at the first delete.
+    /// The keys in the LMDB base whose kind is in [`READ_WHOLE`]. They are loaded when the replay meets its
+    /// first delete of such a key.
     in_base: Option<BTreeSet<Vec<u8>>>,
     /// For each key group, a key range in which the base is known to have no delayed message. There may be a
     /// million of them, too many for `in_base`.
@@ -182,7 +184,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether the base holds this key, or may get it. `false` for kinds whose replay does not need to know.
+    /// Whether the LMDB base holds this key, or a fold may still write it there, so that its replayed delete
+    /// must be remembered. `false` for kinds whose replay does not need to know.
     fn may_be_in_base(
         &mut self,
         storage: &Storage<impl BaseRead>,
@@ -297,7 +300,8 @@ impl Recovery {
 }
 
 impl RemainingWork {
-    /// Also raises the group's counter: if epochs were lost during a fold, the base may hold higher numbers.
+    /// Restores a stored unsent message or operation. It also raises the key group's arrival counter, because
+    /// the LMDB base may hold higher numbers if epochs were lost during a fold.
     fn adopt(&mut self, storage: &mut Storage<impl BaseRead>, key: &[u8], value: &[u8]) -> Option<()> {
         match Key::decode(key)? {
             FENCE_KEY | MIGRATION_KEY | FORMER_NAMES_KEY => {}

@@ -86,7 +86,8 @@ pub(crate) struct Remote {
     delay_check: Option<Instant>,
 }
 
-/// A function type at one process. Those of the same type are adjacent.
+/// The calling state of one remote function type at one process of its endpoint. The entries for a type's
+/// processes are adjacent in `types`.
 struct RemoteType {
     name: TypeName,
     config: Arc<EndpointConfig>,
@@ -102,7 +103,8 @@ struct RemoteType {
     permits: Permits<InstanceIndex>,
     size: BatchSize,
     reply_growth: ReplyGrowth,
-    /// The time per message in the last two calls. One slow call may only be a start.
+    /// The time per message in each of the last two calls. Two are kept, because a single slow call may only
+    /// be due to the function starting up.
     per_message_us: [u64; 2],
     health: Health,
     methods: Methods,
@@ -116,8 +118,8 @@ struct RemoteType {
 enum StateDiscovery {
     /// No address has called yet.
     Unknown,
-    /// The call of the address `leader` will reveal the states. Other addresses wait for it until `until`,
-    /// and then call too.
+    /// The call of the address `leader` will reveal which states the function declares. Other addresses wait
+    /// for it until `until`, and then call too.
     Asking { leader: InstanceIndex, until: Option<Instant> },
     /// A reply has revealed the states.
     Known,
@@ -283,7 +285,8 @@ impl Remote {
         self.return_permit(context);
         let learning = &mut self.types[function.0].learning;
         if *learning == StateDiscovery::Unknown {
-            // The address may have been woken to ask for the states, and the others wait for it.
+            // This address may have been woken to discover the function's declared states while others wait.
+            // Make it the asking address, so that `hand_on_learning` wakes the next one.
             *learning = StateDiscovery::Asking { leader: context.index, until: None };
         }
         self.hand_on_learning(context);
@@ -301,7 +304,8 @@ impl Remote {
         let function = &mut self.types[batch.function.0];
         match function.learning {
             StateDiscovery::Known => {}
-            // An address with a permit is never held here, because others may wait for that permit.
+            // An address that has a permit does not wait for the function's declared states, because others
+            // may wait for that permit.
             StateDiscovery::Unknown | StateDiscovery::Asking { .. } if batch.permit.is_some() => {}
             StateDiscovery::Unknown => {
                 function.learning = StateDiscovery::Asking { leader: context.index, until: None }
@@ -415,7 +419,8 @@ impl Remote {
         }
     }
 
-    /// If this address has failed to learn its type's states, lets another one try.
+    /// If this address was to discover which states its function declares, and did not, wakes the next
+    /// waiting address to try.
     fn hand_on_learning(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let function = self.calls.batch(context.index).function;
         let function = &mut self.types[function.0];
@@ -475,5 +480,6 @@ impl RemoteType {
 /// How long addresses wait while another learns the states. Chosen: an SDK answers at once, and an address
 /// that stops waiting only wastes one call.
 const HELD_MAX: Duration = Duration::from_millis(200);
-/// An address whose call took longer than this counts as slow, and cannot take the last permits (chosen).
+/// An address whose last call took this long counts as slow. Slow addresses together may use only three
+/// quarters of their function's concurrent calls (chosen).
 const SLOW: Duration = Duration::from_secs(1);

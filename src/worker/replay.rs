@@ -46,8 +46,8 @@ use self::sandbox::Sandbox;
 use super::delayed::{DelayedMessage, TimerKey};
 use super::{Notes, Worker};
 
-/// How long the sorting holds an entry back for earlier entries of other workers (chosen: an epoch on a disk
-/// that stalls).
+/// Journal entries of different workers are out of order, so the replay sorts them within a window of this
+/// length (chosen: an epoch on a disk that stalls).
 const SORTING_US: u64 = 60_000_000;
 /// If the new code causes more calls than this within one millisecond, they count as an endless loop.
 const CALLS_AT_ONCE_MAX: Limit<u32> = Limit { real: 100_000, tiny: 1_000 };
@@ -88,7 +88,8 @@ pub enum ReplayError {
 pub struct Replay<'a, B, N> {
     start_unix_ms: u64,
     renames: Vec<Rename>,
-    /// Returns the only worker of a node, with an empty base, and not started.
+    /// Creates the worker that runs the new code. It owns all key groups, has no stored data, and is not
+    /// started.
     new_worker: &'a dyn Fn() -> Box<Worker<B, N>>,
     shell: &'a mut dyn ReplayShell,
     waiting: VecDeque<Entry>,
@@ -131,7 +132,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
 
     pub fn push(&mut self, mut entry: Entry) -> Result<(), ReplayError> {
         renames::apply(&self.renames, &mut entry);
-        // A gap between the pieces of a journal has no runtime time.
+        // A gap between journal blocks has no runtime time to be sorted by, so handle all buffered entries
+        // first.
         if matches!(&entry.event, Event::Gap(gap) if gap.cause != GapCause::Overload) {
             self.handle_before(u64::MAX)?;
             return self.handle(entry);
@@ -141,7 +143,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         Ok(())
     }
 
-    /// The new code's timers fire until `end_unix_ms`, by the wall clock of the last entry.
+    /// Finishes the replay and returns its report. It first fires the new code's timers that are due by
+    /// `end_unix_ms`, by the wall clock of the last entry.
     pub fn finish(mut self, end_unix_ms: u64) -> Result<Report, ReplayError> {
         self.handle_before(u64::MAX)?;
         self.pass_time(end_unix_ms.saturating_sub_signed(self.offset_ms))?;
@@ -226,8 +229,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
     fn on_baseline(&mut self, now_ms: u64, Baseline { address, states, timers }: Baseline) {
         let is_loaded = self.loaded.contains(&address);
         let Some(states) = states.map(recorded_state::index) else {
-            // The states were too large for a baseline. If the address is loaded, its calls still determine
-            // them.
+            // The journal has no snapshot of these states, because they were too large. They are unknown from
+            // here on, unless the replay already tracks the address through its calls.
             if !is_loaded {
                 self.past.states.remove(&address);
             }
@@ -292,7 +295,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         self.settle()
     }
 
-    /// Records that the new code's ingress refuses a record. Returns the dead letter, or else a skipped call.
+    /// Records that the new code's ingress refuses a record. Returns the call to compare with the recorded
+    /// one: a dead letter, or a skipped call if the record is only ignored.
     fn refuse(&mut self, call: Call, unix_ms: u64, reason: String) -> Call {
         self.report.inputs += 1;
         let event = Event::Call(call.clone());
@@ -339,7 +343,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
     }
 
-    /// Ends the questions and fires the timers that have no twin and are due by this runtime time.
+    /// Advances the replay to this runtime time. It times out the new code's questions and fires its timers,
+    /// as far as they have no recorded counterpart.
     fn pass_time(&mut self, until_ms: u64) -> Result<(), ReplayError> {
         loop {
             let step_ms = self.questions.first_due_ms().map_or(until_ms, |due_ms| due_ms.min(until_ms));
@@ -362,7 +367,7 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         self.sandbox.set_time(now_ms, unix_ms.saturating_mul(1000));
     }
 
-    /// Fires the timers without a twin that are due by this runtime time.
+    /// Fires the new code's timers that are due by this runtime time and have no recorded counterpart.
     fn fire_new_timers(&mut self, until_ms: u64) -> Result<(), ReplayError> {
         while let Some((key, delayed)) =
             self.sandbox.find_timer(until_ms, &|key, new| !self.has_twin(key, new))
@@ -439,7 +444,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
     }
 
-    /// Compares the states of all loaded addresses, which then count as unloaded.
+    /// Compares the new code's states with the recorded ones for all addresses in use. Each is loaded from
+    /// the recording again at its next use.
     fn compare_states(&mut self) {
         for address in &std::mem::take(&mut self.loaded) {
             self.compare_states_of(address);
@@ -466,7 +472,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
 }
 
 fn is_twin(recorded: &Timer, key: &TimerKey, new: &DelayedMessage) -> bool {
-    // The token of windows contains names that a rename may have changed.
+    // For a time window's timer, compare the value and ignore the token, which contains names that a rename
+    // may have changed.
     let is_of_windows =
         new.envelope.value.typename == windows::MESSAGE_TYPENAME && new.envelope.value == recorded.sent.value;
     key.due_ms() == recorded.due_ms

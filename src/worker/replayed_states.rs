@@ -138,7 +138,7 @@ impl ReplayedStates {
     }
 }
 
-/// The base, shadowed by the replayed log.
+/// A view of the LMDB base in which the newer state values from the replayed log take precedence.
 pub(crate) struct WithLog<B> {
     pub(super) replayed: ReplayedStates,
     pub(super) base: B,

@@ -51,7 +51,8 @@ pub(crate) struct Deletes {
 }
 
 impl States {
-    /// Adds the entries of a state to `deletes`. Stops and returns false once they exceed `bytes_max`.
+    /// Prepares to clear a state by listing its entries in `deletes`. Stops and returns false once the
+    /// deletes exceed `bytes_max`.
     pub(crate) fn prepare_clear(
         &mut self,
         address: &Address,
@@ -75,7 +76,8 @@ impl States {
         }
     }
 
-    /// Applies a mutation in the working epoch. A clear must follow [`delete`](Self::delete).
+    /// Applies a state change in the working epoch. Before a clear, the caller must [`delete`](Self::delete)
+    /// the stored entries.
     pub(crate) fn apply(&mut self, address: &Address, mutation: Mutation, account_bytes: usize) {
         let state = self.state(&mutation.name);
         let (subkey, value) = match mutation.change {
@@ -244,8 +246,8 @@ pub(crate) struct StateView<'a> {
     pub(crate) check: SizeCheck<'a>,
 }
 
-/// Refuses to read a value that exceeds the size limit, because it was stored under a higher one. It also
-/// notifies the worker, because a function may ignore the error.
+/// Makes the read of a state fail if its value exceeds the size limit, as it can if it was stored under a
+/// higher one. It also tells the worker through `too_large`, because a function may ignore the error.
 pub(crate) struct SizeCheck<'a> {
     pub(crate) sizes: SizeLimits,
     pub(crate) too_large: &'a mut Option<String>,
@@ -265,7 +267,8 @@ impl SizeCheck<'_> {
 }
 
 impl StateView<'_> {
-    /// Returns all entries of a state, unless they take more than `bytes_max`. Its cost is bounded likewise.
+    /// Returns all entries of a state, or `None` if they take more than `bytes_max`. It reads only about that
+    /// much.
     pub(super) fn entries_within(
         &mut self,
         name: &str,

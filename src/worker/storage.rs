@@ -60,13 +60,14 @@ impl<B: BaseRead> Storage<B> {
         }
     }
 
-    /// The base without any newer values. Mailboxes and timers use it, because they track their newer values
-    /// themselves.
+    /// The LMDB base alone, without the newer values in memory. Mailboxes and timers use it, because they
+    /// track their newer values themselves.
     pub(super) fn base(&self) -> &B {
         &self.states.base
     }
 
-    /// The states that no instance holds.
+    /// The stored states, from the replayed log and the LMDB base. An instance in memory may have newer
+    /// values.
     pub(super) fn states(&self) -> &WithLog<B> {
         &self.states
     }
@@ -89,13 +90,15 @@ impl<B: BaseRead> Storage<B> {
         StateView { states, address, base, now_ms, scratch, account_bytes: self.account_bytes, check }
     }
 
-    /// Describes a value that a view has refused to read since the last call, if there is one.
+    /// Takes the description of a state value that was too large to read, if that happened since the last
+    /// call.
     #[inline]
     pub(super) fn take_too_large(&mut self) -> Option<String> {
         self.too_large.take()
     }
 
-    /// Reads the newest value of a key of the overlay's kinds.
+    /// Reads the newest value of a key, from the unfolded writes or the LMDB base. It is for dead letters,
+    /// backlogs and remembered data, not for states, mailboxes or timers.
     pub(super) fn read(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BaseError> {
         self.overlay.read(self.base(), key)
     }
@@ -105,12 +108,14 @@ impl<B: BaseRead> Storage<B> {
         self.overlay.scan(self.base(), prefix, after, visit)
     }
 
-    /// Writes or deletes a key of the overlay's kinds in the working epoch.
+    /// Writes a key in the working epoch, or deletes it if `value` is `None`. It is for dead letters,
+    /// backlogs and remembered data, not for states, mailboxes or timers.
     pub(super) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         self.overlay.write(key, value);
     }
 
-    /// Where a start puts the log's records: states, and the overlay's kinds.
+    /// The two places into which a start replays log records: one for states, and the overlay for dead
+    /// letters, backlogs and remembered data.
     pub(super) fn replay_into(&mut self) -> (&mut ReplayedStates, &mut Overlay) {
         (&mut self.states.replayed, &mut self.overlay)
     }
@@ -119,7 +124,7 @@ impl<B: BaseRead> Storage<B> {
         self.overlay.cut(epoch, frame);
     }
 
-    /// Drops what the base now holds.
+    /// Drops the copies in memory that a fold up to `epoch` has written into the LMDB base.
     pub(super) fn folded(&mut self, epoch: Epoch) {
         self.overlay.folded(epoch);
         self.states.replayed = ReplayedStates::default();
@@ -146,7 +151,8 @@ impl<B: BaseRead> Storage<B> {
         *last
     }
 
-    /// Leaves a random number of a checked group's arrival numbers unused.
+    /// Advances a key group's arrival counter by a random amount, so that two starts from the same data are
+    /// unlikely to issue the same message ids. The group must have been checked.
     pub(super) fn skip_arrivals(&mut self, group: KeyGroup, seed: u64) {
         self.arrivals[group.index()] += fastrand::Rng::with_seed(seed).u64(..ARRIVALS_GAP_MAX);
     }
@@ -156,7 +162,8 @@ impl<B: BaseRead> Storage<B> {
         &self.arrivals
     }
 
-    /// At a start: the group has issued this number.
+    /// During recovery, raises a key group's arrival counter to at least `number`, so that it is not issued
+    /// again.
     pub(super) fn restore_arrival(&mut self, group: KeyGroup, number: u64) {
         self.arrivals[group.index()] = number.max(self.arrivals[group.index()]);
     }

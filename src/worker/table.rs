@@ -160,7 +160,8 @@ impl Table {
         self.last = None;
     }
 
-    /// Returns a subkey that no unexpired element of a buffer exceeds. `None` implies an empty buffer.
+    /// Returns an upper bound of the subkeys of a buffer's unexpired elements. `None` means that the buffer
+    /// is empty.
     pub(super) fn last(&mut self, base: &dyn BaseRead) -> Result<Option<Payload>, BaseError> {
         if self.last.is_none() {
             let stored = if self.copy.is_some() { None } else { self.last_stored(base)? };
@@ -189,7 +190,8 @@ impl Table {
                     last = found;
                     low = u64::from_be_bytes(number).saturating_add(1);
                 }
-                // The caller reports that this state is not a buffer.
+                // A subkey that is not a number means that this state is not a buffer, which the caller
+                // reports.
                 Some(Err(_)) => return Ok(found),
             }
             step = step.saturating_mul(2) | 1;
@@ -314,5 +316,6 @@ fn entry_bytes(subkey: &[u8], value: Option<&StateValue>) -> usize {
 
 /// Approximate overhead of a map entry beyond its key and value, in bytes.
 const ENTRY_BYTES: usize = 32;
-/// The largest copy of a table, as a share of the account. Chosen to fit the account's reserve.
+/// The largest table that stays cached in full, in percent of the worker's memory limit. Chosen to fit the
+/// memory that is kept in reserve.
 const COPY_PERCENT: usize = 8;

@@ -8,11 +8,13 @@ use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
 
 #[derive(Debug)]
 pub enum CoordinatorInput {
-    /// How busy a worker is, whenever that changes.
+    /// A worker's report of how busy it is, sent at each change. The coordinator uses it to time the next
+    /// cut.
     Activity { worker: WorkerIndex, activity: Activity },
     /// A worker's part of the epoch that was cut; it may be empty.
     Section { worker: WorkerIndex, epoch: Epoch, sections: Vec<u8> },
-    /// A session entry, to be synced by `deadline`; an empty value deletes.
+    /// A change of a connector's session, to be appended to the log and synced by `deadline`. An empty value
+    /// deletes the key.
     SessionEntry {
         worker: WorkerIndex,
         connector: ConnectorIndex,
@@ -25,7 +27,7 @@ pub enum CoordinatorInput {
     Store(StoreEvent),
     /// The kernel reports its clock as synchronised. `wall_ms` is the Unix time at `now`.
     ClockProven { wall_ms: u64 },
-    /// A worker is short of memory.
+    /// A worker is short of memory and asks for a fold, after which it can evict the folded data.
     FoldWanted { worker: WorkerIndex },
     /// A worker has finished its shutdown. A new message wakes it again.
     Stopped { worker: WorkerIndex },
@@ -38,11 +40,11 @@ pub enum CoordinatorInput {
 pub enum CoordinatorOutput {
     /// Asks worker 0 to cut this epoch.
     Cut { epoch: Epoch },
-    /// To every worker.
+    /// A notification to deliver to every worker.
     Broadcast(Broadcast),
-    /// Entries of this worker's session are durable up to and including `record`.
+    /// Tells a worker that its connector's session entries are durable, up to and including number `record`.
     Synced { worker: WorkerIndex, connector: ConnectorIndex, record: u64 },
-    /// To the store's thread.
+    /// A command to run on the store's thread.
     Store(StoreCommand),
     /// An event to count under `kind` and to log.
     Event { kind: AlarmKind, text: String },

@@ -51,8 +51,8 @@ impl Pace {
     }
 }
 
-/// The budget of epochs that nothing waits for. Every frame takes a token, but only these epochs wait for
-/// one.
+/// A token bucket that limits how often deferrable epochs (those that nothing waits for) are written. Every
+/// frame takes a token, but only deferrable epochs wait for one.
 ///
 /// Invariant: there is a token at most one period after the last frame.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl LateCuts {
     }
 }
 
-/// A token bucket that gains one token in each period, and keeps no debt.
+/// A token bucket that gains one token per period. Taking a token from the empty bucket leaves no debt.
 #[derive(Debug)]
 struct Bucket {
     period: Duration,
@@ -92,8 +92,8 @@ impl Bucket {
     }
 }
 
-/// How many frames after an idle period are never deferred (chosen: enough for a scene that switches a whole
-/// home).
+/// The size of the token bucket for deferrable epochs: after an idle period, this many frames are written
+/// without being deferred (chosen: enough for a scene that switches a whole home).
 const BURST_FRAMES: u32 = 30;
 /// The time in which an empty bucket fills (chosen: enough for a device that sends its stored readings).
 const BUCKET: Duration = Duration::from_secs(60);

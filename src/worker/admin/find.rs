@@ -28,15 +28,16 @@ use crate::journal_buffer::JournalBuffer;
 use crate::overlay::seek_with_newer;
 use crate::storage::Storage;
 
-/// The budget of a request that is not for a single id, in entries read: about 1 ms on a PC. A record may
-/// wait for one such request at each step of its processing.
+/// The most work, counted in entries read, that one list or search request does unless it is for a single id.
+/// It is about 1 ms on a PC, which a record may have to wait at each step of its processing.
 const WORK_MAX: Limit<usize> = Limit { real: 5_000, tiny: 50 };
-/// The cost of matching an entry against a text, in entries read, per started [`TEXT_BYTES`] of its value.
+/// The work that a text search counts for each started [`TEXT_BYTES`] of a value. One unit is one entry read.
 const TEXT_WORK: Limit<usize> = Limit { real: 10, tiny: 0 };
 const TEXT_BYTES: usize = 256;
 /// Copying this many bytes of a value costs as much as one entry read. So a page has about 40 MB at most.
 const BYTES_PER_WORK: usize = 8 * 1024;
-/// Finding a key group's instances costs as much as one entry read for this many instances in memory.
+/// A search scans all instances in memory for each key group. It counts one unit of work (one entry read) per
+/// this many instances.
 const INSTANCES_PER_WORK: usize = 128;
 /// A small entry of a table takes up to this multiple of its stored bytes in memory.
 const MEMORY_PER_STORED_BYTE: usize = 8;
@@ -85,7 +86,8 @@ impl SearchFilter {
             && self.id_prefix.as_deref().is_none_or(|prefix| id.starts_with(prefix))
     }
 
-    /// The next key in a group that may have the wanted id prefix. `None` if `id` already matches.
+    /// The key to seek to after `id`: the next one in the key group whose id may have the wanted prefix.
+    /// `None` if `id` already matches.
     fn next_with_prefix(&self, group: KeyGroup, id: &str) -> Option<Vec<u8>> {
         let prefix = self.id_prefix.as_deref().filter(|prefix| !id.starts_with(*prefix))?;
         // Ids sort by length, then by bytes.
@@ -562,7 +564,8 @@ type InMemory = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// A key after all states of an address and before those of the next.
 fn after_address(function_type: &str, id: &str) -> Vec<u8> {
     let mut key = Key::State { id, function_type, name: "", subkey: &[] }.to_vec();
-    // Replaces the length of the name, which is always smaller.
+    // The key's last byte is the length of the state's name. Replace it with 255, which exceeds any real
+    // length.
     key.pop();
     key.push(u8::MAX);
     key

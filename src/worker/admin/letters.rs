@@ -17,7 +17,8 @@ use crate::SESSION_TYPE;
 use crate::damage::unless_damaged;
 use crate::storage::Storage;
 
-/// The stored dead letters. The module names the topic patterns by which they are grouped.
+/// A view for listing and grouping the stored dead letters. `application` supplies the topic patterns by
+/// which they are grouped.
 pub(super) struct Letters<'a, B> {
     pub(super) storage: &'a Storage<B>,
     pub(super) application: &'a dyn Wiring,

@@ -15,14 +15,14 @@ use crate::delayed::{DelayedMessage, TimerKey, Timers};
 use crate::instances::{Instance, Instances, Status};
 use crate::journal_buffer::JournalBuffer;
 
-/// Waiting messages that are shown per id.
+/// The most waiting messages that `why` shows for one id.
 const WAITING_SHOWN_MAX: usize = 10;
-/// Delayed messages in the status.
+/// How many of the next timers `status` shows.
 const NEXT_TIMERS: usize = 3;
 /// Delayed messages that one request examines before it returns a cursor. Chosen: 10 ms on a Raspberry Pi 3.
 const TIMERS_LOOKED_AT_MAX: Limit<usize> = Limit { real: 2_000, tiny: 10 };
 
-/// Adds to `calls` what the worker knows about one address.
+/// Fills in `calls`, the reply to `why`, with an address's current situation, such as its waiting messages.
 pub(super) fn why(
     calls: IdCalls,
     address: &Address,
@@ -80,7 +80,8 @@ pub(super) fn list_timers(
     Ok(AdminReply::Timers { now_ms: now.as_millis(), timers, next })
 }
 
-/// The next committed timers. Others are left out, because the status does not wait for a commit.
+/// The next timers to fire, for `status`. Uncommitted timers are left out, because the status is sent without
+/// waiting for a commit.
 pub(super) fn next_timers(
     pending: &Timers,
     base: &impl BaseRead,

@@ -18,13 +18,13 @@ use crate::io::{CatchUpItem, Round, RoundReport, WorkerIndex};
 
 #[derive(Debug)]
 pub(super) struct Coordinator {
-    /// The module's `catchUp`.
+    /// The longest time that timers and ticks wait for the records from a downtime: `catchUp` in the module.
     time_max: Duration,
     /// `None` between two catch-ups.
     progress: Option<Progress>,
     /// The number of the open round.
     number: u64,
-    /// Each worker's report for that round.
+    /// Each worker's report for the open round; `None` until it arrives.
     reports: Vec<Option<RoundReport>>,
     /// The messages that each worker had sent to each worker by its last report.
     sent: Vec<Vec<u64>>,
@@ -38,11 +38,11 @@ struct Progress {
     deadline: Instant,
     waits_for_records: bool,
     hold: Hold,
-    /// The finished rounds of this step.
+    /// How many rounds of worker reports have finished since the last release of timers and ticks.
     rounds: u32,
     steps: u32,
-    /// Set after [`EXACT_STEPS_MAX`] steps. Timers and ticks that are due after this time need no step, so a
-    /// fast schedule cannot prolong the catch-up.
+    /// The time at which the catch-up exceeded [`EXACT_STEPS_MAX`] steps. Timers and ticks that are due later
+    /// are not ordered, so that a fast schedule cannot prolong the catch-up.
     last_due_ms: Option<i64>,
 }
 
@@ -165,7 +165,8 @@ impl Coordinator {
 }
 
 impl Progress {
-    /// Returns the due time up to which the next step releases, or `None` if the rest needs no order.
+    /// Returns the due time up to which overdue timers and ticks are released next, given the first of each.
+    /// `None` means that all the rest may be released at once.
     fn next_step(&mut self, now: Instant, timer_ms: Option<i64>, tick_ms: Option<i64>) -> Option<i64> {
         self.steps += 1;
         if self.steps <= EXACT_STEPS_MAX {
@@ -178,15 +179,17 @@ impl Progress {
     }
 }
 
-/// The most rounds of one step while messages keep arriving. Chosen: a record may need two rounds to reach
-/// the worker of its function, and that function may pass it on twice.
+/// While messages keep arriving, the next overdue timers are released after this many rounds at the latest.
+/// Chosen: a record may need two rounds to reach its function's worker, and may be passed on twice.
 const ROUNDS_MAX: u32 = 5;
-/// One round sends what the hold releases, and the next one waits until that has arrived.
+/// The rounds between two releases of timers once the catch-up no longer waits for records: one round sends
+/// the released timers and ticks, and the next waits until they have arrived.
 const ROUNDS_TO_ARRIVE: u32 = 2;
-/// The number of steps that each release a single due time. Each later step releases all timers before the
-/// next tick, and keeps their order only within a worker. Chosen: about a second with a Python function on a
-/// Raspberry Pi.
+/// How many distinct due times a catch-up releases one by one, in exact order. After that, it releases all
+/// timers before the next tick together, ordered only within each worker. Chosen: about a second with a
+/// Python function on a Raspberry Pi.
 const EXACT_STEPS_MAX: u32 = 100;
-/// How long the steps may continue after `catchUp` has passed. Without this limit, a function that is down
-/// would never handle its ticks, and would block all later timers.
+/// How long overdue timers and ticks are still released in order after the module's `catchUp` time has
+/// passed. Without this limit, a function that is down would never handle its ticks, and would block all
+/// later timers.
 const ORDERING_MAX: Duration = Duration::from_secs(5);

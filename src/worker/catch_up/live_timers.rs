@@ -26,9 +26,11 @@ use crate::mailbox::WaitingMessage;
 pub(crate) struct LiveTimers {
     /// The last arrival number of each key group when the catch-up began.
     old_arrivals: Vec<u64>,
-    /// The hashes of the addresses whose last call was live, on all workers.
+    /// The hashes of the addresses, on all workers, whose last call was live: caused by a record that arrived
+    /// during the catch-up and was not queued during the downtime.
     senders: BTreeSet<u64>,
-    /// The timers of live calls by [`slot_of`], including cancelled ones until their time.
+    /// The timers that live calls have set, which need not wait for the catch-up, keyed by [`slot_of`]. A
+    /// cancelled timer stays here until its due time.
     timers: BTreeMap<u64, LiveTimer>,
     first_due_ms: Option<u64>,
     paused_until: Instant,
@@ -51,8 +53,8 @@ impl LiveTimers {
         }
     }
 
-    /// Decides from its last message whether a call is live. Returns the update for the other workers, if
-    /// any.
+    /// Notes whether a call is live, which means caused by a new record and not by one from the downtime. Its
+    /// last message decides. Returns the update for the other workers, if any.
     pub(super) fn on_call(&mut self, address: &Address, last: &WaitingMessage) -> Option<CatchUpItem> {
         let is_new = last.arrival > self.old_arrivals[address.key_group().index()];
         let is_of_downtime = |headers: &Headers| headers.is_queued() || headers.bytes("schedule").is_some();
@@ -68,17 +70,19 @@ impl LiveTimers {
         }
     }
 
-    /// Returns whether the sender was added.
+    /// Marks the address with this hash as live, so that its new timers do not wait for the catch-up. Returns
+    /// false if it was marked already, or if the set is full.
     pub(super) fn add_sender(&mut self, hash: u64) -> bool {
         self.senders.len() < LIVE_MAX && self.senders.insert(hash)
     }
 
-    /// Returns whether the sender was live.
+    /// Removes the live mark of the address with this hash. Returns whether it had one.
     pub(super) fn remove_sender(&mut self, hash: u64) -> bool {
         self.senders.remove(&hash)
     }
 
-    /// Notes a timer that the sender's last call sets.
+    /// Notes a timer that `sender` has just set. If the call was live, the timer may fire during the
+    /// catch-up.
     pub(crate) fn on_timer(&mut self, sender: &Address, timer: &TimerKey, token: Option<&str>) {
         let slot = slot_of(sender, timer, token);
         self.timers.remove(&slot);
@@ -134,7 +138,8 @@ impl LiveTimers {
             }
             ControlFlow::Continue(())
         });
-        // A read that keeps failing is reported when the held timers fire.
+        // Forget the timers that are no longer pending, unless the read failed. A lasting read error is
+        // reported later, when the held timers fire.
         if visited.is_ok() {
             self.timers.retain(|slot, live| live.due_ms >= unseen_from_ms || pending.contains(slot));
         }
@@ -159,8 +164,9 @@ fn hash_of(value: &impl Hash) -> u64 {
 
 /// The live addresses and the live timers that a worker remembers. Chosen: about 200 KB together.
 const LIVE_MAX: usize = 4_096;
-/// The overdue timers that one search visits, during which the worker does nothing else (chosen).
+/// The most overdue timers that one search for live timers visits. The search blocks the worker (chosen).
 const VISITS_MAX: u32 = 10_000;
-/// The pause after a search grows with its length, so searches take a small share of the time (chosen).
+/// The pause after a search for live timers, per timer visited, so that searches take only a small share of
+/// the worker's time (chosen).
 const PAUSE_PER_VISIT: Duration = Duration::from_micros(50);
 const PAUSE_MIN: Duration = Duration::from_millis(10);

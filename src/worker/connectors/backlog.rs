@@ -32,19 +32,21 @@ use super::refused_results::{RefusedResults, TopicHash};
 use crate::mailbox::key_of;
 use crate::storage::Storage;
 
-/// The extent of one connector's backlog.
+/// The counts and read positions of one connector's backlog: the records that wait on storage instead of in
+/// memory.
 #[derive(Default, Debug)]
 pub(super) struct Backlog {
     /// The number of records, without the refused ones.
     records: u64,
     /// Bytes of their keys and values.
     bytes: u64,
-    /// The lowest value of `bytes` since the peer was last away.
+    /// The lowest value of `bytes` since the peer was last away. Growth above it shows that a connected peer
+    /// is too slow.
     bytes_min: u64,
     /// The number of records in the *line*: the part of the backlog that no read has skipped.
     in_line: u64,
-    /// A lower bound of the arrival numbers in the line. Below it, the base may still hold records that were
-    /// already removed from the backlog.
+    /// A lower bound of the arrival numbers of the records that no read has reached yet. Below it, the LMDB
+    /// base may still hold records that were already removed from the backlog.
     first: u64,
     pub(super) held: HeldSenders,
     pub(super) refused: RefusedResults,
@@ -115,7 +117,8 @@ impl Backlog {
         }
     }
 
-    /// Stores a result among the refused ones. Returns its stored size.
+    /// Stores a result that the peer refused, or that must wait behind one, for a later retry. Returns its
+    /// stored size.
     pub(super) fn hold(
         &mut self,
         storage: &mut Storage<impl BaseRead>,
@@ -130,7 +133,8 @@ impl Backlog {
         bytes
     }
 
-    /// Reads refused results. Other records that the read skips also count towards `room`.
+    /// Reads a page of the refused results, from the arrival number `from` on, until `room` bytes are used.
+    /// Other records that the read skips count towards `room` too.
     pub(super) fn read_refused(
         &self,
         storage: &Storage<impl BaseRead>,
@@ -152,7 +156,8 @@ impl Backlog {
         Ok(page)
     }
 
-    /// Reads the oldest records of the line, until moving them takes `room` bytes.
+    /// Reads the oldest records that no read has skipped (the *line*), until moving them to the outbox would
+    /// take `room` bytes.
     pub(super) fn read_line(
         &mut self,
         storage: &Storage<impl BaseRead>,
@@ -169,7 +174,8 @@ impl Backlog {
         Ok(page)
     }
 
-    /// Starts a read for the held senders. The page may also contain records that were already removed.
+    /// Reads a page of the records that were skipped because their senders had no room in the outbox. The
+    /// page may also contain records that were already removed.
     pub(super) fn read_held(
         &mut self,
         storage: &Storage<impl BaseRead>,
@@ -181,12 +187,14 @@ impl Backlog {
         read_page(storage, of, from..self.first, room)
     }
 
-    /// Ends a read for the held senders. `last` is the arrival number of its last record.
+    /// Finishes a `read_held`, and releases the senders that have no skipped records left. `last` is the
+    /// arrival number of the page's last record.
     pub(super) fn end_held(&mut self, last: Option<u64>) {
         self.held.end_read(last.map_or(self.first, |last| last + 1), self.first);
     }
 
-    /// Leaves the first record of the line where it is, and holds its sender back.
+    /// Skips the next record because its sender has no room in the outbox. The record stays in the backlog,
+    /// and so do the sender's later ones.
     pub(super) fn pass_over(&mut self, sender: Option<&Address>, arrival: u64) {
         self.held.hold(sender, arrival);
         self.leave_line(arrival);
@@ -253,7 +261,7 @@ impl Backlog {
         self.bytes += bytes as u64;
     }
 
-    /// Forgets all but the refused results.
+    /// Resets the backlog's counts and positions, but keeps the results that the peer has refused.
     fn start_over(&mut self) {
         let before = std::mem::take(self);
         if !before.refused.is_empty() {

@@ -134,15 +134,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Notifies the connectors of a freeze. It does not flush them, because a schedule must first read the
-    /// clock again.
+    /// Tells the connectors that the process was frozen, so records in their sockets may be stale. It does
+    /// not flush them, because a schedule must first read the clock again.
     pub(crate) fn tell_frozen(&mut self, now: Instant) {
         for connector in self.connectors.slots.iter_mut().filter_map(|slot| slot.connector.as_mut()) {
             connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
         }
     }
 
-    /// Tells the connectors whether they may pass records in. A move closes all ingresses but its gateway.
+    /// Tells the connectors whether the worker accepts records. A move to Flink closes all ingresses except
+    /// the Flink gateway.
     pub(crate) fn tell_intake(&mut self, now: Instant) {
         for position in 0..self.connectors.open.len() {
             let index = self.connectors.open[position];
@@ -180,7 +181,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.advance_move(now);
     }
 
-    /// Asks an ingress for the record of this name. Returns whether the ingress runs here.
+    /// Asks a schedule ingress to fire the schedule `name` now. Returns whether the ingress runs on this
+    /// worker.
     pub(crate) fn trigger(&mut self, now: Instant, ingress: &str, name: String) -> bool {
         let connector = self.connectors.find(ingress).map(ConnectorIndex);
         connector
@@ -235,8 +237,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Lends the worker to a connector for one call. During that call, the worker calls only other
-    /// connectors.
+    /// Runs `call` with a connector and a `WorkerApi` for this worker. The connector is taken out of its slot
+    /// meanwhile, so the worker can call only other connectors.
     #[inline]
     fn call_connector<T>(
         &mut self,
@@ -253,8 +255,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         result
     }
 
-    /// Passes a value to a connector, here or over a channel: a function's value to an egress, or a posted
-    /// value to a connector of any role. `from` is the sender's group.
+    /// Passes a value to a connector on this or another worker: a function's result to an egress, or a value
+    /// from another connector. `from` is the sender's key group.
     pub(crate) fn pass_to_connector(
         &mut self,
         now: Instant,
@@ -314,7 +316,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.storage.is_sound(group) {
             match self.connectors.slots.iter().position(|slot| slot.is_named(target.id())) {
                 Some(index) => self.push_backlog(index, arrival, &envelope),
-                // Only a start resends messages for an egress that the module no longer names.
+                // The module no longer declares this egress, so this is an unsent message that the start has
+                // resent. Store it in the egress's backlog.
                 None => Backlog::default().push(&mut self.storage, target, arrival, &envelope),
             }
             return true;
@@ -346,8 +349,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &self.connectors.slots[index];
         let is_ingress = slot.takes_in(&envelope);
         let must_wait = slot.backlog.has_line() || slot.condition.is_closed;
-        // A value goes to the backlog if it loops back to a connector that is being called. During a stop,
-        // records go there too, which breaks such a loop.
+        // Store the value in the backlog if its connector is being called (a loop), or if it is a record that
+        // must wait. During a stop all records are stored, which breaks such a loop.
         if slot.connector.is_none()
             || is_ingress && (must_wait || self.lifecycle.is_stopping())
             || is_ingress && self.connectors.is_closed_by_move(index)
@@ -367,8 +370,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.dead_letter_for(now, index, envelope, Reason::new(DeadLetterKind::NotPublishable, reason));
             return false;
         }
-        // A posted value bypasses the backlog, because a refusal must block its topic before the backlog
-        // sends more results of that topic.
+        // A value from another connector of a shared session bypasses the backlog. It may be a refusal, which
+        // must block its topic before the backlog sends more results of that topic.
         if slot.shares_outbox && slot.is_posted(&envelope) && !self.storage.is_damaged(slot.home().group) {
             return self.send_value(now, index, arrival, envelope, true);
         }
@@ -468,7 +471,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     pub(crate) fn retry_record(&mut self, now: Instant, target: &Address, envelope: Envelope) {
         let time_ms = envelope.time_ms();
-        // The operator has fixed the cause of this dead letter, so the held results may succeed now too.
+        // A retry suggests that the operator has fixed the cause, so also retry the refused results that wait
+        // in the egress's backlog.
         if let Some(index) = self.connectors.find(target.id()) {
             self.connectors.slots[index].backlog.refused.hasten(now);
         }
@@ -493,7 +497,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         ingresses.len() as u64
     }
 
-    /// Deletes the stored copy of a late message that has not entered a backlog.
+    /// Deletes the copy of a connector's message that was stored because it arrived after this worker's cut.
+    /// Call it if the connector took the message without putting it into its backlog.
     pub(crate) fn delete_late(&mut self, target: &Address, arrival: u64) {
         let key = key_of(target, arrival);
         if self.connectors.has_backlog() {
@@ -554,7 +559,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.refill_outbox(now, index)
     }
 
-    /// Reads a page for the held senders. If they need no more records, it then reads a page of the line.
+    /// Moves records from an egress's backlog to its outbox: first a page of those that were skipped earlier,
+    /// if their senders have room again, and then a page of the unread ones.
     fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
         let outboxes_bytes = self.account.share(Share::Outboxes);
         let records = self.connectors.slots[index].backlog.records();
@@ -589,8 +595,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let page = slot.backlog.read_held(&self.storage, &address, from, self.account.page_bytes())?;
         let last = page.last().map(|record| record.arrival);
         for record in page {
-            // The sender of a damaged record is unknown. The record counts as lost once no sender is held
-            // back.
+            // Skip a damaged record, whose sender is unknown. It is counted as lost once no sender has
+            // skipped records left.
             let Some(envelope) = &record.envelope else { continue };
             let sender = envelope.caller.as_ref();
             let room = self.connectors.room_of(index, sender, self.account.share(Share::Outboxes));
@@ -627,8 +633,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &BacklogRecord) {
         self.epochs.mark_dirty(now);
         self.epochs.add_dirty(record.bytes + MOVED_BYTES);
-        // Later reads start after this record of the line, so the overlay need not hold its delete until the
-        // next fold.
+        // Keep the delete in memory only if a later read could find the record again. Usually later reads
+        // start after it, and the delete goes only into the frame.
         let key = key_of(address, record.arrival);
         match key.to_vec() {
             bytes if record.topic().is_some() || self.storage.overlay().shadows(&bytes) => {
@@ -638,8 +644,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Deletes a record from a backlog, and passes it to its connector. If its topic is held, the record
-    /// stays in the backlog.
+    /// Deletes a record from a backlog, and passes it to its connector. If the peer has refused an earlier
+    /// result of the same topic, the record stays in the backlog behind that one.
     pub(super) fn move_to_outbox(
         &mut self,
         now: Instant,

@@ -15,7 +15,8 @@ use super::backlog::MOVED_BYTES;
 use crate::{Notes, Worker};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Makes dead letters of at most one page of records. The commit of that page triggers the next call.
+    /// Makes dead letters of the backlog's results that have waited longer than `giveUpAfter`, one page per
+    /// call. The commit of that page triggers the next call.
     pub(super) fn give_up_expired(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
         let due = self.connectors.slots[index].backlog.next_sweep.unwrap_or(now);
         let swept = if due <= now { self.sweep_page(now, index) } else { Ok(()) };
@@ -40,7 +41,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             room = room.saturating_sub(first.bytes + MOVED_BYTES);
             self.move_to_outbox(now, index, &address, first);
         }
-        // The egress may now wait for a clock.
+        // Re-read the egress's condition: checking a result's age may have made it wait for the wall clock.
         self.connectors.read_condition(index);
         Ok(())
     }

@@ -8,7 +8,7 @@ pub(super) struct Growth {
     origin: Option<(Instant, u64)>,
     elapsed_ms: u64,
     bytes: u64,
-    /// The most bytes since the origin.
+    /// The backlog's largest size in bytes since it began to grow.
     peak: u64,
     bytes_max: u64,
 }

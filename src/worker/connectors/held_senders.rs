@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 use fogfun_core::connector::SenderQueue;
 use fogfun_core::value::Address;
 
-/// The key `None` stands for the routers.
+/// The senders whose records stay in the backlog while those of other senders pass. The key `None` stands for
+/// records from routers, which have no sender address.
 #[derive(Default, Debug)]
 pub(super) struct HeldSenders(BTreeMap<Option<Address>, HeldSender>);
 
@@ -31,7 +32,8 @@ pub(super) struct HeldSenders(BTreeMap<Option<Address>, HeldSender>);
 struct HeldSender {
     /// A lower bound of the arrival numbers of the sender's records.
     first: u64,
-    /// Whether the current read has skipped none of the sender's records.
+    /// Whether the current read of the backlog may move this sender's records to the outbox. It is false once
+    /// the read has skipped one of them, to keep their order.
     is_served: bool,
 }
 
@@ -48,7 +50,8 @@ impl HeldSenders {
         self.0.entry(sender.cloned()).or_insert(HeldSender { first: arrival, is_served: false });
     }
 
-    /// The lowest possible arrival number among the records of the senders that `are_due` accepts.
+    /// The arrival number at which to read the backlog for the held senders that `are_due` accepts; `None` if
+    /// it accepts none.
     pub(super) fn first_of(&self, are_due: impl Fn(Option<&Address>) -> bool) -> Option<u64> {
         self.0.iter().filter(|(sender, _)| are_due(sender.as_ref())).map(|(_, held)| held.first).min()
     }
@@ -59,8 +62,8 @@ impl HeldSenders {
         }
     }
 
-    /// Returns whether a record that the read has found moves to the outbox. If not, the sender's later
-    /// records stay in the backlog too.
+    /// Returns whether a held sender's record may move from the backlog to the outbox. If not, the sender's
+    /// later records stay in the backlog too.
     pub(super) fn take(&mut self, sender: Option<&Address>, arrival: u64, room: Room) -> bool {
         let held = self.0.get_mut(&sender.cloned());
         let Some(held) = held.filter(|held| held.is_served && held.first <= arrival) else { return false };
@@ -69,8 +72,8 @@ impl HeldSenders {
         held.is_served
     }
 
-    /// Finishes a read that has visited all records below `end`. Releases the senders that have no more
-    /// records before the line.
+    /// Finishes a read that has visited all records below `end`. Stops holding the senders that have no more
+    /// records below `line`, where the unread part of the backlog begins.
     pub(super) fn end_read(&mut self, end: u64, line: u64) {
         for held in self.0.values_mut().filter(|held| held.is_served) {
             held.first = held.first.max(end);
@@ -79,13 +82,13 @@ impl HeldSenders {
     }
 }
 
-/// The part of an egress's share of memory that one sender may take.
+/// The part of an egress's outbox memory that the records of one sender may take.
 #[derive(Clone, Copy)]
 pub(super) enum Allowance {
-    /// For a sender whose records are being delivered. It lets a burst pass without being written to the
-    /// backlog.
+    /// The large allowance, for a sender whose records are being delivered. It lets a burst pass without
+    /// being written to the backlog.
     Moving,
-    /// For a sender whose records fail, or may fail.
+    /// The small allowance, for a sender whose records fail or may fail, so that it cannot fill the outbox.
     Still,
 }
 
@@ -98,7 +101,8 @@ pub(super) enum Room {
 }
 
 impl Allowance {
-    /// A sender without records always has room, however large its next one is.
+    /// How much of this allowance a sender's queued records leave. A sender without records always has room,
+    /// however large its next one is.
     pub(super) fn room(self, queue: SenderQueue, share_bytes: usize) -> Room {
         let bytes_max = match self {
             Self::Moving => share_bytes / MOVING_PARTS,
@@ -112,8 +116,9 @@ impl Allowance {
     }
 }
 
-/// Chosen: three senders that get stuck at full speed leave room for the others.
+/// A sender whose records are being delivered may use the outbox's memory divided by this number. Chosen:
+/// three senders that get stuck at full speed leave room for the others.
 const MOVING_PARTS: usize = 4;
-/// About this many stuck senders fill the share. Chosen: each sender's allowance still holds some dozens of
-/// small records.
+/// A sender whose records fail may use the outbox's memory divided by this number. Chosen: that still holds
+/// some dozens of small records.
 const STILL_PARTS: usize = 64;

@@ -29,10 +29,11 @@ use crate::storage::Storage;
 
 #[derive(Default)]
 pub(crate) struct Listings {
-    /// At most one for each [`IdQuery::number`] of a connector.
+    /// The connectors' queries for ids that this worker has yet to forward or answer. A connector has at most
+    /// one for each [`IdQuery::number`].
     pending: Vec<PendingListing>,
-    /// For each list, the addresses that may not have handled its message yet, each with an upper bound of
-    /// that message's arrival number. Holds fewer than two pages.
+    /// For each listing, the addresses that were returned and may not have handled the connector's message
+    /// yet, each with an upper bound of that message's arrival number. Holds fewer than two pages.
     listed: BTreeMap<(ConnectorIndex, usize), BTreeMap<Address, Option<u64>>>,
 }
 
@@ -46,13 +47,14 @@ struct PendingListing {
 
 #[derive(Clone, Copy)]
 enum Stage {
-    /// The query leaves once the channel has sent this many messages.
+    /// The query is forwarded to worker `to` once the channel has sent `behind` messages, so that it does not
+    /// overtake the messages for the previous page.
     Leaving { to: WorkerIndex, behind: u64 },
-    /// This worker answers.
+    /// The query arrived from worker `from`. This worker lists the ids and returns the page to `from`.
     Arrived { from: WorkerIndex },
 }
 
-/// The parts of the worker that a step reads.
+/// The parts of the worker that are needed to forward or answer a query for ids.
 pub(super) struct Parts<'a, B> {
     pub(super) own: WorkerIndex,
     pub(super) storage: &'a Storage<B>,
@@ -139,7 +141,8 @@ impl Listings {
         None
     }
 
-    /// Returns the next page, unless the functions are still busy with the last one.
+    /// Returns the next page of ids, or `None` while the functions are still busy with the previous page's
+    /// messages.
     fn list(
         &mut self,
         now: Instant,
@@ -147,7 +150,8 @@ impl Listings {
         query: &IdQuery,
         Parts { storage, instances, outputs, page_bytes, .. }: &mut Parts<'_, impl BaseRead>,
     ) -> Option<IdPage> {
-        // During a rename, some ids have their states under the other type.
+        // Wait while the function type is being renamed, because the listing would miss the ids whose states
+        // are stored under its other name.
         if instances.is_paused(&query.function_type) {
             return None;
         }

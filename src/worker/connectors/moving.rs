@@ -42,14 +42,17 @@ mod drive;
 pub(crate) struct MoveState {
     gateway: Option<ConnectorIndex>,
     phase: Phase,
-    /// Whether the replayed log contains the phase, so that the phase in the base is outdated.
+    /// Whether the replayed log contains the phase of the move to Flink, so that the copy in the LMDB base is
+    /// outdated.
     is_replayed: bool,
-    /// Whether the ingresses know that the phase closes them.
+    /// Whether the ingresses were last told that the move to Flink has closed them.
     is_closed: bool,
-    /// What the next step handles, each item with the worker that has sent it.
+    /// The queries and reports about the move to Flink that wait to be handled, each with the worker that
+    /// sent it.
     inbox: VecDeque<(WorkerIndex, MoveItem)>,
     due: Option<Instant>,
-    /// The number of workers that a census still awaits, and what the others have reported.
+    /// While the gateway counts all workers' remaining work (a census): the number of reports still missing,
+    /// and the sum of those received.
     gathering: Option<(usize, Report)>,
 }
 
@@ -67,7 +70,8 @@ impl MoveState {
         self.phase
     }
 
-    /// Looks for the phase in a record of the log, whichever worker owns the key.
+    /// Picks up the phase of the move to Flink if this replayed log record holds it. Every worker does so,
+    /// not only the key's owner.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>) {
         if is_phase_key(key) {
             self.phase = Phase::decode(value.unwrap_or_default());
@@ -95,7 +99,8 @@ impl MoveState {
         };
     }
 
-    /// Returns whether the ingresses must be notified that the phase has closed or opened them.
+    /// Returns whether the move to Flink has closed or reopened the ingresses since the last call. The caller
+    /// must then notify them.
     pub(crate) fn take_change(&mut self) -> bool {
         let is_closed = self.phase.closes_ingresses();
         std::mem::replace(&mut self.is_closed, is_closed) != is_closed
@@ -128,8 +133,8 @@ impl MoveState {
         }
     }
 
-    /// Queues an item for the next step. A new phase applies at once, because the messages that follow may
-    /// depend on it.
+    /// Queues a query or report about the move to Flink. A new phase in it applies at once, because the
+    /// messages that follow may depend on it.
     pub(crate) fn receive(&mut self, now: Instant, from: WorkerIndex, item: MoveItem) {
         if let MoveItem::Query(Query::Census(phase)) = item {
             self.phase = phase;
@@ -156,7 +161,8 @@ impl MoveState {
         self.inbox.pop_front()
     }
 
-    /// Takes one worker's report. Returns the answer for the gateway, once that is complete.
+    /// Adds one worker's report to the answer for the Flink gateway. Returns that answer once every worker
+    /// that was asked has reported.
     fn gather(&mut self, now: Instant, own: WorkerIndex, report: Report) -> Option<Report> {
         let Some((awaited, all)) = &mut self.gathering else { return Some(report) };
         match (all, report) {
@@ -213,7 +219,7 @@ fn unbound(instances: &Instances) -> Option<String> {
     Some(format!("messages wait for {name}, which is not in the module: run `fogfun messages drop {name}`"))
 }
 
-/// Wraps a message for a function into one for the gateway.
+/// Wraps a message for a function that has moved to Flink into a message for the gateway, which forwards it.
 pub(super) fn relayed(message: Message) -> Message {
     let (target, envelope) = split(message);
     let mut bytes = Vec::new();
@@ -258,7 +264,7 @@ pub(crate) fn stand_in(
 enum LocalWork {
     Operation(OperationEffect),
     Failed(DeadLetter),
-    /// Passes the message on, such as the outcome of an operation or a dead letter that is retried.
+    /// Forward the message to Flink. Examples are the outcome of an operation, and a retried dead letter.
     Relay,
 }
 

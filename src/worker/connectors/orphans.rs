@@ -20,7 +20,8 @@ use crate::{Notes, Worker};
 pub(super) struct Orphan {
     pub(super) name: String,
     pub(super) retired: Retired,
-    /// The incarnation and number of each `Outbox` key.
+    /// Identifies each unsent result in the session's stored outbox, by the session's incarnation and the
+    /// result's number.
     pub(super) outbox: Vec<(u64, u64)>,
     pub(super) backlog: Backlog,
 }
@@ -32,7 +33,8 @@ impl Orphan {
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Ends the sessions that the module no longer names, unless a kind refuses the start.
+    /// Ends the stored sessions of connectors that the module no longer declares. Fails if their stored data
+    /// forbids a start with this module.
     pub(super) fn end_unnamed(
         &mut self,
         now: Instant,

@@ -22,7 +22,8 @@ pub(super) struct Counts {
     pub(super) entered: u64,
     pub(super) in_outbox: u64,
     pub(super) in_backlog: u64,
-    /// The questions in the outbox that a server is working on.
+    /// How many items in the outbox are questions (requests whose answer a function awaits) that the server
+    /// is working on. They do not count as waiting.
     pub(super) at_peer: u64,
 }
 
@@ -52,8 +53,8 @@ impl Outflow {
         left
     }
 
-    /// `since_oldest` is the connector's count of records since the oldest one in its outbox. It is used only
-    /// if it gives a higher age than the number of waiting results does.
+    /// Reports how many results wait at the egress, and since when. `since_oldest` counts the results since
+    /// the oldest one in the outbox; it gives a higher age if later results have overtaken that one.
     pub(super) fn status(&self, now: Instant, queue: (QueueKind, &str), since_oldest: u64) -> QueueStatus {
         let waiting = self.last.waiting();
         let number = self.arrivals.count().saturating_sub(waiting.max(since_oldest + self.last.in_backlog));
@@ -75,7 +76,8 @@ impl Outflow {
     }
 }
 
-/// `status` reports an outage of this length by itself.
+/// After an outage of this length, the measurement of an egress's delay restarts, because `status` reports
+/// such an outage separately.
 const LONG_OUTAGE: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -26,12 +26,13 @@ use crate::instances::InstanceIndex;
 use crate::io::ConnectorIndex;
 use crate::{Notes, SESSION_TYPE, Worker};
 
-/// The latest failed questions, oldest first. Without this list, `status` would not show them.
+/// The recent failures of questions (requests whose answer a function awaits), for `status`. There is one
+/// entry per asked egress or function and cause, oldest first.
 #[derive(Default)]
 pub(super) struct Failures(Vec<FailedQuestions>);
 
 impl Failures {
-    /// Adds a failure to the earlier ones of its kind.
+    /// Counts a failed question, in the entry with the same `asked` and `cause` if there is one.
     fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str, is_crowded: bool) {
         let earlier = self.0.extract_if(.., |it| it.asked == asked && it.cause == cause).next();
         if self.0.len() == FAILURES_MAX {
@@ -47,8 +48,9 @@ impl Failures {
         });
     }
 
-    /// Clears only the failures of unanswered questions. One answer does not prove that an overload is over,
-    /// or that the asker can read answers.
+    /// Forgets that questions to `asked` went unanswered, because it has answered one. Other failures are
+    /// kept: one answer does not prove that an overload is over, or that the asking function can read
+    /// answers.
     fn on_service_works(&mut self, asked: &str) {
         self.0.retain(|it| it.asked != asked || it.cause != QuestionFailure::Unanswered);
     }
@@ -66,7 +68,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.connectors.failures.0.clone()
     }
 
-    /// Checks that an egress may store an `HttpRequest`.
+    /// Checks that a function may send an `HttpRequest` to this egress: the egress must support it, and so
+    /// must all boards of the cluster.
     #[cold]
     pub(super) fn check_request(&self, index: usize) -> Result<(), &'static str> {
         if !self.connectors.slots[index].config.takes_requests() {
@@ -92,7 +95,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(())
     }
 
-    /// Passes a question to an egress, or rejects it. `from` is a group of this worker.
+    /// Passes a function's question to an egress, or answers it with a rejection if the egress cannot take
+    /// it. `from` is a key group of this worker.
     #[cold]
     pub(super) fn pass_question(
         &mut self,
@@ -108,7 +112,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         {
             return;
         }
-        // The timeout counts from here, even if the question waits for a channel through a downtime.
+        // Stamp the question now, so that its timeout counts from here even if it waits for another worker
+        // across a downtime.
         if question.time_ms().is_none()
             && let Some(time_ms) = self.notes.wall_ms()
         {
@@ -175,7 +180,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.connectors.failures.add(now, asked, QuestionFailure::Unread, reason, false);
     }
 
-    /// Sends an answer to the class that has the timer of its question.
+    /// Readdresses the answer to a question if the asking class was renamed meanwhile. The answer goes to the
+    /// class that holds the question's timeout timer.
     ///
     /// A question keeps the former type of a renamed asker, because the question's key depends on that type.
     /// The rename has moved the timer to the new type. The timer is still found, because tokens belong to the
@@ -192,13 +198,15 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     #[cold]
     fn owner_of_timeout(&mut self, answer: &Message) -> Option<Address> {
         let ticket = RawAnswer::ticket_of(&answer.argument)?;
-        // A class appends the index within `ask_all`.
+        // Strip the ticket's last part, which is the question's index within `ask_all`. The timer's token
+        // omits it.
         let (ticket, _) = ticket.rsplit_once('.')?;
         let token = format!("{TOKEN_PREFIX}{ticket}");
         self.timers.recall(self.storage.base(), answer.target.id(), &token).ok()??.sender()
     }
 
-    /// Refuses an operator's command that would end questions while the states are on their way to Flink.
+    /// Refuses an operator's command that would make an egress answer open questions during a move to Flink,
+    /// because the states of the asking functions are in transit.
     pub(super) fn check_may_answer(&self, index: usize) -> Result<(), String> {
         if self.connectors.slots[index].config.answers_questions()
             && self.connectors.phase().closes_ingresses()

@@ -43,7 +43,8 @@ use crate::deduplication::DeduplicationEntry;
 use crate::io::{Broadcast, ConnectorIndex, Leaving, LeftBy, ShellRequest, WorkerOutput};
 use crate::{Notes, Worker};
 
-/// The worker as it is lent to one connector, for one call.
+/// The `WorkerApi` that the connector at `index` uses to call back into the worker, for the length of one
+/// call.
 pub(super) struct LentWorker<'a, B, N> {
     pub(super) worker: &'a mut Worker<B, N>,
     pub(super) now: Instant,
@@ -51,18 +52,18 @@ pub(super) struct LentWorker<'a, B, N> {
     pub(super) via: Via,
 }
 
-/// Where the records of a call come from.
+/// How the records that an ingress is handling reached it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Via {
     Peer,
     Backlog {
         time_ms: Option<u64>,
     },
-    /// `dlq retry`.
+    /// The record is a dead letter that the operator retries with `dlq retry`.
     Retry {
         time_ms: Option<u64>,
     },
-    /// `dlq add`.
+    /// The operator is turning a failing result into a dead letter with `dlq add`.
     SetAside,
 }
 
@@ -118,7 +119,8 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 return worker.refuse(now, index, stamped(&worker.notes), Refusal::Undecodable, reason);
             }
         };
-        // A record waits in the backlog until its repeat key can be looked up, and behind others that wait.
+        // A record with a deduplication key waits in the backlog if its key group is damaged, so that the key
+        // cannot be looked up, or if earlier records wait there.
         let slot = &worker.connectors.slots[index];
         let group = slot.home().group;
         let has_key = record.repeat_key.is_some();
@@ -141,7 +143,8 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
 
     fn offer(&mut self, record: Decoded<'_>) -> Taken {
         let worker = &mut *self.worker;
-        // Offers are accepted even if the epoch is full, because only a few senders wait at a time.
+        // Accept an offered record even if the epoch is full. Its sender waits for the answer, and only a few
+        // senders do so at a time.
         let is_open = worker.account.is_intake_open() && !worker.connectors.phase().closes_ingresses();
         let taken = if is_open && !worker.lifecycle.is_stopping() {
             worker
@@ -361,7 +364,8 @@ impl<B: BaseRead, N: Notes> GatewayApi for LentWorker<'_, B, N> {
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
-    /// Sends a record to all its targets or to none. Only a record that is sent has its key remembered.
+    /// Sends a record to all its targets or to none, unless it is a duplicate. Its deduplication key is
+    /// remembered only if it is sent.
     #[inline]
     fn route(
         &mut self,
@@ -374,7 +378,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if let Err(size) = sizes.check_argument(record.value.bytes().len()) {
             return Err(Reason::new(DeadLetterKind::TooLong, format!("the payload has {size}")));
         }
-        // If the ingress has no home, its entries are stored under the record's id.
+        // An ingress that runs on every worker has no key group (`home`), so its deduplication entries are
+        // stored under the record's id.
         let slot = &self.connectors.slots[index];
         let id = record.id.as_deref().unwrap_or_default();
         let from = slot.home.as_ref().map_or_else(|| KeyGroup::of(id), |home| home.group);
@@ -474,13 +479,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         slot.backlog.push(&mut self.storage, &address, arrival, envelope);
     }
 
-    /// Issues an arrival number that the working epoch's frame will use.
+    /// Issues a key group's next arrival number, and makes the working epoch store the group's counter, so
+    /// that the number is not reused after a restart.
     pub(crate) fn stored_arrival(&mut self, group: KeyGroup) -> u64 {
         self.epochs.store_counter(group);
         self.storage.next_arrival(group)
     }
 
-    /// Writes an entry with a new expiry time, if it has changed or is due for renewal.
+    /// Writes a deduplication entry with a new expiry time, if it has changed or is due for renewal.
     fn remember(&mut self, now: Instant, entry: DeduplicationEntry) {
         let Some((key, value)) = entry.into_write(now) else { return };
         self.epochs.mark_dirty(now);
@@ -489,8 +495,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.storage.write(key, Some(value));
     }
 
-    /// Whether the sweep may delete a remembered entry that it has found due. An entry without an expiry time
-    /// is given one instead.
+    /// Whether the expiry sweep may delete a deduplication entry. An entry without an expiry time is given
+    /// one instead, and an entry whose peer may still resend the record is kept.
     pub(crate) fn may_forget(&mut self, now: Instant, key: &Key<'_>) -> Result<bool, BaseError> {
         let mut entry = DeduplicationEntry::new(key);
         if self.lifecycle.is_at_rest() || !entry.read(&self.storage)? {
@@ -545,7 +551,8 @@ impl Slot {
     }
 }
 
-/// Returns `None` for a record that was never meant for the application.
+/// The reason to record in the journal for an ignored record; `None` if the record was never meant for the
+/// application.
 fn why_ignored(kind: Counter) -> Option<&'static str> {
     match kind {
         Counter::RecordsEmpty => Some("the payload is empty, but the format requires a number or JSON"),
@@ -554,7 +561,9 @@ fn why_ignored(kind: Counter) -> Option<&'static str> {
     }
 }
 
-/// Approximate frame bytes of an accepted record: its number is put, and deleted when its handshake ends.
+/// The approximate bytes that accepting a record adds to the epoch's frame: its number is written, and
+/// deleted when its handshake ends.
 const ACCEPTED_BYTES: usize = 128;
-/// The capacity that the list of a record's messages keeps, because the memory account does not count it.
+/// The capacity to which the reused buffer `routed` shrinks after each record, because the memory account
+/// does not count that buffer.
 const ROUTED_KEPT: usize = 16;

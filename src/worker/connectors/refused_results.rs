@@ -36,10 +36,11 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) struct RefusedResults {
     topics: BTreeMap<TopicHash, Topic>,
     records: u64,
-    /// Bytes of keys and values.
+    /// The stored size of all held results, keys included.
     bytes: u64,
     pass: Pass,
-    /// The bytes that the peer has refused in this pass.
+    /// The bytes that the peer has refused in this pass of retries. They lengthen the pause before the next
+    /// pass.
     refused_bytes: u64,
     /// The time of the first refusal since the start, and the reason of the last.
     refusal: Option<(Instant, String)>,
@@ -51,7 +52,7 @@ pub(crate) struct TopicHash(u64);
 #[derive(Debug)]
 struct Topic {
     records: u64,
-    /// A lower bound of the arrival numbers of its results.
+    /// A lower bound of the arrival numbers of this topic's held results.
     first: u64,
     state: TopicState,
     /// The age of the result that was last retried. It is kept here because a refusal does not include the
@@ -69,10 +70,11 @@ enum TopicState {
 
 #[derive(Clone, Copy, Default, Debug)]
 enum Pass {
-    /// The next page is due.
+    /// The next page of refused results is due to be read and retried.
     #[default]
     Reading,
-    /// A page was sent. It is finished once the first `entered` results have left the outbox.
+    /// A page of refused results was passed to the outbox. The next page waits until the first `entered`
+    /// results that ever entered the outbox have left it.
     Sent {
         entered: u64,
     },
@@ -81,7 +83,7 @@ enum Pass {
     },
 }
 
-/// What a pass does next.
+/// What the worker must do next to retry the refused results.
 pub(super) enum Step {
     Read { from: u64 },
     AwaitOutbox,
@@ -99,7 +101,7 @@ impl RefusedResults {
         self.bytes += bytes as u64;
     }
 
-    /// Notes that a result has left.
+    /// Stops counting a held result that was removed from the backlog.
     pub(super) fn remove(&mut self, topic: TopicHash, bytes: usize) {
         if let Some(topic) = self.topics.get_mut(&topic) {
             topic.records = topic.records.saturating_sub(1);
@@ -109,7 +111,8 @@ impl RefusedResults {
         self.bytes = self.bytes.saturating_sub(bytes as u64);
     }
 
-    /// Ends the retries of a topic for this pass. Its refused result must have been added.
+    /// Notes that the peer refused a result, and stops retrying its topic until the next pass. The result
+    /// must already have been passed to `add`.
     pub(super) fn on_refusal(&mut self, now: Instant, topic: TopicHash, bytes: usize, reason: String) {
         if let Some(topic) = self.topics.get_mut(&topic) {
             topic.state = TopicState::Refused;
@@ -119,7 +122,8 @@ impl RefusedResults {
         self.refusal = Some((since, reason));
     }
 
-    /// `entered` counts all results that have entered the outbox, and `unsent` those that it still has.
+    /// Decides whether to retry another page of refused results, or to wait. `entered` counts all results
+    /// that have entered the outbox, and `unsent` those that are still in it.
     pub(super) fn step(&mut self, now: Instant, entered: u64, unsent: u64) -> Step {
         match self.pass {
             Pass::Reading => {}
@@ -173,7 +177,7 @@ impl RefusedResults {
         lost
     }
 
-    /// Begins the next pass at once.
+    /// Ends the pause between two passes, so that the refused results are retried at once.
     pub(super) fn hasten(&mut self, now: Instant) {
         if let Pass::Paused { until } = &mut self.pass {
             *until = now;
@@ -256,7 +260,7 @@ impl TopicHash {
         Self(xxh3_64(topic.as_bytes()).max(1))
     }
 
-    /// Returns `None` unless the result is held.
+    /// Reads the topic hash from the header of a stored refused result. Returns `None` for any other record.
     pub(crate) fn read(envelope: &Envelope) -> Option<Self> {
         let bytes = envelope.headers.as_ref()?.bytes(HEADER)?;
         Some(Self(u64::from_be_bytes(bytes.try_into().ok()?)))
@@ -266,7 +270,7 @@ impl TopicHash {
         Arc::make_mut(envelope.headers.get_or_insert_default()).push(HEADER, self.0.to_be_bytes().as_slice());
     }
 
-    /// Removes the header from a result that leaves the backlog.
+    /// Removes the header with the topic hash from a refused result that leaves the backlog.
     pub(super) fn erase(envelope: &mut Envelope) {
         let Some(headers) = envelope.headers.take() else { return };
         let mut others = Headers::new();
@@ -278,9 +282,10 @@ impl TopicHash {
 }
 
 const HEADER: &str = "held";
-/// The topics whose order an egress keeps. They take about 300 KiB.
+/// The most refused topics for which an egress keeps the results in order. Tracking them takes about 300 KiB.
 const TOPICS_MAX: usize = 4_096;
-/// The pause between two passes grows by a millisecond for each refused byte, so that retries use at most
-/// about 1 kB/s of a metered link. Chosen: an operator who corrects an access list sees the effect quickly.
+/// The shortest pause between two passes of retries. It grows by a millisecond per refused byte, so that
+/// retries use at most about 1 kB/s of a metered link. Chosen: an operator who corrects an access list sees
+/// the effect quickly.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -47,7 +47,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         slot.backlog.refused.on_refusal(now, hash, bytes, text);
     }
 
-    /// Stores a result among the held ones. Returns its stored size.
+    /// Stores a result that the peer refused, or that must wait behind one, in the backlog for a later retry.
+    /// Returns its stored size.
     pub(super) fn hold(
         &mut self,
         now: Instant,
@@ -64,7 +65,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         bytes
     }
 
-    /// Moves a page of held results to the outbox, if one is due.
+    /// Retries refused results by moving a page of them from the backlog to the outbox, if a retry is due.
     pub(super) fn retry_refused(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
         let slot = &mut self.connectors.slots[index];
         let unsent = slot.connector.as_ref().map_or(0, |egress| egress.unsent());
@@ -110,7 +111,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 }
 
 impl Slot {
-    /// Returns the topic of a value if the value must wait behind held results.
+    /// If the peer has refused earlier results with this value's topic, returns the topic's hash. The value
+    /// must then wait behind them.
     #[inline]
     pub(super) fn held_topic(&self, envelope: &Envelope) -> Option<TopicHash> {
         if self.backlog.refused.is_empty() || self.is_posted(envelope) {

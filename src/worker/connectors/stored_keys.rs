@@ -20,7 +20,8 @@ pub(crate) struct StoredConnectors {
 }
 
 impl StoredConnectors {
-    /// Replays a key. A delete is kept only if it `hides` a key of the base.
+    /// Applies a replayed log record to a connector's key. A delete is remembered only if `hides` is set,
+    /// which means that the LMDB base may still have the key.
     pub(crate) fn replay(&mut self, key: &[u8], value: Option<&[u8]>, hides: bool) {
         if value.is_some() || hides {
             self.entries.insert(key.to_vec(), value.map(<[u8]>::to_vec));

@@ -15,17 +15,19 @@ pub(crate) enum Pause {
     Joined(Renaming, Front),
 }
 
-/// How the renames of modules affect the function types, also between migrations.
+/// Which function types are blocked, and which messages are redirected, because of renames in `module.yaml`.
+/// This also applies while no migration runs.
 #[derive(Default, Debug)]
 pub(crate) struct Detours {
     /// The types that must not run.
     pub(crate) held: Vec<TypeName>,
-    /// The namespaces of new types that may be misspelt. Every type in them is held, because it may be the
-    /// intended one.
+    /// The namespaces of rename targets that may be misspelt. No function type in them may run, because it
+    /// may be the intended target.
     pub(crate) held_namespaces: Vec<String>,
-    /// Messages for the new type wait under the old one, where a board with the old module finds them.
+    /// The renames that are not migrated yet. Messages for the new type wait under the old one, where a board
+    /// with the old module finds them.
     pub(crate) pending: Vec<Renaming>,
-    /// Messages for the old type go to the new one.
+    /// The completed renames. Messages for the old type are redirected to the new one.
     pub(crate) settled: Vec<Renaming>,
 }
 
@@ -43,7 +45,8 @@ pub(crate) struct Renaming {
     pub(crate) new: TypeName,
 }
 
-/// Which of the two mailboxes of a joined queue holds the earlier messages.
+/// While a function type is renamed, whether an id's earlier messages are in its mailbox under the old or the
+/// new type.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Front {
     Old,
@@ -51,7 +54,7 @@ pub(crate) enum Front {
 }
 
 impl Renaming {
-    /// Gives an address of the old type the new one. Returns whether it had the old type.
+    /// If an address has the old function type, changes it to the new one. Returns whether it did.
     pub(crate) fn apply(&self, address: &mut Address) -> bool {
         let is_old = *address.function_type() == self.old;
         if is_old {
@@ -60,7 +63,8 @@ impl Renaming {
         is_old
     }
 
-    /// Makes replies to a message go to the new type. Returns whether its caller had the old one.
+    /// If a message's caller has the old function type, changes it to the new one, so that replies reach it.
+    /// Returns whether it did.
     pub(crate) fn apply_to_caller(&self, envelope: &mut Envelope) -> bool {
         envelope.caller.as_mut().is_some_and(|caller| self.apply(caller))
     }
@@ -115,7 +119,8 @@ impl Instances {
         }
     }
 
-    /// Takes an address out of the schedule if its type is paused. Returns whether it is.
+    /// If a migration or rename has paused the address's function type, marks the address as paused so that
+    /// it is not run. Returns whether the type is paused.
     #[cold]
     pub(crate) fn hold_if_paused(&mut self, index: InstanceIndex) -> bool {
         let function_type = self.at(index).address.function_type().clone();

@@ -17,7 +17,8 @@ use super::{Instance, InstanceIndex, Instances, Status};
 use crate::channels::split;
 use crate::mailbox::WaitingMessage;
 
-/// Whether an effect removes its sender, with all its own timers.
+/// Whether an effect cancels `FORGET_TOKEN`, by which a function asks to delete its id's states and its own
+/// timers.
 pub(crate) fn is_forget(effect: &DelayedEffect) -> bool {
     matches!(effect, DelayedEffect::Cancel { token } if token == FORGET_TOKEN)
 }
@@ -31,7 +32,8 @@ impl Cancellations {
         self.0.is_empty()
     }
 
-    /// The size of the cancelled timers' values, which the frame must store again.
+    /// The size of the cancelled timers' values. The epoch must store those messages again, marked as
+    /// cancelled.
     pub(crate) fn bytes(&self) -> usize {
         self.0.iter().map(|(_, timer)| timer.envelope.value.bytes().len()).sum()
     }

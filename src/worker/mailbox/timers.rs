@@ -18,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fogfun_core::state::value::{Envelope, TimerMark};
 
-/// Boxed, because most mailboxes have no such timer and then need only a pointer.
+/// Tracks which messages of a mailbox are the address's own timers, which it can still cancel by token.
+/// Boxed, because most mailboxes have none and then need only a pointer.
 #[derive(Default, Debug)]
 pub(super) struct OwnTimers(Option<Box<MarkedTimers>>);
 
@@ -47,7 +48,8 @@ impl OwnTimers {
         self.0.iter().flat_map(|marked| &marked.marks).map(|(_, mark)| *mark)
     }
 
-    /// Marks a message. A cancelled timer stays cancelled.
+    /// Marks the message with this arrival number as a timer with a token, or as cancelled. A cancelled timer
+    /// stays cancelled.
     pub(super) fn mark(&mut self, arrival: u64, mark: TimerMark) {
         let marked = self.0.get_or_insert_default();
         match marked.search(arrival) {

@@ -20,9 +20,10 @@ pub(super) struct Coordinator {
 
 pub(super) enum Decision {
     Wait,
-    /// This stage is to be stored, and then announced.
+    /// The migration enters this stage. The caller stores the stage, and then announces it to the workers.
     Advance(Migration, Stage),
-    /// The migration ends with its check, so nothing was stored.
+    /// The migration ends after its check without changing anything: it only counts, found nothing to change,
+    /// or hit a problem.
     EndUnchanged(MigrationStatus),
     Finish(MigrationStatus),
 }

@@ -15,7 +15,7 @@ const ASIDE: TypeName = TypeName::from_static("fogfun.rename/waiting");
 pub(super) struct Plan {
     pub(super) action: Action,
     pub(super) source: Scope,
-    /// `None` unless the migration renames.
+    /// The new function type or state name of a rename; `None` for a count or a delete.
     pub(super) target: Option<Scope>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Scope {
 }
 
 impl Plan {
-    /// The error is a text for the operator.
+    /// Validates a migration and builds its plan. The error is a text for the operator.
     pub(super) fn of(migration: &Migration) -> Result<Self, String> {
         let source = Scope::new(&migration.function_type, migration.name.as_deref())?;
         let target = match (&migration.action, &migration.name) {
@@ -41,7 +41,7 @@ impl Plan {
         Ok(Self { action: migration.action.clone(), source, target })
     }
 
-    /// `None` unless the migration renames a function type.
+    /// The old and the new function type, if the migration renames a function type.
     pub(super) fn renaming(&self) -> Option<Renaming> {
         let target = self.target.as_ref().filter(|target| target.name.is_none())?;
         Some(Renaming { old: self.source.function_type.clone(), new: target.function_type.clone() })
@@ -54,8 +54,8 @@ impl Plan {
         self.renaming().or_else(|| Some(Renaming { old: ASIDE, new: target.function_type.clone() }))
     }
 
-    /// If a message for `receiver` comes from the windows that are being renamed, returns the message with
-    /// the windows' new name.
+    /// If the renamed state holds time windows, and this message for `receiver` belongs to them, returns the
+    /// message with the state's new name.
     pub(super) fn rename_windows(&self, receiver: &TypeName, message: &TypedValue) -> Option<TypedValue> {
         if *receiver != self.source.function_type {
             return None;
@@ -63,7 +63,8 @@ impl Plan {
         windows::renamed(message, self.source.name.as_deref()?, self.target.as_ref()?.name.as_deref()?)
     }
 
-    /// What is paused during a stage.
+    /// Which function types must not run during a stage of the migration; `None` if the migration only
+    /// counts.
     pub(super) fn pause(&self, stage: Stage) -> Option<Pause> {
         if self.action == Action::Count {
             return None;

@@ -28,12 +28,12 @@ use crate::instances::{Instances, Status};
 
 #[derive(Default)]
 pub(super) struct Renames {
-    /// Function types come first, because the rename of a state names the new type. `None` if no function
-    /// runs here: the node is at rest, or the application has moved.
+    /// The module's renames, those of function types first, because a state's rename refers to the new type.
+    /// `None` if no function runs here: for an offline command, or after a move to Flink.
     declared: Option<Vec<Rename>>,
     stored: Vec<FormerName>,
     has_changed: bool,
-    /// The declared renames whose name check has not passed.
+    /// The module's renames for which the program has not confirmed that it uses the new name.
     unconfirmed: Vec<(Rename, NameCheck)>,
 }
 
@@ -62,7 +62,7 @@ impl Renames {
         self.stored = stored;
     }
 
-    /// Returns whether the former names must be written.
+    /// Returns whether the list of former names has changed since the last call, so that it must be stored.
     pub(super) fn take_change(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
@@ -90,7 +90,8 @@ impl Renames {
         }
     }
 
-    /// Notes that a migration is done. Returns whether it has freed a former name.
+    /// Updates the list of former names after a finished migration. Returns whether a name was removed from
+    /// the list, so that it may be used again.
     pub(super) fn on_done(&mut self, migration: &Migration) -> bool {
         let Some(rename) = migration.rename() else {
             let name = (migration.function_type.as_str(), migration.name.as_deref());

@@ -47,7 +47,7 @@ use crate::outputs::Outputs;
 use crate::remote::Remote;
 use crate::storage::Storage;
 
-/// The arguments of a step: the parts of the worker that it reads and changes.
+/// The parts of the worker that a step of a migration reads and changes.
 pub(crate) struct Parts<'a, B> {
     pub(crate) now: Instant,
     pub(crate) config: &'a WorkerConfig,
@@ -96,7 +96,7 @@ enum Task {
 pub(super) enum Step {
     /// The step made progress, and updated the report.
     Made,
-    /// The report names the problem, and the next step tries again.
+    /// The step failed, and the report describes the problem. The next step tries again.
     Failed,
     NoRoom,
 }
@@ -223,7 +223,8 @@ impl Sweep {
         is_first
     }
 
-    /// Deletes each state under the new name that an old one replaces, so that two tables do not mix.
+    /// Deletes each state under the new name that the rename will overwrite, so that the entries of two
+    /// tables do not mix.
     fn clear_targets(
         &mut self,
         parts: &mut Parts<'_, impl BaseRead>,
@@ -297,12 +298,13 @@ impl Sweep {
         Ok(self.go_on(next))
     }
 
-    /// Renames the sender, the target or the windows of a timer. Returns whether the timer has changed.
+    /// Rewrites the function types or the window name in a timer for a rename. Returns whether the timer has
+    /// changed.
     fn readdress(&self, sender: &mut Address, timer: &mut DelayedMessage) -> bool {
         if let Some(message) = self.plan.rename_windows(timer.target.function_type(), &timer.envelope.value) {
             timer.envelope.value = message;
-            // Drop the token, which contains the old name. Windows ignore an outdated timer, so they need no
-            // token to replace it.
+            // Drop the token, which contains the old name. Time windows ignore an outdated timer, so they
+            // need no token to replace it.
             timer.token = None;
             return true;
         }
@@ -335,8 +337,8 @@ impl Sweep {
         Ok(if moved == 0 { Rest::Nothing } else { Rest::More })
     }
 
-    /// Whether an address may have a message of the renamed windows: either it has one in memory, or it has
-    /// spilled messages.
+    /// Whether an address may have a message from the time windows whose state is being renamed: it has one
+    /// in memory, or it has messages that are only on storage.
     fn may_name_windows(&self, instances: &Instances, address: &Address) -> bool {
         let Some(Instance { mailbox, .. }) = instances.get(address) else { return false };
         let names_them = |waiting: &WaitingMessage| {
@@ -445,7 +447,7 @@ impl<B: BaseRead> Parts<'_, B> {
         Ok((page, next))
     }
 
-    /// Whether the entry's state exists in the other scope of a rename too.
+    /// Whether the entry's state also exists, for the same id, under the rename's other name `other`.
     fn has_counterpart(&self, entry: &Entry, other: &Scope) -> Result<bool, String> {
         let state = [other.function_type.as_str(), entry.address.id(), other.name_for(&entry.name)];
         Search::new(self.now, self.storage, self.instances).has_entries(state)
@@ -503,7 +505,7 @@ impl<B: BaseRead> Parts<'_, B> {
     }
 }
 
-/// The addresses under both types of each id that has messages under `from`.
+/// For each id that has messages under the function type `from`, returns its addresses under `from` and `to`.
 fn mailboxes<'a>(
     instances: &'a Instances,
     from: &'a TypeName,

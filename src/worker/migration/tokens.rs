@@ -28,7 +28,8 @@ pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -
     (renamed.len() <= TOKEN_BYTES_MAX).then_some(renamed)
 }
 
-/// Returns the mark of a timer that has fired into its own mailbox, under the new type.
+/// For a timer that already waits in its own mailbox, returns the hash of its token under the new function
+/// type.
 ///
 /// A mark is only a hash, so the token must be guessed. That works only if the token has no key, or if its
 /// key is one of the call's arguments.

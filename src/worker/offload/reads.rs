@@ -15,7 +15,8 @@ use fogfun_core::state::base::BaseError;
 
 use crate::states::StateView;
 
-/// The reads whose results every request of a function type carries in advance.
+/// The states that a function type has read before. Every request to a helper process includes them in
+/// advance, to save a round trip.
 #[derive(Default)]
 pub(super) struct TypeReads(BTreeSet<Read>);
 
@@ -50,7 +51,8 @@ impl MessageReads {
         self.0.is_empty()
     }
 
-    /// Returns false if the reads are too many, or if a table takes more than `bytes_max` of memory.
+    /// Copies the state that this message asked for into the request. Returns false if the reads are too
+    /// many, or if a table takes more than `bytes_max` of memory.
     pub(super) fn copy(
         &self,
         view: &mut StateView<'_>,
@@ -84,7 +86,8 @@ fn copy(
     Ok(true)
 }
 
-/// A table of this size in memory, about 100 small entries, costs the leader as much as one more call.
+/// A table up to this size in memory is sent whole with each request to a helper process. Copying that much,
+/// about 100 small entries, costs the leader as much as one more call.
 const SMALL_TABLE_BYTES: Limit<usize> = Limit { real: 16 * 1024, tiny: 1024 };
 /// The most entries of one table that a message fetches one by one. Each costs a call, and repeats the
 /// invocation.
@@ -92,5 +95,6 @@ const ENTRIES_MAX: usize = 4;
 /// The most reads that are remembered for a function type. A function with more states must request the
 /// others for each message.
 const TYPE_READS_MAX: usize = 256;
-/// The calls that one message may need to collect its state.
+/// The most extra state reads that a helper process may request for one message, at one call each. Beyond
+/// this, the worker invokes the function itself.
 const MESSAGE_READS_MAX: usize = 64;

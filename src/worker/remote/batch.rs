@@ -25,15 +25,17 @@ pub(super) struct Batch {
     pub(super) function: RemoteIndex,
     pub(super) phase: Phase,
     pub(super) history: FailureHistory,
-    /// If set, the next request or the one in flight is this probe.
+    /// If set, the next request or the one in flight is a probe: it has no messages, and only tests the
+    /// endpoint.
     pub(super) probe: Option<Probe>,
-    /// The pace under which the batch holds a permit of its function, if it holds one.
+    /// If the batch holds one of its function's permits for concurrent calls, the `Pace` under which it was
+    /// taken.
     pub(super) permit: Option<Pace>,
     /// How many leading messages the call carries; 0 until the request is built.
     pub(super) envelopes: u32,
     pub(super) split: Split,
     pub(super) sizes: CallSizes,
-    /// The version of the declarations from which the request was built.
+    /// The version of the function's state declarations from which the request was built.
     pub(super) specs_version: u64,
     /// The time at which the states are read, so that a retry sends an identical request.
     pub(super) asked_at: Instant,
@@ -51,7 +53,8 @@ pub(super) enum Phase {
     /// The circuit breaker counts the call as in flight, but the request has not been sent yet.
     Admitted,
     InFlight(Validity),
-    /// The reply waits for the address's turn. An outdated one is then discarded instead of applied.
+    /// The reply has arrived, and is applied at the address's next turn. If `is_outdated`, the states have
+    /// changed meanwhile, and the reply is discarded instead.
     Replied {
         reply: ReceivedReply,
         is_outdated: bool,
@@ -77,7 +80,7 @@ pub(crate) struct ReceivedReply {
     pub(super) took: Duration,
 }
 
-/// What a probe is to find out.
+/// What a probe, which is a request without messages, is meant to find out about an endpoint.
 #[derive(Debug)]
 pub(super) enum Probe {
     /// Whether the URL is still down.
@@ -145,7 +148,8 @@ impl Batch {
         self.history.forget_first_message();
     }
 
-    /// Forgets all messages and a reply. The batch keeps its permit, its slot at the breaker and its memory.
+    /// Resets the batch because the operator dropped its messages, so that any reply is ignored. The batch
+    /// keeps its permit, its slot at the circuit breaker and its memory.
     pub(super) fn drop_messages(&mut self) {
         let phase = match self.phase {
             Phase::Waiting | Phase::Replied { .. } => Phase::Waiting,

@@ -29,7 +29,7 @@ use fogfun_core::backoff::Backoff;
 #[derive(Clone, Debug)]
 pub(crate) struct CircuitBreaker<T> {
     window: usize,
-    /// The part of the window that a closed breaker uses.
+    /// How many concurrent calls the worker's memory allows. A closed breaker admits no more than this.
     affordable: usize,
     backoff: Backoff,
     mode: Mode,
@@ -61,8 +61,8 @@ enum Mode {
 }
 
 impl<T> CircuitBreaker<T> {
-    /// Creates a closed breaker that admits `window` calls at a time. The wait after a Down starts at
-    /// `backoff_first` and doubles up to `backoff_max`; jitter shortens it by up to half.
+    /// Creates a closed breaker that admits `window` calls at a time. Once the URL is down, the wait before a
+    /// probe starts at `backoff_first` and doubles up to `backoff_max`; jitter shortens it by up to half.
     pub(crate) fn new(
         window: usize,
         backoff_first: std::time::Duration,
@@ -193,7 +193,8 @@ impl<T> CircuitBreaker<T> {
     }
 }
 
-/// Shortest wait (chosen: a probe must begin later than every earlier call).
+/// The shortest wait before a probe. It is above zero because a probe is identified by its start time, which
+/// must be later than that of every earlier call.
 const BACKOFF_MIN: std::time::Duration = std::time::Duration::from_millis(1);
 
 #[cfg(test)]

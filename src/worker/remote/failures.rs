@@ -66,8 +66,8 @@ impl Remote {
         next
     }
 
-    /// Schedules a retry with half of the request's messages. If that half fails in the same way, a program
-    /// gets the messages one by one, because local calls are cheap and each timeout may stop all its
+    /// After a timeout, schedules a retry with half of the request's messages. If that times out too, a local
+    /// program gets the messages one by one, because its calls are cheap and each timeout may stop all its
     /// functions.
     fn halve(&mut self, context: &mut CallContext<'_, impl BaseRead>, text: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
@@ -81,7 +81,8 @@ impl Remote {
         self.retry_while_down(context, &format!("{text}; retrying {envelopes} messages, {fewer} at a time"))
     }
 
-    /// A probe or a single suspected message has timed out, after which the node replaces a program.
+    /// Handles the timeout of a probe or of a single suspected message, after which the node restarts the
+    /// program. The suspected message is then made to wait before its next attempt.
     pub(super) fn note_replacement(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
@@ -91,7 +92,7 @@ impl Remote {
         }
     }
 
-    /// Counts a hang towards the function's quarantine.
+    /// Notes that a call hung its program, which may put the address or the whole function into quarantine.
     pub(super) fn note_hang(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let batch = self.calls.batch(context.index);
         let function = &mut self.types[batch.function.0];
@@ -115,7 +116,8 @@ impl Remote {
         self.types[function.0].permits.quarantine.answered(is_offender);
     }
 
-    /// Blames the messages if the function has answered other addresses meanwhile. Otherwise sends a probe.
+    /// Decides who caused a failed call. If the function has answered other addresses meanwhile, the messages
+    /// are blamed. Otherwise a probe (a request without messages) tests the endpoint.
     pub(super) fn fail(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
@@ -266,8 +268,9 @@ impl Remote {
         NextAction::GiveUp(String::from(failed))
     }
 
-    /// The probe failed too, so the batch is retried unchanged. After `ALONE * attempts_max` failures it is
-    /// blamed instead, unless another address of the function fails too.
+    /// Handles a failed call whose probe failed too: the endpoint is presumed at fault, and the batch is
+    /// retried unchanged. After `ALONE * attempts_max` failures the messages are blamed, unless another
+    /// address fails too.
     fn excuse(&mut self, context: &mut CallContext<'_, impl BaseRead>, reason: &str) -> NextAction {
         let batch = self.calls.batch(context.index);
         batch.history.note_failed_attempt(context.now);
@@ -350,8 +353,8 @@ fn event_text(
     EventText::at(context.instance().address.function_type().as_str(), &failed.call, &reason)
 }
 
-/// If only one address fails, its messages are blamed after this multiple of `attempts`, because an endpoint
-/// without an SDK may not answer probes.
+/// If an address's calls and probes both fail, but no other address fails, its messages are blamed after this
+/// multiple of `attempts`. An endpoint without an SDK may never answer probes.
 const ALONE: u32 = 4;
 /// Caps the failure count, because an endpoint may stay down forever.
 const FAILURES_COUNTED_MAX: u32 = 1 << 20;

@@ -20,9 +20,10 @@ pub(super) struct FailureHistory {
     pub(super) failed_again: Option<Instant>,
     /// The failed attempts that were blamed on the first message alone.
     pub(super) blamed_attempts: u32,
-    /// The function's error in the latest of the blamed attempts that it answered.
+    /// The last error that the function itself returned for an attempt that was blamed on the first message.
     pub(super) error: Option<String>,
-    /// Whether a reply has made the function declare its states again.
+    /// Whether a reply had a state of an unexpected type, so that the function was already asked to declare
+    /// its states again.
     pub(super) has_outdated_specs: bool,
 }
 
@@ -70,7 +71,8 @@ impl FailureHistory {
         }
     }
 
-    /// Keeps only what `status` shows of the latest calls.
+    /// Resets the failure history for a new first message. It keeps only the timeout and the proxy refusal
+    /// that `status` shows.
     pub(super) fn forget_first_message(&mut self) {
         *self =
             Self { timed_out_since: self.timed_out_since, refused: self.refused.take(), ..Self::default() };

@@ -14,7 +14,8 @@ use smol_str::SmolStr;
 #[derive(Default)]
 pub(super) struct Methods {
     by_name: BTreeMap<SmolStr, Method>,
-    /// In the order in which they began.
+    /// For each method and id, the records that were skipped in a row, in the order in which these streaks
+    /// began.
     streaks: Vec<Streak>,
     /// Pairs of a state's name and the name of an unused attribute in that state.
     unused_attributes: BTreeSet<(String, String)>,
@@ -24,7 +25,8 @@ pub(super) struct Methods {
 struct Method {
     taken_at: Option<Instant>,
     skipped: u64,
-    /// The times of the latest skips since `taken_at`, in milliseconds.
+    /// When the method skipped its latest records, in milliseconds. It is cleared when the method accepts a
+    /// record.
     recent_skips_ms: VecDeque<u64>,
     skip_reason: Option<SmolStr>,
     longest: Option<Duration>,
@@ -57,7 +59,7 @@ struct Streak {
 pub(super) struct SkippedRecord {
     method: SmolStr,
     pub(super) reason: SmolStr,
-    /// The record itself, if the node keeps it.
+    /// The record itself, if the node keeps it as a dead letter.
     pub(super) kept: Option<Envelope>,
 }
 
@@ -113,8 +115,8 @@ impl Methods {
         }
     }
 
-    /// If the list is full, a new streak replaces the shortest one, so that single skips never displace a
-    /// long streak.
+    /// Counts another record in a row that a method has skipped for an id. If the list is full, a new streak
+    /// replaces the shortest one, so that single skips never displace a long streak.
     fn extend_streak(&mut self, method: &str, id: &str, skip: &Skip) {
         if let Some(streak) = self.streaks.iter_mut().find(|it| it.id == id && it.method == method) {
             streak.records = streak.records.saturating_add(1);
@@ -148,7 +150,8 @@ impl Methods {
         }
     }
 
-    /// `waits` has the next message of each id that waits for the program, if that is in memory.
+    /// Returns the status of each method. `waits` has an item for each id that waits for the program: since
+    /// when, and its next message if that is in memory.
     pub(super) fn status<'a>(
         &self,
         function_type: &str,
@@ -199,7 +202,8 @@ const METHODS_MAX: usize = 256;
 /// The most streaks that are tracked. Chosen: more than the number of devices in a home that omit a key, and
 /// 0.7 MB at most. Each record searches the list.
 const STREAKS_MAX: usize = 256;
-/// Chosen: the longest topic in Kafka has 249 bytes.
+/// The longest method name that is tracked. The name may be a topic, which in Kafka has up to 249 bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// Chosen: more than a status can show. The program's log names the others too.
+/// The most unused state attributes that are remembered for `status`. Chosen: more than it can show. The
+/// program's log names all of them.
 const UNUSED_ATTRIBUTES_MAX: usize = 16;

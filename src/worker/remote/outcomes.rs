@@ -78,8 +78,8 @@ impl Remote {
             // The first address to time out is the likeliest cause. It keeps its permit, so that it retries
             // first and is the one that gets quarantined.
             (None, Some(Probe::Availability)) if batch.permit == Some(Pace::Suspect) => {}
-            // The address keeps its permit for the probe. Otherwise the next suspect could hang the program
-            // during that probe.
+            // After a hang, the address keeps its permit for the probe that follows. Otherwise the next
+            // suspected call could hang the program during that probe.
             (Some(CallFailure::Hung), None) => self.note_hang(context),
             (None, None) => {
                 self.note_reply(context);
@@ -128,7 +128,8 @@ impl EndedCall {
         self.kind != CallKind::Probe
     }
 
-    /// Sets the address's pace, and counts the call for its function.
+    /// Notes whether the address's call was quick or slow, and adds it to its function's latency and failure
+    /// counts.
     fn measure(&self, context: &mut CallContext<'_, impl BaseRead>) {
         let is_reply = self.failure.is_none();
         let instance = context.instances.at(context.index);

@@ -27,12 +27,12 @@ pub(crate) struct HandledMessages {
     pub(crate) messages: u32,
     /// The duration of the call.
     took: Duration,
-    /// Where the reply stops, if it is partial.
+    /// Set if the function stopped at a failed message, and so handled only a part of the batch.
     stop: Option<Stop>,
     skipped: u32,
     /// How many of the skipped messages are answers that came too late.
     late_answers: u32,
-    /// Those of the skipped records whose method and reason are known.
+    /// The records that the function skipped, as far as their method and reason are known.
     skipped_records: Vec<SkippedRecord>,
 }
 
@@ -153,15 +153,16 @@ impl Remote {
         applied: Result<HandledMessages, ApplyError>,
         reply_bytes: usize,
     ) -> NextAction {
-        // The effects may not have been applied.
+        // Discard the per-message effects that were kept for the journal. They remain if the reply was not
+        // applied.
         context.journal.next_call().each_message.clear();
         match applied {
             Err(ApplyError::NoRoom(bytes)) => {
                 let is_yielded = self.yield_reply(context.index, context.instances);
                 NextAction::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
             }
-            // Discard the reply, because the replies of all addresses that wait for this reason could fill
-            // the account.
+            // The reply's messages would go to too many idle ids. Discard it and call again later, because
+            // the replies of all addresses that wait for this reason could fill the memory.
             Err(ApplyError::TooManyIds) => {
                 self.discard_reply(context.index, context.instances);
                 NextAction::WaitForFewerIds
@@ -220,7 +221,8 @@ impl Remote {
         }
     }
 
-    /// Learns from a call that has handled at least one message.
+    /// Updates the counters, the batch sizes and the function's health after a call that handled at least one
+    /// message.
     fn note_success(&mut self, context: &mut CallContext<'_, impl BaseRead>, handled: HandledMessages) {
         let HandledMessages { messages: envelopes, took, skipped, late_answers, skipped_records, .. } =
             handled;

@@ -22,8 +22,8 @@ pub(super) enum NoRequest {
 }
 
 impl Remote {
-    /// The caller has already loaded the first message. A request always carries that message, even if the
-    /// states alone reach the size limit.
+    /// Encodes the request with an address's states and first messages. It always carries the first message,
+    /// which the caller has loaded, even if the states alone reach the size limit.
     pub(super) fn request(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,

@@ -35,7 +35,8 @@ pub(super) struct ReplyBounds {
     pub(super) body_bytes_max: usize,
 }
 
-/// By how much a function's recent replies were longer than their requests, at most.
+/// The most bytes by which a function's recent replies exceeded their requests. It sizes the room for the
+/// next reply.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct ReplyGrowth(usize);
 
@@ -45,7 +46,7 @@ impl ReplyGrowth {
         self.0 = reply_bytes.saturating_sub(call.request_bytes).max(faded_bytes);
     }
 
-    /// The room beyond its request that the next reply should have.
+    /// The bytes to reserve for the next reply on top of its request's size: twice the recent growth.
     pub(super) fn room_bytes(self) -> usize {
         2 * self.0
     }
@@ -66,12 +67,13 @@ impl CallSizes {
         self.request_bytes = request_bytes;
         let needed_bytes = self.needed_bytes(bounds, request_bytes);
         let generous_bytes = (spare_bytes / SPARE_PARTS).min(bounds.body_bytes_max);
-        // States above the limit can shrink only if the reply may be as long as they are.
+        // Allow a reply as long as the request, or a function could never shrink states that exceed the
+        // limit.
         self.room_bytes = needed_bytes.max(generous_bytes).max(request_bytes);
     }
 
-    /// What the call takes from the [budget](super::budget). The states and messages of its request are in
-    /// memory twice.
+    /// The memory that the call is charged in the [budget](super::budget): the room for the reply, plus twice
+    /// the request, whose states and messages are in memory both encoded and decoded.
     pub(super) fn budget_bytes(&self) -> usize {
         2 * self.request_bytes + self.room_bytes
     }
@@ -128,7 +130,8 @@ fn written_bytes(change: &Change) -> usize {
     }
 }
 
-/// A long reply is mostly forgotten after this many short ones (chosen).
+/// The extra room that calls reserve after a long reply shrinks by `1 / FADING_REPLIES` with each further
+/// reply, so that one long reply does not tie up memory forever (chosen).
 const FADING_REPLIES: usize = 16;
 /// A call may reserve the spare memory divided by this number (chosen: the first 15 calls get more than the
 /// usual room).

@@ -84,9 +84,9 @@ impl Remote {
         })
     }
 
-    /// A function counts as failing only while it has a failed message, because a function that was removed
-    /// from its endpoint never sends the answer that would clear the failure. The hangs of a single id say
-    /// nothing about other ids.
+    /// Returns the status of a function that fails for every id. It needs a failed message that still waits,
+    /// because a function that was removed from its endpoint never sends the answer that would clear the
+    /// failure. The hangs of a single id do not count.
     fn failing(&self, index: usize) -> Option<FailingFunction> {
         let function = &self.types[index];
         let since = function.health.fails_since()?;

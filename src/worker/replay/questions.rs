@@ -20,7 +20,7 @@ struct Pair {
     egress: Address,
     text: String,
     recorded_ticket: Option<String>,
-    /// The new question, and the runtime time of its timeout.
+    /// The question that the new code asked, and the runtime time of its timeout.
     new: Option<(Question, u64)>,
 }
 
@@ -40,7 +40,8 @@ impl Questions {
         }
     }
 
-    /// Returns the oldest matching pair that still lacks this side's question, or else a new pair.
+    /// Returns the oldest pair with this asker, egress and question that `has_room` accepts, or else adds a
+    /// new pair.
     fn pair(
         &mut self,
         asker: &Address,
@@ -70,13 +71,13 @@ impl Questions {
         Some(Envelope { value: RawAnswer { ticket: new.ticket, ..answer }.to_value(), ..message })
     }
 
-    /// When the first question without a twin times out.
+    /// The earliest timeout among the new code's questions that have no recorded counterpart.
     pub(super) fn first_due_ms(&self) -> Option<u64> {
         self.0.iter().filter_map(Pair::due_ms).min()
     }
 
-    /// Removes the first question without a twin, if it times out by then. Returns the time, the asker and
-    /// the answer.
+    /// Removes the earliest question without a recorded counterpart, if it times out by `until_ms`. Returns
+    /// the time, the asker and the timeout answer.
     pub(super) fn pop_due(&mut self, until_ms: u64) -> Option<(u64, Address, Envelope)> {
         let first_ms = self.first_due_ms().filter(|due_ms| *due_ms <= until_ms)?;
         let position = self.0.iter().position(|pair| pair.due_ms() == Some(first_ms))?;

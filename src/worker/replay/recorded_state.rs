@@ -14,7 +14,7 @@ pub(super) type States = BTreeMap<(String, Vec<u8>), StateValue>;
 pub(super) struct RecordedState {
     /// An address appears here only after a complete baseline of it was read.
     pub(super) states: HashMap<Address, States, FixedState>,
-    /// By the sender's id, since the function types of an id share their tokens.
+    /// The pending timers, by the sender's id, because the function types of an id share their tokens.
     timers: HashMap<String, Vec<Timer>, FixedState>,
 }
 
@@ -63,7 +63,8 @@ impl RecordedState {
         self.timers.get(sender.id()).into_iter().flatten().filter(move |timer| timer.sender == *sender)
     }
 
-    /// Removes the earliest timer that can have brought this message to a call at `now_ms`.
+    /// Removes and returns the earliest recorded timer that can have delivered this message to a call at
+    /// `now_ms`.
     pub(super) fn take_timer(
         &mut self,
         now_ms: u64,
@@ -100,7 +101,8 @@ pub(super) fn index(entries: Vec<StoredState>) -> States {
     states
 }
 
-/// Visits each entry that either side has, with its values unless they have expired.
+/// Visits each state entry of `old` or `new` with its value on both sides. A missing or expired value is
+/// `None`.
 pub(super) fn compare(
     now_ms: u64,
     [old, new]: [&States; 2],

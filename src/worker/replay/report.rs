@@ -19,7 +19,8 @@ pub struct Report {
     pub inputs: u64,
     /// The recorded calls that were replayed.
     pub calls: u64,
-    /// The recorded calls whose address has no baseline.
+    /// The recorded calls that were not replayed, because the journal has no snapshot of their address's
+    /// states.
     pub calls_left_out: u64,
     pub same_results: u64,
     pub results: Listed<DifferentResult>,
@@ -30,7 +31,8 @@ pub struct Report {
     pub busy: Listed<Address>,
     /// The reasons for which only the new code has skipped records.
     pub skipped: Listed<String>,
-    /// The addresses without a baseline that the new code has called, which began without states.
+    /// The addresses that the new code called although the journal has no snapshot of their states. They
+    /// began with no state.
     pub unknown: Listed<Address>,
 }
 
@@ -59,7 +61,8 @@ pub enum Side {
     New,
 }
 
-/// An entry of a state that differs at the end, or at a gap.
+/// A state entry whose recorded and replayed values differ, at the end of the replay or at a gap in the
+/// journal.
 pub struct DifferentState {
     pub unix_ms: u64,
     pub address: Address,
@@ -81,7 +84,8 @@ impl Report {
         }
         let mut unmatched: Vec<_> = new.iter().flat_map(results_of).collect();
         let mut expected = recorded.map(results_of).unwrap_or_default();
-        // The effects of a whole batch have all replies first.
+        // Sort replies before other results on both sides, because a batch that was recorded as one call
+        // lists all its replies first.
         unmatched.sort_by_key(|(_, result)| !is_reply(*result));
         expected.sort_by_key(|(_, result)| !is_reply(*result));
         let mut next = 0;

@@ -14,7 +14,8 @@ use foldhash::fast::FixedState;
 #[derive(Default)]
 pub(super) struct Routes {
     by_ends: HashMap<[Address; 2], Route, FixedState>,
-    /// The ends of the routes that may have a surplus, once for each message.
+    /// The sender and target of each route that may now have more new messages than recorded ones, listed
+    /// once per message.
     changed: VecDeque<[Address; 2]>,
 }
 
@@ -46,7 +47,8 @@ impl Routes {
         }
     }
 
-    /// Notes that a recorded message has arrived. Returns `None` unless a replayed call has sent it.
+    /// Notes that a recorded message has arrived, and returns what the new code sent in its place. Returns
+    /// `None` unless a replayed call sent the recorded message.
     pub(super) fn take_turn(
         &mut self,
         sender: &Address,

@@ -145,7 +145,8 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         let epoch = self.worker.epochs.working();
         self.worker.cut(self.now, epoch, None);
         self.worker.handle_committed(self.now, epoch);
-        // The base has no timer, so the worker need not remember which ones are gone.
+        // Pretend that the epoch was folded, so that the worker forgets its cancelled timers. A replay stores
+        // nothing, so they cannot reappear.
         self.worker.timers.folded(epoch);
         self.drain(target, shell, &mut entries)?;
         // The entries carry the recorded times, which may be outside the range that the decoder accepts.
@@ -181,7 +182,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         }
     }
 
-    /// Drops the address's only message.
+    /// Drops the address's only message, and records it as a dead letter in the replay's journal.
     fn give_up(&mut self, index: InstanceIndex, reason: &str) {
         let worker = &mut *self.worker;
         worker.instances.retry(Instant::MAX, |_| true);

@@ -29,13 +29,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Takes a query of the gateway, which runs on this worker.
+    /// Passes a query of the Flink gateway, which runs on this worker, to the workers that must answer it.
     pub(crate) fn ask_about_move(&mut self, now: Instant, query: Query) {
         let Self { config, connectors, channels, .. } = self;
         connectors.moving.ask(now, query, (config.index, config.placement), channels);
     }
 
-    /// Answers the gateway's next query, or takes the next answer to one.
+    /// Handles the next queued item of a move to Flink: answers a query of the gateway, or passes a worker's
+    /// report on to the gateway.
     pub(crate) fn advance_move(&mut self, now: Instant) {
         let Some((from, item)) = self.connectors.moving.pop() else { return };
         let report = match item {
@@ -53,7 +54,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Acts on the phase, and counts what the worker has yet to run or to hand over.
+    /// Applies the current phase of the move to Flink, and counts what this worker has yet to run or to hand
+    /// over. Reports an obstacle instead if the move cannot proceed.
     fn census(&mut self, now: Instant) -> Report {
         if self.connectors.moving.take_change() {
             self.tell_intake(now);
