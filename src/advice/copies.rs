@@ -1,4 +1,4 @@
-//! How current each board's copy of the log is, and what the board computes. For commands, page and metrics.
+//! How up to date each board's copy of the log is, and which function calls the board runs.
 
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, ComputeStatus, HostStatus};
 use fogfun_core::limits::ENTRIES_UNDER_WAY;
@@ -9,7 +9,7 @@ use super::judgement::{THIS_BOARD, is_damaged, is_stuck, keeps_no_copy};
 #[derive(Serialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct BoardCopy {
     pub name: String,
-    /// Whether this is the board that was asked.
+    /// Whether this entry describes the board that reported this status.
     pub is_here: bool,
     pub serves: bool,
     /// Committed log entries that the board has not stored; 0 if it is only slightly behind.
@@ -18,21 +18,22 @@ pub struct BoardCopy {
     pub keeps_no_copy: bool,
     /// Whether the board cannot reach its brokers, cannot run its functions, or is damaged.
     pub cannot_serve: bool,
-    /// Why the copy is not up to date even if `lacks` is 0. The text follows the board's name.
+    /// Why the board's copy of the log is not up to date even if `lacks` is 0, such as "has a damaged log".
     pub flaw: Option<&'static str>,
-    /// How long the asked board has had no link to this one, in milliseconds.
+    /// How long the board that reported this status has been unable to reach this board, in milliseconds.
     pub away_ms: Option<u64>,
-    /// Boards that still reach this one, if the asked board does not.
+    /// The boards that still reach this board, if the board that reported this status cannot.
     pub heard_by: Vec<String>,
     /// The board's version of FogFun, if known.
     pub version: Option<String>,
-    /// What the board's helpers do, in words; `None` if it is unreachable, or no helpers are used.
+    /// What the board's helper processes (`--compute`) are doing, in words. `None` if the board is
+    /// unreachable, or no helper processes are used.
     pub computes: Option<String>,
 }
 
 /// Returns one entry per voter, and none outside a cluster.
 pub fn copies(node: &HostStatus) -> Vec<BoardCopy> {
-    // An excluded board knows nothing about the others.
+    // A board that was excluded from the cluster has no current data on the other boards, so list none.
     let Some(cluster) = node.cluster.as_ref().filter(|cluster| cluster.outside.is_none()) else {
         return Vec::new();
     };
@@ -69,7 +70,7 @@ fn flaw(cluster: &ClusterStatus, board: &BoardStatus) -> Option<&'static str> {
     flaws.into_iter().find_map(|(applies, words)| applies.then_some(words))
 }
 
-/// Describes what a board computes, or why the active board does not ask it.
+/// Describes the function calls that a board runs in helper processes, or why the active board sends it none.
 fn share(board: &BoardStatus, active: Option<&BoardStatus>) -> Option<String> {
     let why_not = match (&board.compute, active.map(|active| &active.compute)) {
         (Some(_), Some(None)) => "the active board has `--compute leader`",
@@ -82,7 +83,8 @@ fn share(board: &BoardStatus, active: Option<&BoardStatus>) -> Option<String> {
     Some(format!("nothing: {why_not}"))
 }
 
-/// Describes what a board's helpers did in the last second.
+/// Describes the load of a board's helper processes in the last second: cores, busy share and calls per
+/// function.
 pub fn computes(compute: &ComputeStatus) -> String {
     let rates = compute.functions.iter().map(|it| format!("{} {}/s", it.function_type, it.per_second));
     let rates = rates.collect::<Vec<_>>().join(", ");

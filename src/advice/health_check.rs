@@ -10,7 +10,8 @@ use fogfun_core::admin::{AlarmKind, Status};
 
 use super::judgement::{Judgement, Problem};
 
-/// Checks a node that serves, or is a board of a cluster. A degraded node passes.
+/// Decides `status --healthy` for a node that is running or belongs to a cluster. Lost data alone does not
+/// fail the check.
 pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> {
     let is_broker = status.listener().is_some();
     for program in &status.node.programs {
@@ -23,11 +24,12 @@ pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> 
         }
     }
     let counts = |problem: &&Problem| match problem.kind {
-        // A restart fixes neither of these stalls.
+        // These stalls do not fail the health check, because restarting the container fixes neither.
         AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted => false,
-        // The messages of a failing function fill the node sooner or later, and a restart keeps them.
+        // A failing function's messages eventually fill the node. A restart would keep them and only
+        // disconnect the listener's clients, so the health check passes.
         AlarmKind::NothingComesIn | AlarmKind::DeadLetter if is_broker => false,
-        // The node itself replaces a program that answers nothing.
+        // The node restarts an unresponsive program itself, so that does not fail the health check.
         kind if kind.is_of_remote_functions() => false,
         _ => problem.halts,
     };

@@ -55,7 +55,7 @@ use crate::sites::{self, Health};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
-    /// The answer in one sentence, without a full stop.
+    /// The overall verdict in one sentence, such as "All is well", without a full stop.
     pub headline: String,
     /// The problems that need attention. Those that halt the node come first.
     #[serde(rename = "needs")]
@@ -80,7 +80,8 @@ pub struct Problem {
     pub advice: &'static str,
     /// When the problem began, in Unix milliseconds, if that is known.
     pub since_ms: Option<u64>,
-    /// Where the page shows more: `why/<type>/<id>`, `letters` or `sites`.
+    /// The part of the node's web page that has details: `why/<type>/<id>`, `letters` (dead letters) or
+    /// `sites`.
     pub link: Option<String>,
     /// A command that shows or fixes the problem.
     pub command: Option<String>,
@@ -132,14 +133,16 @@ impl Problem {
     }
 }
 
-/// `wall_ms` is the current time in Unix milliseconds.
+/// Returns the problems that a status shows, and a headline. `wall_ms` is the current Unix time in
+/// milliseconds.
 pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
     let node = &status.node;
     let clock = Clock::of(node, wall_ms);
     let alone = ClusterStatus::default();
     let cluster = node.cluster.as_ref().unwrap_or(&alone);
     let mut problems = of_faults(cluster, &node.platform);
-    // Avoids reporting a storage fault twice.
+    // If `of_faults` has reported this board's storage fault, the same fault from `of_storage` is dropped
+    // below.
     let has_own_faults = has_own(cluster);
     // Records that Kafka deleted unread (a gap) are reported by `of_gaps`, not as lost storage.
     let is_gap = status.gap().is_some_and(|text| node.degraded.as_ref() == Some(text));
@@ -209,7 +212,8 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
         }
         None => ("The node is starting or stopping".to_owned(), "and"),
     };
-    // Records between the listener's clients need no commit.
+    // A node is waiting for its first message if it has committed nothing and its listener has received
+    // nothing. Both are checked, because records between the listener's clients cause no commit.
     let is_new = node.control.as_ref().is_some_and(|control| control.epoch_committed == 0)
         && status.listener().is_none_or(|listener| listener.received == 0);
     let holds_timers = status.workers.iter().any(|worker| worker.timers_held);
@@ -316,7 +320,7 @@ fn of_certificates(node: &HostStatus, wall_ms: u64) -> impl Iterator<Item = Prob
     warnings.map(|text| Problem::new(AlarmKind::CertificateExpires, text, CertificateStatus::ADVICE))
 }
 
-/// The command that shows the errors of a disk. A container has no such command.
+/// Returns the command that shows a disk's errors in the kernel log; `None` in a container, which lacks it.
 fn kernel_log(platform: &Platform) -> Option<String> {
     (!platform.is_contained()).then(|| "journalctl -k".to_owned())
 }
@@ -338,7 +342,8 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Pro
 fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
-    // A site may send records that no method wants. If all its records are skipped, `of_sites` reports that.
+    // Skipped records are not a problem here, because a site may send records that no method needs.
+    // `of_sites` reports a site whose records are all skipped.
     for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
         sum.letters += group.letters;
@@ -353,7 +358,8 @@ fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Problem> {
     with_letters.map(|((of, kind), group)| of_group(of, kind, group, clock)).collect()
 }
 
-/// `kind` is empty for a function's dead letters.
+/// Describes one group of dead letters. `of` is their function, ingress or egress. `kind` is the kind of
+/// their reason, and is empty for a function.
 fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> Problem {
     let is_function = kind.is_empty();
     let newest = group.newest.as_ref();
@@ -374,7 +380,8 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
     let reason = match newest.and_then(|newest| newest.topic.as_ref()) {
         Some(topic) if !is_function => short_with_remedy(&format!("{topic}: {reason}")),
         _ => {
-            // Shortens only the cause, because its end may be the remedy.
+            // Shortens only the cause of the failed call, in the middle, because its end may contain the
+            // remedy.
             let failed = FailedCall::from(reason.to_owned());
             FailedCall { cause: short_with_remedy(&failed.cause), ..failed }.cause_first()
         }
@@ -410,7 +417,7 @@ pub fn has_vote(cluster: &ClusterStatus) -> bool {
     cluster.boards.iter().any(|board| board.name == THIS_BOARD)
 }
 
-/// Converts runtime time to Unix time.
+/// Converts the node's own millisecond counter (runtime time) to Unix time.
 struct Clock {
     runtime_ms: u64,
     wall_ms: u64,
@@ -436,7 +443,7 @@ impl Clock {
     }
 }
 
-/// The name that a board has in its own status.
+/// The name under which a board lists itself among the boards in its status.
 pub const THIS_BOARD: &str = "this board";
 /// How long an outage lasts before it is reported. A broker's restart takes less.
 const GRACE_MS: u64 = 5_000;
@@ -448,8 +455,8 @@ const LATE_AFTER_MS: u64 = 1_000;
 const SNAPSHOT_LASTS_MS: u64 = 600_000;
 /// The longest quoted reason, in characters: two lines of a terminal.
 const REASON_CHARS_MAX: usize = 160;
-/// The characters at the end of a function's error that are always shown. The remedy for a changed struct has
-/// about 100.
+/// How many characters at the end of a function's error are kept when it is shortened, because a remedy may
+/// be there. The remedy for a changed struct has about 100.
 const REMEDY_CHARS_MAX: usize = 160;
 
 fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {

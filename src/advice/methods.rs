@@ -1,4 +1,4 @@
-//! Joins what the workers have seen of a program's methods. Each worker knows only its own ids.
+//! Merges the workers' statistics on a program's methods. Each worker counts only the calls of its own ids.
 
 use std::collections::BTreeMap;
 
@@ -49,13 +49,13 @@ fn skips_all(method: &MethodStatus) -> bool {
     if !method.has_taken_record {
         return method.skipped > 0;
     }
-    // Another worker may have run the method between these skips.
+    // Count only the skips since the method last handled a record, which may have happened on another worker.
     let taken_at_ms = method.taken_at_ms.unwrap_or(0);
     let in_a_row = method.recent_skips_ms.iter().filter(|at_ms| **at_ms >= taken_at_ms).count();
     in_a_row >= MethodStatus::RECENT_RECORDS
 }
 
-/// Returns each method of these endpoints once.
+/// Merges the statistics of these endpoints into one entry per method.
 pub(crate) fn joined<'a>(endpoints: impl Iterator<Item = &'a EndpointStatus>) -> Vec<MethodStatus> {
     let mut all = BTreeMap::<(&str, &str), MethodStatus>::new();
     for method in endpoints.flat_map(|endpoint| &endpoint.methods) {
@@ -79,5 +79,5 @@ fn add(sum: &mut MethodStatus, method: &MethodStatus) {
     sum.waiting_since_ms.extend(&method.waiting_since_ms);
 }
 
-/// Chosen: the names fit into a line of a terminal.
+/// The most ids that one description names. Chosen: the names fit into a line of a terminal.
 const IDS_NAMED_MAX: usize = 5;

@@ -68,7 +68,7 @@ pub struct HostSensors {
     pub temperature_milli: Option<i64>,
     /// Bits of [`THROTTLED_FLAGS`].
     pub throttled: Option<u32>,
-    /// The kernel's own alarm, which covers the last two seconds.
+    /// The kernel's under-voltage alarm, which covers the last two seconds.
     pub is_under_voltage: Option<bool>,
 }
 
@@ -206,12 +206,13 @@ const FUNCTION: &[Row<FunctionStatus>] = &[
 
 type Labels = Vec<(&'static str, String)>;
 
-/// Receives each family's head, then its samples.
+/// An output format for metrics. It receives each metric's name, type and help, and then the metric's
+/// samples.
 trait Sink {
     fn head(&mut self, name: &str, kind: &str, help: &str);
     fn sample(&mut self, name: &str, labels: &Labels, value: f64);
 
-    /// The value of the label `board` for the board that is asked.
+    /// Returns the value of the label `board` for the board that reports the metrics.
     fn own_board<'a>(&self, name: &'a str) -> &'a str {
         name
     }
@@ -243,12 +244,14 @@ impl Sink for Page {
 struct Topics(BTreeMap<String, f64>);
 
 impl Sink for Topics {
-    /// Subscribers rely on the names of these topics.
+    /// Over MQTT, the reporting board is always labelled "this board", because subscribers rely on these
+    /// topics.
     fn own_board<'a>(&self, _: &'a str) -> &'a str {
         THIS_BOARD
     }
 
-    /// A node publishes at most 1,000 values, and a site has up to twenty.
+    /// Limits the sites with metrics of their own: a node publishes at most 1,000 values over MQTT, and a
+    /// site has up to twenty.
     fn sites_max(&self) -> usize {
         40
     }
@@ -267,7 +270,8 @@ fn topic(name: &str, labels: &Labels) -> String {
     for (label, of) in labels.iter().filter(|(label, _)| *label != WORKER_LABEL) {
         topic.push('/');
         for letter in of.chars() {
-            // The name of a session or a queue takes two levels, like a function type.
+            // Escape a slash in a label's value, except in the name of a session or a queue. Such a name
+            // takes two topic levels, like a function type.
             let is_split = letter == '/' && !matches!(*label, "session" | "of");
             if is_split || matches!(letter, '+' | '#' | '%') || letter.is_control() {
                 let _never = write!(topic, "%{:02X}", u32::from(letter));
@@ -353,7 +357,8 @@ impl Exporter<'_> {
 
     fn symptoms(&mut self, status: &Status) {
         let mut queues = status.queues();
-        // Clients choose their ids, so the oldest of their queues stands for all.
+        // Report only the greatest age among the subscribers' queues, not one sample each, because clients
+        // choose their own ids.
         let of_clients = queues.extract_if(.., |queue| queue.kind == QueueKind::Subscriber);
         let oldest_ms = of_clients.map(|queue| queue.age_ms).max().or(status.listener().map(|_| 0));
         let named = queues.iter().map(|queue| (queue.kind, queue.name.as_str(), queue.age_ms));

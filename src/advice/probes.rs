@@ -19,10 +19,10 @@ use fogfun_core::admin::{FaultKind, Status};
 use super::copies::copies;
 use super::judgement::of_other_key;
 
-/// What a node does when it is asked for its status.
+/// The outcome of asking a node for its status.
 #[derive(Debug)]
 pub enum Observation {
-    /// The node reads its data, or copies that of another board.
+    /// The node is still reading its data, or copying the data of another board.
     Starting,
     Answered(Box<Status>),
     /// The node has not answered for this long.
@@ -38,7 +38,8 @@ const STOPPING: &str = "the node is stopping";
 
 /// Fails if a restart would help. `invocation_max` is how long a function may block its thread.
 pub fn health(observation: &Observation, invocation_max: Duration) -> Result<String, Unhealthy> {
-    // In a cluster, a request waits for two turns of thread 0, and then for the other workers.
+    // Allow for three blocking invocations: in a cluster, a status request waits for two iterations of thread
+    // 0's loop, and then for the other workers.
     let silence_max = SILENCE_MAX + 3 * invocation_max;
     match observation {
         Observation::Starting => Ok(STARTING.to_owned()),
@@ -84,9 +85,9 @@ fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, NotReady
     if own.keeps_no_copy || status.node.write_blocked().is_some() {
         return Err(NotReady::WriteBlocked);
     }
-    // This stops a rollout that breaks an unchanged program, for example by another image. The check is
-    // skipped if the program fails on the active board too: otherwise no board would be ready, and no client
-    // could connect.
+    // A board whose program has never served is not ready, which stops a rollout that breaks the program, for
+    // example by another image. The exception is a program that fails on the active board too: otherwise no
+    // board would be ready, and no client could connect.
     let lacks_functions =
         |board: &BoardStatus| board.obstacles.iter().any(|it| it.kind == FaultKind::NoFunctions);
     if let Some(program) = status.node.programs.iter().find(|program| program.has_never_served)
@@ -128,7 +129,7 @@ fn why_no_active_board(cluster: &ClusterStatus) -> NotReady {
     }
 }
 
-/// A restart would help the node.
+/// The liveness probe's error: the node has not answered for so long that a restart would help.
 #[derive(Debug, thiserror::Error)]
 #[error("a thread hangs: the node has not answered for {} s", silence.as_secs())]
 pub struct Unhealthy {

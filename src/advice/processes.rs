@@ -4,11 +4,11 @@ use fogfun_core::admin::status::{HostStatus, ProgramStatus};
 use fogfun_core::admin::{ProgramState, ReplicaStatus};
 use serde::Serialize;
 
-/// A process of a program, or a replica.
+/// A local process of a program, or a `fogfun replica` that runs the programs on another machine.
 #[derive(Serialize, Debug, PartialEq, Eq)]
 pub struct Server {
     pub name: String,
-    /// What it does now, as the end of a sentence.
+    /// Its current state, worded to follow its name, as in "uses 12 % of a core".
     pub state: String,
 }
 
@@ -47,7 +47,7 @@ pub fn of_processes(node: &HostStatus) -> Option<String> {
     }
 }
 
-/// Sums the replicas up in one line, if there are any.
+/// Summarises in one line how many `fogfun replica` processes are serving, if the node uses any.
 pub fn of_replicas(node: &HostStatus) -> Option<String> {
     let all = node.replicas.len();
     let serving = node.replicas.iter().filter(|replica| replica.trouble.is_none()).count();

@@ -12,7 +12,7 @@ pub fn for_command(platform: &Platform, active: Option<&str>) -> String {
     }
 }
 
-/// Like [`for_command`], for a command that works from the status alone. `None` unless it is a standby's.
+/// Returns the message of [`for_command`] if this is the status of a standby, and `None` otherwise.
 pub fn of_status(status: &Status) -> Option<String> {
     let active = status.node.cluster.as_ref()?.serves.as_deref();
     status.is_standby().then(|| for_command(&status.node.platform, active))
@@ -24,7 +24,7 @@ pub fn run_on(platform: &Platform, name: &str) -> String {
     format!("run this on the active board, {name}{}", how.unwrap_or_default())
 }
 
-/// What a standby says at the port of the page.
+/// Returns the text that a standby serves in place of the web page. It points to the active board's page.
 pub fn for_page(platform: &Platform, active: Option<&str>, port: u16) -> String {
     let Some(name) = active else { return NO_BOARD.to_owned() };
     let how = pod_of(platform, name).map(|pod| format!(": `kubectl port-forward {pod} {port}`"));

@@ -10,7 +10,8 @@ pub struct SessionProblem {
     pub text: String,
 }
 
-/// The worst come first: those that lose records, then those that hold them up.
+/// The kinds of problems of a site or session, worst first: those that lose records, then those that delay
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
     Restored,
@@ -84,7 +85,7 @@ impl SessionProblem {
         }
     }
 
-    /// `declared` is a client id that the pattern gives to the site.
+    /// Reports a site that uses an undeclared client id. `declared` is the id that `sites` declares for it.
     pub(crate) fn of_other_id(client: &ClientStatus, declared: &str) -> Self {
         let id = in_backticks(&client.id);
         let text = match client.address {
@@ -193,6 +194,7 @@ pub(crate) fn first_of(items: &[String], max: usize, separator: &str) -> String 
     }
 }
 
-/// At this level, the queue lasts about as long again as it took to fill this far.
+/// A session's queue is reported from this fill level on. It then lasts about as long again as it took to get
+/// there.
 const FILLING_PERCENT: u64 = 50;
 const QUOTED_CHARS_MAX: usize = 160;

@@ -1,7 +1,7 @@
 //! The table of a hub's sites, which `status`, `sites`, the live page and the metrics share.
 //!
-//! A site is the sessions of one user. It is connected while any of them is, since a site with one session
-//! never uses the others that the pattern declares.
+//! A site consists of all MQTT sessions of one user. It counts as connected while any of them is, because a
+//! site with `oneSession` never uses the other sessions that are declared for it.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::session_problems::{Cause, SessionProblem, first_of, in_backticks};
 #[derive(Debug, Default)]
 pub struct Site<'s> {
     pub name: &'s str,
-    /// The worst comes first.
+    /// The site's problems, worst first.
     pub problems: Vec<SessionProblem>,
     pub is_connected: bool,
     /// For how long the site has not been connected; `None` also if it has no session.
@@ -35,7 +35,7 @@ pub struct Site<'s> {
     pub expires_in_ms: Option<u64>,
 }
 
-/// The worst comes first.
+/// The overall condition of a site. The variants are ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     Sick,
@@ -74,7 +74,7 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
             ));
             site.is_filtered = !skipped.is_kept;
         }
-        // The listener lists these by name.
+        // The listener sorts `left_out`, the users whose sessions it could not create, by name.
         if let Ok(at) = hub.left_out.binary_search_by(|it| it.user.as_str().cmp(name)) {
             site.add(SessionProblem::of_left_out(&hub.left_out[at].why));
         }
@@ -84,7 +84,8 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
     Some(sites)
 }
 
-/// "97 of 100 sites are well, 1 is unknown, 2 need attention: `north`, `south`"
+/// Summarises the sites in one line: "97 of 100 sites are well, 1 is unknown, 2 need attention: `north`,
+/// `south`"
 pub fn summary(sites: &[Site<'_>]) -> String {
     let with = |health| sites.iter().filter(move |site| site.health() == health);
     let number = |health| with(health).count() as u64;
@@ -108,7 +109,7 @@ pub fn summary(sites: &[Site<'_>]) -> String {
     text + &first_of(&sick, NAMED_MAX, ", ")
 }
 
-/// The answer of `sites --json` and of the live page.
+/// Returns the sites as JSON, for `sites --json` and the web page.
 pub fn to_json(sites: &[Site<'_>]) -> Value {
     let mut json = json!({ "summary": summary(sites) });
     json["sites"] = sites.iter().map(Site::to_json).collect();
@@ -241,9 +242,10 @@ impl Health {
     }
 }
 
-/// A connected site reports at least once a day.
+/// A connected site's health counts as unknown if its last report is older than this. Sites report at least
+/// daily.
 const REPORT_AGE_MAX_MS: u64 = 25 * 3_600_000;
-/// Chosen: the names fit into two lines of a terminal.
+/// The most sites that the summary names. Chosen: the names fit into two lines of a terminal.
 const NAMED_MAX: usize = 10;
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::value::{key, text_of};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
-    /// The form in which an operator writes the value.
+    /// The value as text, in the form in which an operator would enter it.
     pub text: String,
     /// Whether the text is JSON rather than plain text. Numbers and bools are JSON.
     pub is_json: bool,
@@ -22,7 +22,7 @@ pub struct Cell {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     pub id: String,
-    /// By the names of the states.
+    /// The id's values, keyed by state name.
     pub cells: BTreeMap<String, Cell>,
 }
 
@@ -37,7 +37,8 @@ pub struct RowReader<'a> {
 }
 
 impl<'a> RowReader<'a> {
-    /// With a class, the rows have its fields and their defaults. Without one, they have all states.
+    /// Creates a reader for one function type. With a `class`, each row has the class's fields, with defaults
+    /// for those that are not stored. Without one, it has all stored states.
     pub fn new(function_type: &'a str, class: Option<&'a Class>) -> Self {
         Self { function_type, class, after: None, is_done: false, unfinished: Vec::new() }
     }
@@ -149,8 +150,8 @@ fn parts_of(text: &str) -> impl Iterator<Item = (usize, Vec<u8>)> {
 }
 
 const BYTES_TYPENAME: &str = "fogfun.types/bytes";
-/// The entries per request. Chosen: a listing delays a record by the time to read one page at most.
-/// benches/README.md says how long that is.
+/// The state entries that one request lists. Chosen: a listing delays a record by at most the time to read
+/// one such page. benches/README.md says how long that is.
 const PAGE_ENTRIES: u32 = 1_000;
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ pub fn text_of(value: &AdminValue) -> Option<String> {
     text(value, &bytes).map(|(text, _)| text)
 }
 
-/// The text, and whether it may be JSON.
+/// Returns a value as text, and whether that text may be JSON; `None` if the value is binary.
 fn text(value: &AdminValue, bytes: &[u8]) -> Option<(String, bool)> {
     if value.typename == OperationResult::TYPENAME {
         return Some((OperationResult::decode(bytes).ok()?.to_string(), false));

@@ -155,7 +155,7 @@ pub struct Report {
     source: Arc<Source>,
     errors: Vec<LoadError>,
     omitted: usize,
-    /// Bounded by the number of values in the file.
+    /// The warnings found so far. They need no limit, because the number of values in the file bounds them.
     warnings: Vec<LoadError>,
     /// The environment variable `TZ`, which schedules use unless they specify a zone.
     pub time_zone: Option<String>,
@@ -229,7 +229,7 @@ impl Report {
         in_order(std::mem::take(&mut self.warnings))
     }
 
-    /// Adds an error that only matters if nothing else is wrong.
+    /// Adds an error only if there is none yet, because it may just be a consequence of an earlier one.
     pub fn add_unless_any(&mut self, place: Span, message: &str, help: String) {
         if self.errors.is_empty() {
             self.add(place, message, help);

@@ -83,7 +83,7 @@ pub fn targets(node: Option<&Yaml>, report: &mut Report) -> Vec<TypeName> {
     targets
 }
 
-/// One function, `namespace/name`, or all of a namespace, `namespace/*`.
+/// Reads a function name (`namespace/name`), or a wildcard for a whole namespace (`namespace/*`).
 pub fn served(node: &Yaml, report: &mut Report) -> Option<ServedTypes> {
     let text = fields::text(node, report)?;
     let served = match text.strip_suffix("/*") {
@@ -135,7 +135,8 @@ pub fn login(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
     user
 }
 
-/// Reads `rate`, and returns the least time between two of the `counted` things. It is zero without the key.
+/// Reads a `rate` such as `20/min`, and returns the minimum interval that it implies; zero without the key.
+/// `counted` names what is limited, for the error message.
 pub fn spacing(fields: &mut Fields<'_>, counted: &str, report: &mut Report) -> Duration {
     let Some(node) = fields.optional("rate") else { return Duration::ZERO };
     let wanted = format!("{counted} per time, such as `20/min` or `1/5s`");

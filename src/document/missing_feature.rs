@@ -33,7 +33,8 @@ impl Protocol for Missing {
         (self.owns)(key)
     }
 
-    /// Reports the missing feature only for keys outside the outbox, whose records raise a separate alarm.
+    /// Handles the protocol's leftover stored keys, and reports the missing feature if there are any outside
+    /// an outbox. Records left in an outbox raise a separate alarm.
     fn retire(&self, leftover: Leftover<'_>) -> Retired {
         let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);

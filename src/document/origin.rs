@@ -1,8 +1,8 @@
-//! Finds the line of Python or Rust that a line of an application's wiring comes from.
+//! Maps a line of the YAML that an application generated (its wiring) back to the line of Python or Rust.
 //!
-//! A comment such as `  # app.py:12` names the origin of its own line, and of the next lines without one.
+//! A comment such as `  # app.py:12` gives the source of its own line, and of the next lines without one.
 
-/// The line between a module's own documents and the wiring.
+/// The line that separates the user's documents in a module's text from those that the application generated.
 pub const SEPARATOR: &str = "--- # The application has printed the rest.";
 
 /// The number of the [`SEPARATOR`]'s line, counted from 1.
@@ -16,7 +16,8 @@ pub fn find(text: &str, number: usize) -> Option<(&str, usize)> {
     wiring.filter_map(split).last().map(|(_, file, line)| (file, line))
 }
 
-/// Removes the origins from a module's text, because they change with most edits of the code.
+/// Removes the source comments (`# app.py:12`) from a module's text, because most edits of the code change
+/// them.
 pub fn without_origins(text: &str) -> String {
     let lines: Vec<&str> = text.lines().map(|line| split(line).map_or(line, |(yaml, ..)| yaml)).collect();
     lines.join("\n")

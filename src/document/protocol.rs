@@ -1,4 +1,4 @@
-//! What `module` asks of a protocol. The crate of each protocol implements [`Protocol`] once.
+//! The trait [`Protocol`], through which the crate `module` uses a protocol such as Kafka or HTTP.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ pub trait Protocol {
     /// The values of `kind:`.
     fn kinds(&self) -> &[&'static str];
 
-    /// Reads the `spec:` of a document of one of those kinds. Returns `None` after it has reported an error.
+    /// Reads the `spec:` of a document of one of this protocol's kinds. Returns `None` after reporting an
+    /// error.
     fn read(&self, kind: &str, spec: &Yaml, report: &mut Report) -> Option<Declared<dyn ConnectorConfig>>;
 
     /// Changes the documents before any of them is read.
@@ -36,12 +37,14 @@ pub trait Protocol {
         false
     }
 
-    /// Decides what becomes of the protocol's keys under a name that no connector has.
+    /// Decides what happens to the protocol's stored keys of an ingress or egress that is no longer in the
+    /// module.
     fn retire(&self, leftover: Leftover<'_>) -> Retired {
         Retired::of_outbox(leftover)
     }
 
-    /// The value that replaces a gateway's stored phase when the data goes back in time, as in a restore.
+    /// Returns the value that marks a stored move to Flink (`phase`) as outdated after the node's data was
+    /// rolled back, as in a restore. `None` leaves the stored value unchanged.
     fn outdated(&self, phase: &[u8]) -> Result<Option<Vec<u8>>, String> {
         Ok(None)
     }

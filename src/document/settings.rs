@@ -32,7 +32,7 @@ impl<T> Declared<T> {
 }
 
 impl<T: ConnectorConfig> Declared<T> {
-    /// Forgets the type of the settings.
+    /// Converts the settings to a trait object, and keeps their source.
     pub fn erase(self) -> Declared<dyn ConnectorConfig> {
         Declared { config: self.config, spec: self.spec, files: self.files }
     }
@@ -71,7 +71,7 @@ impl<T: ?Sized> Declared<T> {
         self.explicit("clientId").is_some()
     }
 
-    /// The name of the broker, unless that is the module's unnamed one.
+    /// The value of the document's `broker` key; `None` if it refers to no broker by name.
     pub fn broker_name(&self) -> Option<&str> {
         self.explicit("broker")?.text()
     }
@@ -128,7 +128,7 @@ pub enum FileUse {
     Access,
     ServerCertificate,
     ServerKey,
-    /// The value of the endpoint's header with this index.
+    /// The file holds the value of the endpoint's header with this index.
     Header(usize),
 }
 

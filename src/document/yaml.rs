@@ -399,7 +399,8 @@ fn too_deep(place: Span, report: &mut Report) {
 fn syntax_error(text: &str, error: &ScanError, report: &mut Report) {
     let marker = error.marker();
     let place = Span { line: marker.line(), column: marker.col() + 1, length: 1 };
-    // The scanner reads brackets ahead of the events, and has a higher limit of its own.
+    // Report the YAML scanner's own nesting limit as our depth error. The scanner reads brackets ahead of the
+    // parser's events, so it can reach its higher limit first.
     if error.info().contains("recursion limit") {
         return too_deep(place, report);
     }
@@ -436,7 +437,8 @@ fn needs_quotes(line: &str) -> Option<String> {
         let rest = value.split_once('}').map_or("", |(_, rest)| rest);
         let is_mapping =
             first == '{' && !rest.starts_with(|next: char| !next.is_whitespace() && !",]}".contains(next));
-        // A cron expression has blanks and commas.
+        // A value that begins with `*` is probably a cron expression, so a space or a plain comma does not
+        // end it.
         let ends: &[&str] = if first == '*' { &[", ", "}", " #"] } else { &[" ", ","] };
         let word = &value[..ends.iter().filter_map(|end| value.find(end)).min().unwrap_or(value.len())];
         let word = word.trim_end();

@@ -78,7 +78,7 @@ pub enum Dialect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Targets {
     Every,
-    /// At least one.
+    /// Clients may address only these functions and namespaces. The list is not empty.
     Listed(Vec<ServedTypes>),
 }
 

@@ -1,4 +1,4 @@
-//! An HTTP port as a [`Connector`]. Its driver parses requests, and exchanges parcels with it.
+//! An HTTP port as a [`Connector`]. The HTTP server parses requests, and passes their records to it.
 //!
 //! The connector runs on every worker, and a record goes to the owner of its target, which also stores the
 //! target's idempotency keys. As in StateFun's playground, replies and fetchable records are not durable.
@@ -20,7 +20,7 @@ use fogfun_core::value::{Address, TypeName, TypedValue};
 
 use super::config::{HttpConfig, HttpIngress, HttpRole, Targets};
 
-/// The parcel with a client's record. It is answered once by [`Committed::Taken`].
+/// The HTTP server's request to a worker to accept a client's record. [`Committed::Taken`] answers it once.
 #[derive(Debug)]
 pub struct Take {
     pub request: u64,
@@ -38,14 +38,14 @@ pub struct TakenRecord {
     pub reply_to: Option<Address>,
 }
 
-/// A parcel for the server, which leaves the worker after the commit.
+/// A message from the worker to the HTTP server, which is sent only after the commit.
 #[derive(Debug)]
 pub enum Committed {
     Taken {
         request: u64,
         taken: Taken,
     },
-    /// A record of the playground's egress.
+    /// A record for the playground's egress, which the server queues until a client fetches it.
     Fetchable(TypedValue),
 }
 
@@ -118,7 +118,7 @@ impl Connector for HttpConnector {
         Ok(())
     }
 
-    /// The server reports its own counts, under `http`.
+    /// Omits the port from the connectors' status, because the HTTP server reports its counts under `http`.
     fn status(&self, _: ConnectorStatus) -> Option<ConnectorStatus> {
         None
     }

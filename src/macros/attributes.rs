@@ -18,7 +18,7 @@ pub(crate) struct TextAndKeys {
 }
 
 impl Keys {
-    /// An attribute without parentheses has no keys.
+    /// Parses the keys in an attribute's parentheses. An attribute without parentheses has none.
     pub(crate) fn of(attribute: &Attribute) -> Result<Self> {
         match attribute.meta {
             Meta::Path(_) => Ok(Self::default()),
@@ -103,7 +103,8 @@ pub(crate) fn last_name(written: &Type) -> String {
     }
 }
 
-/// A name that generated code declares and uses, whatever span the code around it has.
+/// Returns a hygienic identifier for a local variable of the generated code, which resolves the same under
+/// any surrounding span.
 pub(crate) fn local(name: &str) -> Ident {
     Ident::new(name, Span::mixed_site())
 }

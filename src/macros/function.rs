@@ -17,7 +17,8 @@ struct Members {
     errors: Vec<Error>,
 }
 
-/// An item with a mistake is left out, so that the compiler reports only that mistake.
+/// Generates the code for a `#[function]` block. An invalid item is left out, so that the compiler reports
+/// only its error and no follow-up errors.
 pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: ItemImpl) -> TokenStream {
     let Members { declarations, arms, stand_ins, errors } = Members::of(&mut item);
     let errors = errors.into_iter().map(Error::into_compile_error);
@@ -34,7 +35,8 @@ pub(crate) fn expand(TextAndKeys { text: name, keys }: TextAndKeys, mut item: It
         const _: () = {
             use ::fogfun::objects::generated;
 
-            // Unlike an associated constant, this one is checked before it is used.
+            // Validates the function's name at compile time. An associated constant would be checked only
+            // when used.
             const _: ::fogfun::TypeName = #function_type;
 
             generated::inventory::submit!(generated::Compiled { name: #name, title: #title, place: #place });

@@ -26,16 +26,16 @@ struct Parameter {
 }
 
 enum Role {
-    /// An argument of a message, a payload, or a capture.
+    /// A parameter that is deserialised from a call's argument, a record's payload, or a level of its topic.
     Value,
     Answer,
     Tick,
-    /// The expression is the `Windows`.
+    /// The parameter that receives a closed window. Holds the `Windows` expression from `#[on_window(…)]`.
     Window(Box<Expr>),
 }
 
 impl<'a> Method<'a> {
-    /// Returns `None` for a function without `self`, which is a helper.
+    /// Parses a method and removes its attributes. Returns `None` for a plain function without `self`.
     pub(crate) fn read(function: &'a mut ImplItemFn, own: &'a Type) -> Result<Option<Self>> {
         let [topics, schedules, requests, messages, windows, thens] =
             ["on", "on_schedule", "on_request", "on_message", "on_window", "then"]

@@ -41,7 +41,8 @@ pub use objects::{BuiltIn, Objects};
 #[derive(Default)]
 pub struct Module {
     functions: Vec<(SmolStr, FunctionProvider)>,
-    /// The functions that consist of handlers.
+    /// The functions that were bound as `Handlers`, kept to check their parameter types against the
+    /// ingresses.
     handlers: Vec<(TypeName, Handlers)>,
     namespaces: Vec<(SmolStr, FunctionProvider)>,
     routers: Vec<(SmolStr, RouterProvider)>,
@@ -149,7 +150,7 @@ pub struct Application {
     pub operations: BTreeMap<TypeName, Arc<dyn AsyncOperation>>,
     /// Whether this is a dry run, in which no result leaves the node.
     pub is_dry: bool,
-    /// Why an application with a gateway cannot move to Flink.
+    /// The reasons why the application cannot move to Flink. Filled only if the module has a Flink document.
     pub flink_incompatibilities: Vec<String>,
 }
 

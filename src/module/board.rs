@@ -61,7 +61,7 @@ board! {
     /// Threads that own key groups. Each takes a share of the memory, and more than one helps only CPU-heavy
     /// functions. Too small: functions wait for each other. Too large: more context switches, smaller shares.
     workers: u16 = 1, 1 ..= 64;
-    /// The minimum time between two cuts, in milliseconds. Too small: more syncs, more wear of an SD card.
+    /// The minimum time between two commits, in milliseconds. Too small: more syncs, more wear of an SD card.
     /// Too large: every record waits that much longer to be acknowledged and published. Above 0, the log also
     /// compresses large frames.
     epoch_pause_ms: u64 = 0, 0 ..= 10_000;
@@ -199,12 +199,13 @@ impl BoardProfile {
         Duration::from_micros(self.epoch_age_us)
     }
 
-    /// `epoch_late_ms`, or 0 on a board that need not spare its storage.
+    /// How long the commit of QoS 0 records may be delayed: `epoch_late_ms`, or 0 if `epoch_pause_ms` is 0.
     pub fn late_cut_ms(&self) -> u64 {
         if self.epoch_pause_ms == 0 { 0 } else { self.epoch_late_ms }
     }
 
-    /// How the log writes frames. A board that pauses between epochs does so to spare its storage.
+    /// The log's compression: LZ4 if the board pauses between commits, which it does to reduce the wear of
+    /// its storage.
     pub fn log_compression(&self) -> Compression {
         if self.epoch_pause_ms == 0 { Compression::None } else { Compression::Lz4 }
     }
@@ -213,7 +214,8 @@ impl BoardProfile {
         Duration::from_millis(self.invocation_max_ms)
     }
 
-    /// The bounds of workers that together leave `apart_bytes` to a connector with an account of its own.
+    /// Returns the limits of each worker. `apart_bytes` is first taken from the workers' memory, for a
+    /// connector that manages its own, such as the listener.
     pub fn worker_limits(&self, apart_bytes: usize) -> WorkerLimits {
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let memory_bytes =
@@ -228,7 +230,8 @@ impl BoardProfile {
             messages_max: u64::from(self.waiting_messages_max),
             dead_letters_max: DEAD_LETTERS_MAX,
             dead_letter_bytes_max: DEAD_LETTER_BYTES_MAX,
-            // The base's pages may be half empty, and states need room too.
+            // Waiting results get only a quarter of the LMDB base, because its pages may be half empty and
+            // states need room too.
             backlog_bytes_max: self.mapped_base_bytes() / 4,
             attempts_max: self.attempts_max,
             backoff_min: Duration::from_millis(self.retry_first_ms),
@@ -236,7 +239,8 @@ impl BoardProfile {
         }
     }
 
-    /// The limits on sizes, unless a smaller board is in the same cluster.
+    /// The size limits for values, replies and effects that this board's memory allows. In a cluster, a
+    /// smaller board may lower them.
     #[doc(hidden)]
     pub fn sizes(&self) -> SizeLimits {
         SizeLimits::of_memory(self.worker_memory_bytes())
@@ -257,16 +261,17 @@ impl BoardProfile {
         addressable(self.base_bytes, usize::BITS)
     }
 
-    /// The part of a worker's share for waiting messages and caches. The rest is reserved for three frames:
-    /// the growing one, the one being written, and its copy in the log's buffer. The last effects of an epoch
-    /// may exceed its bound, so a higher limit on effects makes a frame larger.
+    /// The part of a worker's memory that is available for waiting messages and caches. The rest is reserved
+    /// for three log frames: the growing one, the one being written, and its copy in the log's buffer. An
+    /// epoch's last call may exceed `epoch_bytes`, so a higher limit on effects makes each frame larger.
     pub fn worker_account_bytes(&self) -> u64 {
         let raised_bytes = (self.sizes().effects_bytes - EFFECTS_BYTES_DEFAULT) as u64;
         self.worker_memory_bytes().saturating_sub(FRAMES_AT_ONCE * (self.epoch_bytes + raised_bytes))
     }
 
-    /// `epoch_bytes`, lowered so that a frame of all workers takes about an eighth of the log at most. Frames
-    /// alternate with the steps of a fold, so larger ones would fill the log before a fold frees any of it.
+    /// `epoch_bytes`, lowered so that one commit of all workers takes at most about an eighth of the log.
+    /// Commits alternate with the steps of a compaction, so larger ones would fill the log before any of it
+    /// is freed.
     pub(crate) fn worker_epoch_bytes(&self) -> u64 {
         self.epoch_bytes.min(self.log_bytes_max / 8 / u64::from(self.workers))
     }
@@ -331,7 +336,8 @@ fn whole_number(value: &DeValue<'_>) -> Option<u64> {
     u64::from_str_radix(integer.as_str(), integer.radix()).ok()
 }
 
-/// The name of `generic` with the pause that suits the [hardware](super::Hardware).
+/// The `--board` value that selects the profile `generic`, with a pause between commits that suits the
+/// [hardware](super::Hardware).
 pub const AUTO_BOARD: &str = "auto";
 
 /// The names of the built-in profiles.
@@ -351,7 +357,7 @@ const BOARDS: [(&str, &str); 5] = [
 const ADDRESS_SPACE_32_BYTES: u64 = 3 << 30;
 /// The address space that a 32-bit process can spare in one piece.
 const SPARE_32_BYTES: u64 = 1 << 30;
-/// Frames of a worker that are in memory at a time.
+/// The number of log frames that a worker has in memory at a time.
 const FRAMES_AT_ONCE: u64 = 3;
 /// The documentation table of a board file.
 const ABOUT: &str = "about";

@@ -61,7 +61,8 @@ impl BrokerUrl {
     }
 }
 
-/// The path goes into an HTTP request as it is.
+/// Splits a WebSocket URL into authority and path. The path must already be percent-encoded, because it is
+/// sent unchanged in an HTTP request.
 fn split_path(rest: &str) -> Result<(&str, Option<String>), (String, String)> {
     let (authority, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
     if path.contains(|letter: char| !letter.is_ascii_graphic() || letter == '#') {

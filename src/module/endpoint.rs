@@ -46,7 +46,7 @@ pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile,
     let help = format!("all calls share {calls_bytes} bytes, a quarter of the board's `memory_bytes`");
     warn_if_less("payload_max_bytes", asked_payload, payload, &help, report);
     warn_if_less("pool_size", asked_pool, pool, &help, report);
-    // The other half of a request is for its states.
+    // A batch of messages may use half of a request's body. The other half is for the function's states.
     let body = config.body_bytes_max(&board.sizes()) as u64;
     let batch = asked_batch.map_or(body / 2, |asked| asked.number.min(body / 2));
     config.batch.bytes_max = usize::try_from(batch).unwrap_or(usize::MAX);

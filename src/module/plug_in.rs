@@ -11,7 +11,8 @@ pub(super) fn is_fogfuns(kind: &str) -> bool {
     kind.split(['.', '/']).next() == Some("fogfun")
 }
 
-/// Whether `name` is neither FogFun's nor a near miss of one of the `known` names.
+/// Whether `name` probably comes from a Java plug-in: it is not FogFun's, nor a misspelling of a `known`
+/// name.
 pub(super) fn defines(name: &str, known: &[&str]) -> bool {
     name.contains('/') && !is_fogfuns(name) && !known.iter().any(|known| is_near_miss(name, known))
 }

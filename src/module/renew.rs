@@ -12,10 +12,9 @@ use fogfun_store::part::Part;
 
 use crate::protocols::PROTOCOLS;
 
-/// Advances the message ids of key groups that went back in time, far beyond any that may have been used
-/// since, and further each time. Also makes their sessions start clean, and deletes the sessions of the
-/// listener's clients. Otherwise new records would be taken for duplicates. A gateway to Flink waits for the
-/// operator.
+/// Adapts restored key groups, so that peers do not take new records for duplicates: advances their message
+/// ids by a large random step, makes their MQTT sessions start clean, and deletes the sessions of the
+/// listener's clients. A move to Flink is marked as outdated, so that it waits for the operator.
 pub fn renew(
     base: &mut impl Base,
     reader: &impl BaseRead,
@@ -54,5 +53,6 @@ pub fn renew(
     Part { records, next_key: Vec::new() }.put(base, None)
 }
 
-/// The number of id ranges from which a restore draws one, so that two restores rarely collide.
+/// A restore advances the message ids into one of this many ranges, at random, so that two restores rarely
+/// reuse the same ids.
 const RESTORES: u32 = 1 << 20;

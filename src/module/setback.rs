@@ -13,14 +13,17 @@ use fogfun_store::part::Part;
 
 pub struct Setback {
     pub lost: Vec<LostQueue>,
-    /// The results that wait in the snapshot, for any egress. The node may have sent them after it.
+    /// The number of unsent results in the snapshot, for any egress. They may repeat, because the node may
+    /// have sent them after the snapshot was made.
     pub repeated: u64,
-    /// The key and the value that note those results, if the node is a site of a hub.
+    /// The storage entry that makes `status` warn of repeated results. Set only if the node is a site of a
+    /// hub.
     of_site: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Setback {
-    /// Reads a restored base before [`renew`](crate::renew) ends its sessions.
+    /// Finds the lost queues and repeated results in a restored database. Call it before
+    /// [`renew`](crate::renew), which ends the sessions.
     pub fn read(reader: &impl BaseRead) -> Result<Self, BaseError> {
         let mut sessions = BTreeMap::<String, RecoveredSession>::new();
         let mut values = Vec::new();
@@ -47,12 +50,13 @@ impl Setback {
         Ok(Self { lost: LostQueue::find_all(reader)?, repeated, of_site })
     }
 
-    /// Whether `status` will report this until the operator accepts it.
+    /// Whether the restore has effects that `status` reports until the operator runs
+    /// `fogfun doctor --accept`.
     pub fn needs_acceptance(&self) -> bool {
         !self.lost.is_empty() || self.of_site.is_some()
     }
 
-    /// Writes what the node will report, after [`renew`](crate::renew).
+    /// Stores the restore's effects for `status` to report. Call it after [`renew`](crate::renew).
     pub fn store(&self, base: &mut impl Base) -> Result<(), BaseError> {
         let mut records = Vec::new();
         for (key, value) in self.lost.iter().map(LostQueue::entry).chain(self.of_site.clone()) {

@@ -92,8 +92,8 @@ impl Specification {
         report.finish(module)
     }
 
-    /// Sets the node's name. Home Assistant entities at the metrics broker use its status topic for
-    /// availability.
+    /// Makes the Home Assistant entities at the metrics broker use the status topic of `node` as their
+    /// availability topic.
     #[must_use]
     pub fn with_node_name(mut self, node: &str) -> Self {
         let Some(metrics) = &self.metrics else { return self };

@@ -261,7 +261,7 @@ fn session(spec: &Yaml, translated: &[&str], yaml: &mut Lines) {
     }
 }
 
-/// In StateFun a topic that is named again replaces the earlier one.
+/// Keeps only the last entry for each topic name, because in StateFun a later entry replaces an earlier one.
 fn last_of_each<'n>(topics: &'n [Yaml], stream: &str) -> Vec<&'n Yaml> {
     let name = |topic: &'n Yaml| topic.find(stream).and_then(Yaml::text);
     let replaced =
@@ -304,7 +304,8 @@ impl Lines {
     }
 }
 
-/// A system whose ingresses and egresses StateFun has, and FogFun translates to MQTT.
+/// A messaging system, such as Kafka or Kinesis, whose StateFun ingresses and egresses FogFun translates to
+/// MQTT.
 struct System {
     name: &'static str,
     /// The part of its kinds before `/ingress` or `/egress`.

@@ -16,7 +16,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::digest::{SHA256, SHA512, SHA512_OUTPUT_LEN, digest};
 use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512};
 
-/// About 0.2 s on a Raspberry Pi 3. More iterations slow down guessing, but also a browser's first request.
+/// The PBKDF2 iterations for a password: about 0.2 s on a Raspberry Pi 3. More would slow down guessing, but
+/// also a browser's first request.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(99_999);
 /// A check with this many iterations takes no noticeable time. Mosquitto uses 101 or 1,000.
 const QUICK_ITERATIONS_MAX: u32 = 1_000;
@@ -36,7 +37,7 @@ pub struct AdmittedUsers(Vec<User>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Line {
     text: String,
-    /// `None` in a comment.
+    /// The user that this line of the file defines; `None` if the line is a comment.
     user: Option<User>,
 }
 
@@ -59,12 +60,12 @@ enum Method {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Strength {
     Chosen,
-    /// 128 random bits need only one iteration.
+    /// A generated password of 128 random bits. It cannot be guessed, so its hash needs only one iteration.
     Random,
 }
 
 impl Users {
-    /// The error names the invalid line.
+    /// Parses a users file. The error names the invalid line.
     pub fn read(bytes: &[u8]) -> Result<Self, InvalidUsers> {
         let text = str::from_utf8(bytes).map_err(InvalidUsers::NotUtf8)?;
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_end);
@@ -163,7 +164,8 @@ impl Users {
 }
 
 impl AdmittedUsers {
-    /// Notes that `users` has admitted this name.
+    /// Records that `name` has logged in, with its current password hash in `users`, to detect a later
+    /// change.
     pub fn insert(&mut self, users: &Users, name: &str) {
         if let Some(user) = users.user(name).filter(|user| !self.0.contains(user)) {
             self.0.push(user.clone());

@@ -34,13 +34,14 @@ pub struct Arguments<'a> {
     title: &'static str,
     method: &'a Method,
     source: Source<'a>,
-    /// How many parameters are filled.
+    /// How many of the method's parameters have been read so far, which is the index of the next one.
     filled: usize,
     is_awaited: bool,
 }
 
 pub(crate) enum Source<'a> {
-    /// A record, and the index of the field that it assigns before the method runs.
+    /// A record's payload and headers. For a `…/set` topic, also the index of the field that gets the payload
+    /// before the method runs.
     Record(&'a TypedValue, Option<&'a Headers>, Option<usize>),
     Request(&'a TypedValue),
     /// A call, and the answers if it is a continuation.
@@ -90,7 +91,8 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// The only parameter takes the whole body if that fits. Otherwise each takes the field of its name.
+    /// Reads one parameter from an HTTP request's body. A method's only parameter gets the whole body if its
+    /// type fits. Otherwise each parameter gets the JSON field of its name.
     fn read_request<T: DeserializeOwned>(
         &self,
         body: &TypedValue,

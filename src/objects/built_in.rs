@@ -25,7 +25,8 @@ struct BuiltInCall<'a, 'c> {
     answer: ObjectAnswer,
 }
 
-/// `ticket` is the value of the header that marks the message.
+/// Runs an operator's built-in command on an object, and sends the answer. `ticket` comes from the message's
+/// header, and identifies the command in the answer.
 pub(crate) fn handle(
     context: &mut Context<'_>,
     served: &ServedClass,
@@ -164,7 +165,7 @@ fn instant_of(text: &str, field: &StoredField, context: &Context<'_>) -> Option<
     Some(context.now().time_zone().to_timestamp(local).ok()?.to_string())
 }
 
-/// Two hash maps with the same entries write them in different orders.
+/// Compares two JSON texts by value, because equal hash maps may write their entries in different orders.
 fn is_same_json(one: &[u8], other: &[u8]) -> bool {
     let parsed = |json| serde_json::from_slice::<serde_json::Value>(json).ok();
     one == other || parsed(one).is_some_and(|one| Some(one) == parsed(other))

@@ -21,8 +21,8 @@ use smol_str::{SmolStr, format_smolstr};
 
 use crate::Result;
 
-/// The limit for the part of a token after the function types. It is half of a token's limit, so that
-/// renaming a type cannot make the token too long.
+/// The longest part of a timer's token after the function types; a longer one is hashed. It is half of a
+/// token's limit, so that renaming a type cannot make the token too long.
 const REST_BYTES_MAX: usize = 64;
 const DIGEST_CHARACTERS: usize = 24;
 

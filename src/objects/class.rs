@@ -14,7 +14,7 @@ use crate::encoding::json_value;
 use crate::outputs::{Destination, Output, Service, Task, To};
 use crate::shape::{Shape, Tracer};
 
-/// Each `#[function]` of the program, so that `check` can report those that were not added to the `App`.
+/// Registers a `#[function]` at link time, so that `check` can report those that were not added to the `App`.
 pub struct Compiled {
     pub name: &'static str,
     pub title: &'static str,
@@ -35,11 +35,11 @@ pub struct Class {
     pub(crate) egresses: Vec<Egress>,
     pub(crate) tasks: Vec<(&'static str, Work)>,
     pub(crate) windows: Vec<WindowsConstant>,
-    /// Each text begins with its file and line.
+    /// The errors in the class's declaration. Each begins with its file and line.
     pub(crate) mistakes: Vec<String>,
 }
 
-/// A task of any types. Its argument is JSON.
+/// The work of a `Task`, with its types erased. Its argument is JSON.
 pub(crate) type Work = Box<dyn AsyncOperation>;
 
 pub(crate) struct WindowsConstant {
@@ -72,7 +72,8 @@ pub struct Input {
     pub place: &'static str,
 }
 
-/// An attribute that calls a method. The JSON has its keys.
+/// An attribute that makes a method handle an input, such as `#[on]`. The JSON value holds the attribute's
+/// keys.
 pub enum InputKind {
     Topic(&'static str, Value),
     Schedule(Value),
@@ -95,7 +96,8 @@ pub enum Role {
     Value(Trace),
     Answer,
     Tick,
-    /// The state of the windows, and the type of their results unless those are summaries.
+    /// The parameter receives a closed window. Holds the name of the state that stores the windows, and the
+    /// tracer of their result type if they use `reduce`.
     Window(&'static str, Option<Trace>),
 }
 
@@ -157,7 +159,8 @@ impl Class {
         }
     }
 
-    /// Returns the template of the id for a record on this topic, whose attribute has these keys.
+    /// Returns the template, such as `{id}`, for the id of the object that gets a record on this topic.
+    /// `keys` are those of the `#[on]` attribute. `None` if nothing determines the id.
     pub(crate) fn id_of_topic(&self, topic: &str, keys: &Value) -> Option<String> {
         match (keys["id"].as_str(), &self.id, &placeholders_in(topic)[..]) {
             (Some(id), ..) => Some(id.to_owned()),
@@ -236,7 +239,7 @@ impl Method {
         self.inputs.iter().any(|input| matches!(input.kind, InputKind::Message))
     }
 
-    /// The state of the windows that the method takes.
+    /// The name of the state that stores the windows, if this method handles closed windows.
     pub(crate) fn windows(&self) -> Option<&'static str> {
         match self.parameters.first()?.role {
             Role::Window(state, _) => Some(state),

@@ -28,7 +28,7 @@ pub struct Cx<'a, 'c, F> {
     object: PhantomData<fn() -> F>,
 }
 
-/// The part of a [`Cx`] that is compiled only once.
+/// The part of a [`Cx`] that is not generic over the object's type, so that its code is compiled only once.
 pub(crate) struct Effects<'a, 'c> {
     pub(crate) context: &'a mut Context<'c>,
     pub(crate) egresses: &'a Egresses,

@@ -21,7 +21,7 @@ pub(crate) struct Declarations {
     pub(crate) language: Language,
     /// The source file and line, as in each `place` below. Empty if an earlier version wrote the JSON.
     pub(crate) place: String,
-    /// By function type.
+    /// The application's classes, by function type.
     pub(crate) classes: BTreeMap<String, DeclaredClass>,
     pub(crate) dataclasses: Structs,
     /// The function types that are not classes.
@@ -44,13 +44,14 @@ pub(crate) struct DeclaredClass {
     pub(crate) place: String,
     /// The id of a class with only one object.
     pub(crate) id: Option<String>,
-    /// By state.
+    /// The class's fields, by the name of the state that stores each.
     pub(crate) fields: BTreeMap<String, DeclaredField>,
-    /// Whether each state of windows holds results of the user's own, and not summaries.
+    /// For each state that stores windows: true if they hold results of the user's `reduce`, false for the
+    /// built-in summaries.
     pub(crate) windows: BTreeMap<String, bool>,
-    /// The type of those results, which only Rust knows.
+    /// The result type of each state of windows with `reduce`. Only Rust declares it.
     pub(crate) window_types: BTreeMap<String, Shape>,
-    /// By stored name.
+    /// The class's methods, by the name under which their calls are stored.
     pub(crate) methods: BTreeMap<String, DeclaredMethod>,
 }
 
@@ -72,11 +73,12 @@ pub(crate) struct DeclaredMethod {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) place: String,
-    /// Whether records or ticks may wait for it.
+    /// Whether the method handles an input, so that stored records or schedule ticks may be waiting for it.
     pub(crate) is_input: bool,
-    /// Whether messages or timers may wait for it.
+    /// Whether code calls the method, so that stored messages or timers may be waiting for it.
     pub(crate) is_sent: bool,
-    /// Whether its timers have a key. If that is unknown, the list is empty or contains both values.
+    /// For the timers that call this method, whether they are set with a key. Empty or both values if that is
+    /// unknown.
     pub(crate) timer_keys: Vec<bool>,
     pub(crate) parameters: Vec<DeclaredParameter>,
 }
@@ -84,7 +86,7 @@ pub(crate) struct DeclaredMethod {
 #[derive(Serialize, Deserialize, PartialEq)]
 pub(crate) struct DeclaredParameter {
     pub(crate) name: String,
-    /// The name under which a call stores it.
+    /// The name under which a stored call holds this argument.
     pub(crate) key: String,
     #[serde(rename = "type")]
     pub(crate) shape: Shape,

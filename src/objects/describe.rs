@@ -76,8 +76,8 @@ fn of_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
     Some((name, setter))
 }
 
-/// A macro cannot see who calls a method. So this assumes that calls may be waiting for every method without
-/// an input.
+/// Describes a method for the declarations. A macro cannot see who calls it, so stored calls are assumed to
+/// be possible for every method that handles no input.
 fn of_method(method: &Method) -> DeclaredMethod {
     let of_parameter = |parameter: &Parameter| DeclaredParameter {
         name: parameter.name.to_owned(),

@@ -38,7 +38,7 @@ use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
 use crate::served_class::ServedClass;
 
-/// Each worker has one for each type of object.
+/// The function that routes messages to the methods of one type of object. Each worker has its own.
 pub(crate) struct Dispatcher {
     served: Arc<ServedClass>,
     egresses: Arc<Egresses>,
@@ -93,7 +93,7 @@ fn finish(
     let outcome = match (called, reply) {
         (Ok(Some(returned)), Some(reply)) => Ok(reply.send_value(context, returned)?),
         (Ok(_), _) => Ok(()),
-        // Store the changes despite this error. The caller decides whether to discard them.
+        // The method returned an error, but its changes are still stored below. The caller may discard them.
         (Err(error @ Stop::Error(_)), _) => Err(error),
         (Err(stop), _) => return Err(stop),
     };
@@ -238,7 +238,8 @@ impl Dispatcher {
         let call: StoredCall = parse(message)?;
         match (self.named(&call.method), call.method.as_str()) {
             (Ok(index), _) => self.call(context, index, message, Source::Call(&call, None), None),
-            // Each class in Python has these two methods.
+            // Every Python class has the methods `forget` and `_expired`, so accept calls to them in Rust
+            // too.
             (Err(_), "forget") => Ok(self.served.forget(context)?),
             (Err(_), "_expired") => {
                 Err(Stop::Skipped("the fields of an object in Rust do not expire".to_owned()))
@@ -247,7 +248,8 @@ impl Dispatcher {
         }
     }
 
-    /// A rejection becomes the answer. The worker answers for any other error, and reports it in `status`.
+    /// Runs the method that another object has asked, and answers with its result or rejection. For any other
+    /// error the worker sends the answer, and reports the error in `status`.
     fn on_question(
         &mut self,
         context: &mut Context<'_>,
@@ -277,9 +279,9 @@ impl Dispatcher {
         }
     }
 
-    /// Runs a continuation. Only it can clean up after the method that asked, whose effects are already
-    /// applied. So a failing continuation keeps its effects unless it becomes a dead letter, and a waiting
-    /// object gets a failure instead of a rejection.
+    /// Runs the `#[then]` method of an answered question. The asking method's effects are already committed,
+    /// and only this method can clean up after it. So its effects are kept even if it fails, unless it
+    /// becomes a dead letter, and a waiting object gets a failure instead of a rejection.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let StoredQuestion { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));

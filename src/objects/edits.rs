@@ -37,7 +37,7 @@ struct Edit<'a> {
     renames: &'a [Rename],
 }
 
-/// The edit of one class.
+/// Compares the declarations of one class before and after a change of the code.
 struct ClassEdit<'a> {
     edit: &'a Edit<'a>,
     function_type: &'a str,
@@ -245,7 +245,7 @@ fn has(rename: &Rename, key: &str, value: &str) -> bool {
     rename.get(key).is_some_and(|own| own == value)
 }
 
-/// The only new member may be the old one under another name.
+/// Returns the new member if exactly one was added, because it may be a removed member under another name.
 fn only_new<'a, T>(before: &BTreeMap<String, T>, now: &'a BTreeMap<String, T>) -> Option<&'a T> {
     let mut new = now.iter().filter(|(name, _)| !before.contains_key(*name));
     match (new.next(), new.next()) {
@@ -267,7 +267,7 @@ fn gone(place: &str, what: &str, harm: &str, remedy: &str) -> String {
     at(place, &format!("{what} is gone, so {harm}. If you have renamed it, {remedy}"))
 }
 
-/// An older Python module names no places.
+/// Prefixes a warning with its file and line. `place` is empty for declarations from an older Python module.
 fn at(place: &str, text: &str) -> String {
     if place.is_empty() { text.to_owned() } else { format!("{place}: {text}") }
 }

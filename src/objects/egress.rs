@@ -12,7 +12,8 @@ use crate::Result;
 use crate::encoding::{pack, pack_bytes};
 use crate::outputs::{Destination, Placeholders, To};
 
-/// This leaves half of an egress's id for the namespace.
+/// The most characters of a topic that go into a generated egress id. The other half of the id is for the
+/// namespace.
 const NAME_CHARACTERS_MAX: usize = 60;
 /// A placeholder of a URL is masked if its name, or that of its parameter, has one of these words.
 const SECRET_WORDS: [&str; 8] = ["token", "secret", "pass", "pw", "sig", "key", "auth", "appid"];
@@ -36,7 +37,8 @@ pub(crate) struct Egress {
     pub(crate) levels: Vec<&'static str>,
 }
 
-/// What the wiring must know of a type. An output's type need not be readable, so it has no shape.
+/// The kind of value that an output sends, from which its egress's format follows. An output's type need not
+/// implement `Deserialize`, so no `Shape` is available.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ValueKind {
     Bool,
@@ -76,7 +78,8 @@ impl Egresses {
 }
 
 impl Egress {
-    /// The id determines the session at the broker, so it must not depend on a name in the code.
+    /// Returns the egress's id: the explicit one, or else one derived from the topic. It determines the
+    /// session at the broker, so it must not depend on a name in the code.
     pub(crate) fn id_of(namespace: &str, to: To, keys: &Value) -> Result<TypeName> {
         let topic = match (to, keys["id"].as_str(), keys["broker"].as_str()) {
             (_, Some(id), _) | (To::Url { name: id, .. } | To::Egress(id), ..) => {
@@ -103,7 +106,8 @@ impl Egress {
         }
     }
 
-    /// Whether the broker keeps something of each topic: its last value, or its entities.
+    /// Whether the egress leaves retained messages at the broker: the topic's last value, or Home Assistant
+    /// entities.
     pub(crate) fn is_kept(&self) -> bool {
         let is_retained = self.destination.is_retained || self.keys["retain"] == true;
         self.topic().is_some() && (is_retained || !self.entities.is_empty())
@@ -158,7 +162,8 @@ impl Egress {
         Ok(request.into())
     }
 
-    /// Only a placeholder of the URL that fills no header, and does not look like a secret, shows in `why`.
+    /// Whether `fogfun why` may show this placeholder's value: only if it is in the URL, fills no header, and
+    /// has no name that suggests a secret.
     fn is_shown(&self, name: &str) -> bool {
         let To::Url { url, .. } = self.destination.to else { return false };
         let braced = format!("{{{name}}}");

@@ -72,7 +72,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
     }
 }
 
-/// Lets the compiler's error name the field's type.
+/// Converts a field to a `Slot`. As a generic function, it makes the compiler's error name the field's type.
 pub fn slot<T: Slot>(field: &mut T) -> &mut dyn Slot {
     field
 }
@@ -165,7 +165,8 @@ fn from_number<T: DeserializeOwned>(number: f64) -> Result<T, Error> {
     if !number.is_finite() {
         return T::deserialize(F64Deserializer::new(number));
     }
-    // Rust displays a whole number without a fraction.
+    // If the type rejects the float, parse its text: Rust prints `21.0` as `21`, which an integer type
+    // accepts.
     T::deserialize(Value::from(number))
         .or_else(|error| serde_json::from_str(&number.to_string()).or(Err(error)))
 }

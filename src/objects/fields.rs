@@ -48,9 +48,10 @@ pub(crate) struct StoredField {
     /// The stored form of the default.
     pub(crate) default: Option<TypedValue>,
     pub(crate) egress: Option<TypeName>,
-    /// The stored name of the method that the topic `…/set` calls.
+    /// For a `settable` field, the stored name of the built-in method that handles its topic `…/set`.
     pub(crate) setter: Option<String>,
-    /// The index of the user's method on that topic, which runs in the same call.
+    /// The index of the user's own method on the field's topic `…/set`. It runs in the call that assigns the
+    /// field.
     pub(crate) on_set: Option<usize>,
 }
 
@@ -60,13 +61,13 @@ pub(crate) enum Access {
     /// The method takes `&mut self`.
     #[default]
     Change,
-    /// It takes `&self`, and gets a record, a tick or a window.
+    /// The method takes `&self`, and handles a record, a schedule tick or a closed window.
     Read,
-    /// It takes `&self`, and serves a request or another method's call.
+    /// The method takes `&self`, and handles an HTTP request or a call from another method.
     Inspect,
 }
 
-/// How the fields were before a method.
+/// The object's fields as JSON before a method runs, to find out afterwards which ones it changed.
 #[derive(Default)]
 pub(crate) struct Snapshot {
     access: Access,
@@ -76,7 +77,7 @@ pub(crate) struct Snapshot {
 
 struct FieldBefore {
     is_stored: bool,
-    /// Its place in the JSON. It is empty if the method cannot change the object.
+    /// The field's range in the snapshot's `json`. It is empty if the method cannot change the object.
     json: Range<usize>,
 }
 
@@ -162,7 +163,8 @@ impl StoredField {
         if self.is_none_absent && json == b"null" {
             return Ok(None);
         }
-        // NaN becomes `null`, and serde's attributes may leave out a key that a struct needs.
+        // Check that the JSON can be read back: NaN is written as `null`, and serde's attributes may omit a
+        // required key.
         if has_null(json) || json.contains(&b'{') {
             slot.check(json).map_err(|error| self.not_read_back(error))?;
         }

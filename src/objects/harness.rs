@@ -71,9 +71,10 @@ struct OpenQuestion {
 }
 
 enum QuestionKind {
-    /// The beginning of the answer, and the time at which the egress gives up.
+    /// A question to a web service. Holds the answer to be completed, and the time at which the egress gives
+    /// up.
     Service(RawAnswer, u64),
-    /// The request of the operation.
+    /// A question to a task. Holds the request that started it.
     Task(TypedValue),
 }
 
@@ -236,7 +237,7 @@ impl Harness {
         self.deliver_all()
     }
 
-    /// A task that the test has not answered gives up after its timeout, so that the next one can begin.
+    /// Times out a task that the test has not answered, so that the object's next task can begin.
     fn end_task(&mut self, asker: &Address, question: &str) -> Result {
         let position = self.open.iter().position(|it| it.asker == *asker && it.is_task_of(question));
         if let Some(position) = position {

@@ -63,10 +63,10 @@ pub(crate) enum QuestionTarget {
 
 pub(crate) type Placeholders = Vec<(&'static str, Value)>;
 
-/// What one constant says.
+/// Where an `Output` or `Service` constant sends its values. The application finds the egress by it.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Destination {
-    /// Tells two constants with the same topic apart.
+    /// Where the constant is defined, which tells two constants with the same topic apart.
     pub(crate) location: &'static Location<'static>,
     pub(crate) to: To,
     pub(crate) is_retained: bool,
@@ -162,7 +162,8 @@ impl<R> Service<(), R> {
         Self { destination: Destination::url(name, "GET", url), types: PhantomData }
     }
 
-    /// Makes the question, and fills [a placeholder](Request::fill). Without one, ask the service itself.
+    /// Makes a request without a body, and fills [a placeholder](Request::fill). If there is no placeholder,
+    /// pass the service itself to `cx.ask`.
     pub fn fill(self, name: &'static str, value: impl Serialize) -> Request<R> {
         self.with(()).fill(name, value)
     }

@@ -18,7 +18,7 @@ use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
 use crate::shape::{Shape, Tracer};
 
 pub(crate) struct ServedClass {
-    /// Its egresses include those of the fields.
+    /// The declared class. Its egresses include those of its published fields.
     pub(crate) class: Class,
     pub(crate) fields: Vec<StoredField>,
     /// Makes an object with its defaults.
@@ -138,7 +138,7 @@ impl ServedClass {
         self.class.mistakes.push(format!("{place}: {text}"));
     }
 
-    /// The egresses whose retained topic or entities belong to this id alone.
+    /// The egresses whose retained messages or Home Assistant entities belong to this id alone.
     pub(crate) fn own_egresses(&self, id: Option<&str>) -> impl Iterator<Item = &Egress> {
         let is_only_object = id.is_some() && id == self.class.id.as_deref();
         let is_of_field =

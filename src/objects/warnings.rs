@@ -23,7 +23,8 @@ pub(crate) fn left_out(function_types: &[TypeName]) -> Vec<String> {
     warnings
 }
 
-/// `is_alone` says that the application has no other type of object, which could call this one.
+/// Returns the warnings for one type of object. `is_alone` means that the application has no other type,
+/// which could call this one.
 pub(crate) fn of_object(served: &ServedClass, is_alone: bool) -> Vec<String> {
     let class = &served.class;
     let mut warnings = of_published(served);

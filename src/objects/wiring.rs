@@ -16,9 +16,11 @@ use crate::outputs::To;
 use crate::served_class::ServedClass;
 use crate::shape::Shape;
 
-/// Home Assistant's own range is from 1 to 100, and it refuses any other value.
+/// The limit, in both directions, announced for a settable number. Home Assistant's default range is 1 to
+/// 100, and it refuses values outside the range.
 const NUMBER_MAX: i64 = 1_000_000;
-/// The node itself announces `true` and `false` for a switch and a binary sensor.
+/// The Home Assistant components for which a bool's payloads must be announced here. For a switch and a
+/// binary sensor, the node announces `true` and `false` itself.
 const ON_OFF_COMPONENTS: [&str; 4] = ["fan", "humidifier", "light", "siren"];
 
 /// What an [`App`](crate::App) says about all its objects.
@@ -100,7 +102,8 @@ impl Wiring {
         }
     }
 
-    /// `of_method` has the keys of the user's own method on the topic.
+    /// Subscribes to the topic `…/set` of a settable field. `of_method` has the keys of the user's own method
+    /// on that topic, if there is one.
     fn add_setter(&mut self, class: &Class, field: &StoredField, of_method: Value) {
         if let (Some(setter), Some((topic, keys))) = (&field.setter, &field.declared.topic) {
             let keys = merged(json!({"retained": "ignored", "broker": keys["broker"]}), of_method);

@@ -1,4 +1,4 @@
-//! The time that schedules use: the shell's last reading of the wall clock, and whether it is trusted.
+//! The time that schedules use: the host's last reading of the wall clock, and whether it is trusted.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::{ClockSource, WallClock};
@@ -6,7 +6,7 @@ use fogfun_core::connector::io::{ClockSource, WallClock};
 /// Which clocks the module trusts: the key `clock`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// Every clock that the shell does not call a guess.
+    /// Trusts the wall clock unless its time is only a guess, with nothing to suggest that it is right.
     Auto,
     Synchronised,
     Always,
@@ -16,7 +16,8 @@ pub enum Trust {
 pub(super) struct Clock {
     reading: WallClock,
     pub(super) is_trusted: bool,
-    /// Since when the node has used this clock. Earlier ticks were missed.
+    /// The Unix time since which the clock has been trusted, or untrusted, as it is now. Earlier ticks count
+    /// as missed.
     pub(super) since_ms: u64,
 }
 

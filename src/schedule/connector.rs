@@ -72,10 +72,11 @@ struct Schedules {
     removed: Vec<(u64, Progress)>,
     /// Warnings for the next flush.
     events: Vec<(AlarmKind, String)>,
-    /// `None` until the shell has read the wall clock.
+    /// `None` until the first reading of the wall clock has arrived.
     clock: Option<Clock>,
     lateness: Lateness,
-    /// Whether a lane is still counting the ticks that it has missed.
+    /// Whether any schedule has more missed ticks to count, which can take several calls after a long
+    /// downtime.
     is_counting: bool,
     is_intake_open: bool,
     /// Whether the functions have moved to Flink and are unreachable, so that ticks would pile up.
@@ -84,18 +85,19 @@ struct Schedules {
     due: Option<Instant>,
 }
 
-/// One schedule for one of its targets.
+/// The progress of one schedule for one of its target functions.
 struct Lane {
     /// The index of the schedule.
     schedule: usize,
     target: TypeName,
-    /// The number in the key of its progress.
+    /// The hash of the schedule and the target, which identifies their progress in storage.
     number: u64,
     ticks: Ticks,
     query: Query,
 }
 
-/// What a lane has asked the worker: the next page of ids, or whether its one id has taken the last tick.
+/// The state of a schedule's query to the worker: for the next page of ids, or for whether its single target
+/// id has consumed the previous tick.
 enum Query {
     None,
     Asked,
@@ -148,14 +150,16 @@ impl Schedules {
         }
     }
 
-    /// Sends a lane's due tick, or the next page of one. Returns when it has more to do.
+    /// Sends the due tick of one schedule to one target, or to its next page of ids. Returns the time at
+    /// which to call this again.
     fn advance(&mut self, number: usize, moment: Moment, worker: &mut dyn WorkerApi) -> Option<Instant> {
         let config = &*self.config;
         let Lane { schedule, target, ticks, query, .. } = &mut self.lanes[number];
         let schedule = &config.schedules[*schedule];
         let clock = moment.clock;
         if ticks.overdue_ms(schedule, clock, moment.now_ms).is_some_and(|time_ms| !moment.releases(time_ms)) {
-            // The worker reports each change of its hold on ticks as an input, so the lane needs no timeout.
+            // The worker is holding this tick back. No timeout is needed, because it notifies the connector
+            // when that changes.
             return None;
         }
         match (std::mem::replace(query, Query::Asked), ticks.progress.sending.as_ref().map(|it| it.tick)) {
@@ -198,7 +202,8 @@ impl Schedules {
         None
     }
 
-    /// Passes over the missed ticks of each lane that is free to send.
+    /// Counts and skips the missed ticks of each schedule that is neither sending a tick nor waiting for the
+    /// worker.
     fn skip_missed(&mut self, moment: Moment) {
         for Lane { schedule, ticks, query, .. } in &mut self.lanes {
             if !matches!(query, Query::Asked) && ticks.progress.sending.is_none() {
@@ -208,7 +213,8 @@ impl Schedules {
         }
     }
 
-    /// The numbers of all lanes, beginning with the one whose tick has been due for longest.
+    /// The indices of all pairs of schedule and target, beginning with the one whose tick has been due for
+    /// longest.
     fn lanes_by_due_time(&self, moment: Moment) -> Vec<usize> {
         let due_ms = |lane: &Lane| lane.overdue_ms(&self.config, moment).unwrap_or(u64::MAX);
         let mut numbers: Vec<usize> = (0..self.lanes.len()).collect();
@@ -280,7 +286,8 @@ impl Connector for Schedules {
         let moment = self.lateness.moment(now, clock);
         self.skip_missed(moment);
         self.due = self.is_counting.then(|| now + PAUSE);
-        // The worker closes the intake only between two calls, so one call sends at most one page.
+        // Send to at most one page of ids per call, because the worker can stop accepting records only
+        // between two calls.
         let mut has_sent_page = false;
         for number in self.lanes_by_due_time(moment) {
             let has_page =
@@ -379,7 +386,8 @@ impl Message {
     }
 }
 
-/// Routes a tick. If a router fails, the dead letter has the address for a retry in its headers.
+/// Passes a schedule's tick for one id to the worker. If a router fails, the dead letter's headers keep the
+/// address for a retry.
 fn accept(target: &TypeName, id: &str, Message(value, headers): &Message, worker: &mut dyn WorkerApi) {
     let undecoded = || {
         let mut headers = Headers::clone(headers);
@@ -395,12 +403,12 @@ fn accept(target: &TypeName, id: &str, Message(value, headers): &Message, worker
     worker.accept(Ok(Decoded { targets, id, value, headers, repeat_key: None, reply_to: None }), &undecoded);
 }
 
-/// The incarnation in the keys. Those of an MQTT session begin at 1.
+/// The `incarnation` field in the storage keys of schedules. MQTT sessions count theirs from 1.
 const INCARNATION: u64 = 0;
 const SCHEDULE: &str = "schedule";
 const TARGET: &str = "target";
 const ID: &str = "id";
-/// The pause before a lane goes on with overdue work, so that other records get their turn.
+/// The pause before a schedule continues with overdue ticks, so that other records get their turn.
 const PAUSE: Duration = Duration::from_millis(1);
 /// A tick for all ids continues past a few failing ids, but waits if more than this many fail. Chosen: a
 /// quarter of a full page.

@@ -16,7 +16,8 @@ pub(super) struct Lateness {
 #[derive(Clone, Copy)]
 struct Excuse {
     from: Instant,
-    /// `Instant::MAX` while the hold lasts. The held ticks then get as long to leave as any other tick.
+    /// When this period ends: `Instant::MAX` while the worker holds ticks back, and `LATE` after it releases
+    /// them, so that they get as long to be sent as any other tick.
     until: Instant,
 }
 

@@ -45,7 +45,7 @@ pub struct SchedulesConfig {
 
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    /// The `schedule` of its messages.
+    /// The schedule's name, which each tick's message carries in its field `schedule`.
     pub name: String,
     /// A hash of name, rule and id. If it changes, the schedule starts without its stored progress.
     pub number: u64,
@@ -59,9 +59,9 @@ pub struct Schedule {
 /// What becomes of the ticks that fell into a downtime.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Missed {
-    /// The last one is sent, with the number of the others.
+    /// Only the last missed tick is sent, with a count of the earlier ones.
     One,
     All,
-    /// None is sent. The next tick has their number.
+    /// No missed tick is sent. The next regular tick carries their count.
     None,
 }

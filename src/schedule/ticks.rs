@@ -11,20 +11,20 @@ use super::rule::Rule;
 use super::zone::Zone;
 use super::{Missed, Schedule};
 
-/// What the frames store of a schedule.
+/// The progress of a schedule, as it is stored with each commit that changes it.
 #[derive(Encode, Decode, Clone, Default, PartialEq, Eq, Debug)]
 #[cbor(map)]
 pub(super) struct Progress {
-    /// The last tick, or else the time at which the schedule began.
+    /// The Unix time of the last tick in milliseconds, or else the time at which the schedule began.
     #[n(0)]
     pub(super) last_ms: u64,
-    /// The missed ticks that no message has counted yet.
+    /// The number of missed ticks that have not been reported yet. The next tick's message carries it.
     #[n(1)]
     skipped: u64,
     /// Whether the schedule started on a guessed time. If so, setting the clock causes no missed ticks.
     #[n(2)]
     began_by_guess: bool,
-    /// The tick that is on its way to all ids.
+    /// The tick of an `ids: all` schedule that has reached only some of the ids so far.
     #[n(3)]
     pub(super) sending: Option<TickInProgress>,
 }
@@ -60,12 +60,13 @@ pub(super) struct Ticks {
 #[derive(Clone, Copy)]
 enum Request {
     None,
-    /// The tick gets its time from the next look at the clock.
+    /// An extra tick was requested. It gets its time when the schedule next reads the clock.
     New,
     At(u64),
 }
 
-/// The time of one call, and what follows from it for all schedules.
+/// The current time, and which ticks count as missed or held at that time. All schedules share it within one
+/// call.
 #[derive(Clone, Copy)]
 pub(super) struct Moment {
     pub(super) clock: Clock,
@@ -76,7 +77,7 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    /// Whether the tick of this time is due, and not held.
+    /// Whether a tick scheduled for `time_ms` may be sent: it is due, and the worker is not holding it back.
     pub(super) fn releases(self, time_ms: u64) -> bool {
         time_ms <= self.now_ms && self.hold.releases(self.clock.runtime_ms(time_ms))
     }
@@ -200,8 +201,8 @@ impl Ticks {
     }
 }
 
-/// A clock that is further behind the last tick is a problem; up to here a schedule simply waits. Chosen:
-/// more than the clocks of a cluster differ.
+/// If the clock is more than this behind the last tick, it counts as set back. Up to this, a schedule simply
+/// waits. Chosen: more than the clocks of a cluster differ.
 const SET_BACK_MS: u64 = 60_000;
 /// Missed ticks that one call examines, so that records are not delayed.
 const EXAMINED_MAX: usize = 200;

@@ -45,7 +45,8 @@ impl Zone {
         Err(names)
     }
 
-    /// The table's entry for the zone with exactly this name, for a function in another process.
+    /// Returns the built-in rules of the time zone with exactly this name, to pass to a function in another
+    /// process.
     pub fn built_in(wanted: &str) -> Option<NamedZone> {
         let mut table = Vec::new();
         GzDecoder::new(TABLE).read_to_end(&mut table).ok()?;

@@ -123,7 +123,8 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
     Some(problem(advice).with_command("fogfun cluster recover"))
 }
 
-/// Reports copies of the state and modules that differ, and changes that were set aside.
+/// Reports boards with differing states or modules, and changes that this board made alone and then set
+/// aside.
 fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     if !cluster.disputed.is_empty() && cluster.serves.is_some() {
         let text = format!(
@@ -178,7 +179,7 @@ fn of_too_few_copies(cluster: &ClusterStatus) -> Option<Problem> {
     None
 }
 
-/// Reports boards that are away, links that are cut, and names that do not resolve.
+/// Reports unreachable boards, broken links between two boards, and names in `--peers` that do not resolve.
 fn of_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
     let names = cluster.away.join(", ");
     let is_away = |board: &&BoardStatus| board.away_ms.is_some_and(|away| away >= GRACE_MS);

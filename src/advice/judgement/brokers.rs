@@ -12,7 +12,7 @@ use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because
 pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut problems = BTreeMap::<String, Problem>::new();
     let mut absent: Vec<_> = status.connectors().filter(|connector| !connector.is_connected()).collect();
-    // The text comes from a broker's first session, so sort the sessions that have an error to the front.
+    // A broker's problem quotes only its first session, so sort the sessions that have an error to the front.
     absent.sort_by_key(|connector| connector.last_error.is_none());
     for connector in absent {
         let since = connector.away_since_ms;
@@ -83,7 +83,8 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
     problems.into_values().collect()
 }
 
-/// Falls back to the connector's name, because the status of the first release has no broker addresses.
+/// Returns the address of a connector's server or broker. Falls back to the connector's name, because the
+/// status of the first release has no broker addresses.
 pub(super) fn place_of(connector: &ConnectorStatus) -> &String {
     let broker = Some(&connector.broker).filter(|broker| !broker.is_empty());
     connector.peer.as_ref().or(broker).unwrap_or(&connector.name)
@@ -101,8 +102,8 @@ pub(super) fn of_subscriptions(status: &Status) -> Vec<Problem> {
     status.connectors().filter_map(problem).collect()
 }
 
-/// Reports what is wrong with single topics. Problems that may be temporary are reported only after
-/// `GRACE_MS`.
+/// Reports the problems that ingresses and egresses list in their status, such as a blocked Kafka partition.
+/// Those that may be temporary are reported only after `GRACE_MS`.
 pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut problems = Vec::new();
     for connector in status.connectors() {

@@ -21,7 +21,8 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     for connector in connectors().filter(|connector| *connector != LISTENER_NAME) {
         text += &format!("; {connector} does not connect");
     }
-    // Without its module, a stopped node knows a session only by the entries that can be read.
+    // For a stopped node, the damage may hide which ingresses and egresses are stored in these key groups, so
+    // add a general warning if none was found.
     if !status.node.serving && stopped().all(|stopped| stopped.connectors.is_empty()) {
         text += "; any ingress or egress stored there is blocked too";
     }

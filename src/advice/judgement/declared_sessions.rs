@@ -63,7 +63,8 @@ pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Problem> {
     Some(Problem::new(AlarmKind::SessionUndeclared, text, advice))
 }
 
-/// Returns one problem for each cause, which names the first sites or clients that have it.
+/// Groups the problems of sites or clients by cause. Returns one problem per cause, whose text names the
+/// first few that are affected.
 fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<SessionProblem>)>) -> Vec<Problem> {
     let mut causes = Vec::new();
     for cause in subjects.iter().flat_map(|(_, problems)| problems).map(|problem| problem.cause) {
@@ -86,7 +87,7 @@ fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<SessionProblem>)>) -> Vec<
     causes.into_iter().map(problem).collect()
 }
 
-/// Chosen so that a problem's text fits into a few lines.
+/// The most sites or clients that one problem describes. Chosen so that its text fits into a few lines.
 const DESCRIBED_MAX: usize = 3;
 const NAMED_MAX: usize = 10;
 /// How long a lost result is reported. Chosen: a daily loss stays visible, and a single loss clears.

@@ -52,7 +52,8 @@ fn of_given_up(name: &str, entries: u64) -> Problem {
     Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept")
 }
 
-/// Reports the damage of a member that is stopped, or has not gossiped it yet.
+/// Reports damaged storage on this cluster board, if the node is stopped or has not told the other boards
+/// yet.
 pub(super) fn of_own_damage(node: &HostStatus) -> Option<Problem> {
     let text = because(format!("The storage of {THIS_BOARD} is damaged"), node.needs_copy()?);
     Some(Problem::new(AlarmKind::Degraded, text, if node.cluster.is_some() { GETS_COPY } else { START_IT }))
@@ -89,12 +90,13 @@ pub(super) fn of_other_number(cluster: &ClusterStatus) -> Option<Problem> {
     Some(Problem::new(AlarmKind::BoardsDisagree, text, advice).halting())
 }
 
-/// Whether this board has gossiped a fault of its own.
+/// Whether the cluster status lists a storage fault of this board itself.
 pub(super) fn has_own(cluster: &ClusterStatus) -> bool {
     cluster.boards.iter().any(|board| board.name == THIS_BOARD && !board.faults.is_empty())
 }
 
-/// `spare` is how many more boards may fail; `None` if the majority is already lost.
+/// Describes a storage fault of the board `name`. `spare` is how many more boards may fail before the cluster
+/// stops; `None` if the majority is already lost.
 fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Platform) -> Problem {
     let (kind, what, advice, command) = match fault.kind {
         FaultKind::DiskFull => (
@@ -128,7 +130,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
             let advice = "Check your data and replace the disk. Then accept the loss on that board.";
             return Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept");
         }
-        // Also covers kinds from a later version.
+        // Any other fault, including a kind from a later version, is reported as a failed write.
         _ => (
             AlarmKind::WriteFailed,
             because(format!("Writes to the storage of {name} fail"), &fault.text),

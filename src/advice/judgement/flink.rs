@@ -7,7 +7,7 @@ use super::{AlarmKind, Clock, Problem, Status};
 pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
     let mut problems = Vec::new();
-    // If Kafka is unreachable, a separate alarm reports that cause.
+    // Flink's silence is reported only while Kafka is reachable, because a Kafka outage has a separate alarm.
     let has_kafka =
         status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
     let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
@@ -33,8 +33,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
                  Kafka. After an outage of `serve`, Flink may take minutes to retry."
             }
         };
-        // The node's test record (hello) is also late while Flink works through a backlog, as in any large
-        // move.
+        // Flink also answers the node's test record late while it works through a backlog. So if anything has
+        // arrived from Flink recently, report it as behind, not as silent.
         let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
         let problem = match is_working {
             true => Problem::new(AlarmKind::FlinkBehind, "Flink is more than 20 s behind".to_owned(), BEHIND),

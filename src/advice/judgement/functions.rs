@@ -21,10 +21,12 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         if down.is_some() && explains_outage(&status.node, endpoint) {
             continue;
         }
-        // This covers nodes of earlier versions, whose status does not list the failing functions.
+        // Earlier versions do not list the failing functions, so fall back to the time since which the
+        // endpoint fails.
         let failing =
             if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };
-        // Other rules report a function that hangs for every id, and a stalled program.
+        // Do not report an unanswered call twice: other rules cover a function that hangs for every id, and a
+        // stalled program.
         let address = endpoint.unanswered.as_deref();
         let is_reported = endpoint.failing.iter().any(|function| {
             lasting(Some(function.since_ms), GRACE_MS).is_some()
@@ -83,7 +85,8 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
 pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut problems = BTreeMap::<&str, Problem>::new();
     let endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
-    // Ignore short outages: a function that crashes its server keeps taking the endpoint down briefly.
+    // Skip only endpoints that have been down for a while: a function that crashes its server causes brief
+    // outages, and must still be reported.
     let is_down = |since| clock.age_ms(since) >= GRACE_MS;
     for endpoint in endpoints.filter(|endpoint| !endpoint.down_since_ms.is_some_and(is_down)) {
         for function in endpoint.failing.iter().filter(|function| clock.age_ms(function.since_ms) >= GRACE_MS)
@@ -130,7 +133,7 @@ pub(super) fn of_unbound(status: &Status) -> Vec<Problem> {
     waiting.into_iter().map(problem).collect()
 }
 
-/// Returns one problem per function with ids that wait for a higher limit.
+/// Returns one problem per function that has ids which are blocked by a state or message above a size limit.
 pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
     let mut by_type = BTreeMap::new();
     for waiting in status.workers.iter().flat_map(|worker| &worker.too_large) {
@@ -153,7 +156,8 @@ pub(super) fn of_too_large(status: &Status) -> Vec<Problem> {
     by_type.into_values().map(problem).collect()
 }
 
-/// An HTTP client chooses the name of the function that it sends to, so the name is quoted.
+/// Returns the command that drops a function's messages. The name is shell-quoted, because an HTTP client may
+/// have chosen it.
 fn drop_command(function_type: &str) -> String {
     format!("fogfun messages drop {}", shell_quoted(function_type))
 }

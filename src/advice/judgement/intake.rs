@@ -5,8 +5,8 @@ use fogfun_core::admin::intake::{CLOSED_GRACE_MS, words};
 
 use super::{AlarmKind, Clock, Problem, Status};
 
-/// Returns one problem for all workers. A full log and full dead letters have their own, more specific
-/// problems.
+/// Returns a single problem if any worker has stopped accepting records for a while. A full log and too many
+/// dead letters are left to more specific rules.
 pub(super) fn of_intake(status: &Status, clock: &Clock) -> Option<Problem> {
     let closed = status.workers.iter().filter_map(|worker| worker.intake_closed.as_ref());
     let closed = closed.filter(|closed| !matches!(closed.why, IntakeLimit::Log | IntakeLimit::DeadLetters));

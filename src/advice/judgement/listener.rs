@@ -51,8 +51,8 @@ pub(super) fn mention_qos_0(status: &Status, problems: &mut [Problem]) {
     }
 }
 
-/// Returns one problem per board that cannot forward clients to the active board. Only that board itself is
-/// stalled.
+/// Returns one problem per standby that cannot forward MQTT clients to the active board. The problem counts
+/// as a stall only in that standby's own status.
 pub(super) fn of_relays(cluster: &ClusterStatus) -> Vec<Problem> {
     let problem = |name: &str, why: &str| {
         let text = format!(
@@ -79,7 +79,7 @@ pub(super) fn of_other_users(cluster: &ClusterStatus) -> Option<Problem> {
     ))
 }
 
-/// Returns `None` for a kind of trouble that does not need the operator.
+/// Returns the advice for an alarm of the listener; `None` if the operator need not act on it.
 fn advice_for(kind: AlarmKind) -> Option<&'static str> {
     let advice = match kind {
         AlarmKind::UsersUnread => {

@@ -1,6 +1,6 @@
 //! What would keep a board of a cluster from serving, and boards that run other code.
 //!
-//! Each board gossips its own obstacles, so every board reports them all.
+//! Each board sends such obstacles to the other boards, so the status of any board reports them all.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use super::{AlarmKind, GRACE_MS, Platform, Problem, THIS_BOARD, because, judge, 
 /// Returns the faults of this board's programs and calls that would keep it from serving.
 pub fn seen(status: &Status) -> Vec<FaultStatus> {
     let Some(replica) = status.node.replicas.first() else { return of_own_functions(status) };
-    // All boards call the same replicas, so this board is at fault only if it cannot reach any of them.
+    // All boards call the same `fogfun replica` processes, so their failures count against this board only if
+    // it can use none of them.
     let mut own = status.clone();
     own.workers.iter_mut().for_each(|worker| worker.endpoints.retain(|endpoint| endpoint.program.is_none()));
     let mut obstacles = of_own_functions(&own);
@@ -45,8 +46,8 @@ fn of_own_functions(status: &Status) -> Vec<FaultStatus> {
     problems.into_iter().filter_map(obstacle).collect()
 }
 
-/// Returns one problem per obstacle, however many boards have it. `reported` are the earlier problems, which
-/// may describe this board's obstacles already. Damage is reported with the storage faults.
+/// Returns one problem per reason why boards could not take over, however many boards share it. Omits damage,
+/// which `of_faults` reports, and this board's reasons that are already in `reported`.
 pub(super) fn of_obstacles(cluster: &ClusterStatus, reported: &[Problem]) -> Vec<Problem> {
     let is_reported = |board: &BoardStatus, kind: &FaultKind| {
         let describes = |problem: &Problem| match kind {

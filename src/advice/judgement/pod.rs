@@ -1,9 +1,11 @@
 //! Advice for Kubernetes pods, for the cases in which the advice for a board is impossible or harmful.
 
-/// A pod gets an empty data directory only with a new volume.
+/// Advice for a pod that was removed from the cluster. It gets an empty data directory only with a new
+/// volume.
 pub(super) const REJOIN: &str =
     "To rejoin, check that another board is active. Then delete this pod's volume claim, and the pod.";
-/// A pod has no directory for a snapshot.
+/// Advice for a removed pod whose state may be needed. The snapshot goes to stdout, because a pod has no
+/// directory for it.
 pub(super) const SAVE_AND_REJOIN: &str = "To rejoin, delete the pod's volume claim, and then the pod. If you need its state, first save the output of `fogfun snapshot create -`.";
 /// Warns against deleting pods: a restarted pod gets the newest files, even if those broke the rollout.
 pub(super) const ROLLOUT: &str = "During a rollout this is expected. If the rollout has stopped, read the log of the pod that is not ready, and apply the corrected folder. Do not delete the pods that still serve.";

@@ -1,4 +1,4 @@
-//! Problems of the programs that serve functions, and of their replicas.
+//! Problems of the programs that serve functions, on this board or in a `fogfun replica`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(super) fn of_programs(node: &HostStatus, stalls: &[Stall<'_>]) -> Vec<Proble
     node.programs.iter().filter_map(problem).collect()
 }
 
-/// Returns one problem per distinct replica error, however many replicas have it.
+/// Returns one problem per distinct error of the `fogfun replica` processes, however many of them have it.
 pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
     let mut urls = BTreeMap::<&str, Vec<&str>>::new();
     for replica in node.replicas.iter().filter(|replica| replica.trouble_ms >= GRACE_MS) {
@@ -44,14 +44,15 @@ pub(super) fn of_refused_call(status: &Status) -> Option<Problem> {
     Some(Problem::new(AlarmKind::ReplicaDown, format!("{text} ({})", refused.call), advice))
 }
 
-/// Names the replicas that have left a call unanswered for long, as the end of a sentence.
+/// Returns a clause to append to a problem's text, naming each `fogfun replica` with a long-unanswered call.
+/// Empty if there is none.
 pub(super) fn slow_replicas(node: &HostStatus) -> String {
     let slow = node.replicas.iter().filter(|it| it.oldest_call_ms.is_some_and(|ms| ms >= HANGS_AFTER_MS));
     let urls: Vec<&str> = slow.map(|replica| replica.url.as_str()).collect();
     if urls.is_empty() { String::new() } else { format!("; calls wait at the replica {}", urls.join(", ")) }
 }
 
-/// Returns one problem per stall that no fault of its program explains.
+/// Returns one problem per program that answers no calls, unless a known fault of the program explains that.
 pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) -> Vec<Problem> {
     let has_fault =
         |name| node.programs.iter().any(|it| it.program == name && ProgramFault::of(it).is_some());
@@ -62,7 +63,7 @@ pub(super) fn of_stalls(node: &HostStatus, clock: &Clock, stalls: &[Stall<'_>]) 
         .collect()
 }
 
-/// Whether the problem of the endpoint's own program says why the endpoint is down.
+/// Whether the endpoint is down because of a fault of its program, which is reported as a separate problem.
 pub(super) fn explains_outage(node: &HostStatus, endpoint: &EndpointStatus) -> bool {
     let program = node.programs.iter().find(|program| endpoint.program.as_ref() == Some(&program.program));
     program.and_then(ProgramFault::of).is_some_and(|fault| fault != ProgramFault::KeepsEnding)

@@ -27,7 +27,7 @@ pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Problem]) 
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
-    // Clients and results wait for the commit too.
+    // A hanging commit also blocks clients and results, so report only the commit.
     if let Some(problem) = of_commit(status, clock) {
         return vec![problem];
     }
@@ -72,7 +72,8 @@ fn of_clients(status: &Status, clock: &Clock) -> Option<Problem> {
     if let Some(refusal) = &shut_out.refusal {
         let text = because("The listener refuses every new client".to_owned(), refusal);
         let advice = "Raise `connectionsMax`, and the limit of open files.";
-        // A listener that is full of working clients still gets records through.
+        // Refusing new clients does not count as a stall while others are connected, because their records
+        // still flow.
         let halts = status.listener().is_none_or(|listener| listener.connected == 0);
         return Some(Problem { halts, since_ms, ..Problem::new(AlarmKind::ClientsShutOut, text, advice) });
     }
@@ -106,7 +107,8 @@ fn of_results(connector: &ConnectorStatus, clock: &Clock) -> Option<Problem> {
     Some(Problem { since_ms: clock.wall(since), ..problem })
 }
 
-/// Whether the rules for brokers and for Flink say why the results of this session wait.
+/// Whether another rule already explains why this connector's results wait: its peer is down or silent, it
+/// reports a problem itself, or it connects to Flink.
 pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &Clock) -> bool {
     let is_away = !connector.is_connected()
         && connector.away_since_ms.is_none_or(|since| clock.age_ms(since) >= GRACE_MS);

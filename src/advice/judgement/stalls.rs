@@ -13,7 +13,7 @@ use crate::methods::joined;
 /// A program that answers no calls, so that all its ids wait.
 pub(super) struct Stall<'a> {
     pub(super) program: &'a str,
-    /// Since when an id has waited and none was answered, in runtime time.
+    /// The runtime time since which ids have waited without the program answering any call.
     since_ms: u64,
     waiting: u64,
     /// The address of the oldest unanswered call.
@@ -62,7 +62,7 @@ impl<'a> Stall<'a> {
         })
     }
 
-    /// `slow_replicas` ends the sentence.
+    /// Describes the stall for `status`. The clause `slow_replicas` is appended to the text.
     pub(super) fn problem(&self, clock: &Clock, slow_replicas: &str) -> Problem {
         let Self { program, waiting, .. } = self;
         let mut text = format!("`{program}` answers no call, although {waiting} ids wait");
@@ -81,12 +81,14 @@ impl<'a> Stall<'a> {
     }
 }
 
-/// A slow method's durations vary, so it gets twice its longest one.
+/// How long a method's calls may stay unanswered before they count as stalled: twice its longest call so far,
+/// and at least `STALLED_AFTER_MS`.
 fn patience_ms(method: &MethodStatus) -> u64 {
     method.longest_ms.unwrap_or(0).saturating_mul(2).max(STALLED_AFTER_MS)
 }
 
-/// Chosen: equal to the time after which waiting results count as stuck.
+/// The least time without an answer before a program counts as stalled. Chosen: equal to the time after which
+/// waiting results count as stuck.
 const STALLED_AFTER_MS: u64 = 30_000;
 
 #[cfg(test)]

@@ -18,7 +18,8 @@ pub(super) fn of_states(status: &Status) -> Vec<Problem> {
     }
     let has_classes = status.node.programs.iter().any(|program| serves_classes(&program.program));
     for unused in &status.node.unused_states {
-        // A node with replicas lists no programs, so also check the program recorded with the states.
+        // The advice differs for Python classes. A node that uses `--replicas` lists no programs, so also
+        // check the program that is recorded with the states.
         problems
             .push(of_unused(unused, has_classes || unused.program.as_deref().is_some_and(serves_classes)));
     }
@@ -72,7 +73,8 @@ fn of_rename(
     Problem::new(kind, text, advice)
 }
 
-/// The usual cause is a rename, so the command renames. The new name is not known, and has a placeholder.
+/// Reports stored states that no function reads. The usual cause is a rename, so the suggested command
+/// renames them, with a placeholder for the new name.
 fn of_unused(unused: &UnusedStates, has_classes: bool) -> Problem {
     let (placeholder, advice) = match unused.name {
         Some(_) if has_classes => (

@@ -23,7 +23,7 @@ pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Problem]) 
     let causes = Causes { status, clock, reported };
     let mut late = status.queues();
     late.retain(|queue| queue.is_behind && !causes.explain_lateness(queue));
-    // Timers wait for room in the mailboxes.
+    // Late mailboxes also delay timers, which wait for room in them, so do not report the timers separately.
     if late.iter().any(|queue| queue.kind == QueueKind::Mailboxes) {
         late.retain(|queue| queue.kind != QueueKind::Timers);
     }
@@ -85,7 +85,7 @@ fn of_refused(RefusalStatus { name, all, refused, reason }: &RefusalStatus) -> P
     Problem::new(AlarmKind::MostlyRefused, text, advice)
 }
 
-/// The problems whose causes are known.
+/// Checks whether an already reported problem explains why work is late or refused.
 struct Causes<'a> {
     status: &'a Status,
     clock: &'a Clock,
@@ -116,7 +116,8 @@ impl Causes<'_> {
             let kinds = [AlarmKind::PacketTooLarge, AlarmKind::ListenerFull, AlarmKind::ClientsShutOut];
             return self.reported.iter().any(|problem| kinds.contains(&problem.kind));
         }
-        // The members of a shared session have their dead letters under the name of its owner.
+        // Ingresses and egresses that share an MQTT session store their dead letters under the name of its
+        // owner.
         let owner = self.status.connectors().find(|it| it.name == name).and_then(|it| it.shares.as_deref());
         let home = owner.unwrap_or(name);
         self.status

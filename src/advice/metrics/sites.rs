@@ -27,7 +27,7 @@ impl Exporter<'_> {
     }
 }
 
-/// A metric's name, what it takes from a site, and its help.
+/// A metric's name, the function that reads its value from a site, and its help text.
 type Row<T> = (&'static str, fn(&Site<'_>) -> T, &'static str);
 
 #[rustfmt::skip]

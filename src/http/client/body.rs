@@ -129,7 +129,8 @@ struct Inflate {
 impl Inflate {
     fn take(&mut self, mut data: &[u8]) -> io::Result<()> {
         let Some(first) = data.first() else { return Ok(()) };
-        // zlib begins with method 8. In raw deflate that would be a stored block with non-zero padding.
+        // Detects a zlib header by its compression method, 8. A raw deflate stream does not begin like that,
+        // because it would be a stored block with non-zero padding.
         let state = self.state.get_or_insert_with(|| Decompress::new(first & 0x0f == 8));
         let mut piece = vec![0; PIECE_BYTES];
         loop {

@@ -54,7 +54,8 @@ impl Tap {
         }
     }
 
-    /// Returns what can be read of the answer, if it has a final status line.
+    /// Leniently parses the received bytes into a response, skipping invalid headers. Returns `None` without
+    /// a final (non-1xx) status line.
     pub fn response(&self) -> Option<Response<Bytes>> {
         let mut lines = lines(self.received.trim_ascii_start());
         loop {

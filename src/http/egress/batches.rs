@@ -1,4 +1,4 @@
-//! The size of the next batch of a lane of points. A failure may halve it, and a success doubles it.
+//! Sizes the batches of InfluxDB points. A failed request may halve the next batch, and a success doubles it.
 
 use super::lanes::{Disposition, NumberedRecord};
 use super::outcome::{Cause, Outcome};
@@ -26,7 +26,8 @@ impl Batches {
         body
     }
 
-    /// Handles the outcome of the last request, if the outcome does not suggest a bad point.
+    /// Decides what happens to the last batch, and adjusts the batch size. Not for failures that suggest a
+    /// bad point.
     pub(super) fn judge(&mut self, outcome: Outcome) -> Disposition {
         let Outcome::Failed(failure) = outcome else {
             self.points_max = (2 * self.points_max).min(POINTS_MAX);
@@ -34,7 +35,7 @@ impl Batches {
         };
         match failure.cause {
             Cause::Unfit => return Disposition::Dead(self.sent, failure),
-            // A slow link or a gateway may need too long for so many points.
+            // Halve the batch, because a slow link or a gateway may have timed out on this many points.
             Cause::Unanswered | Cause::Failing => self.halve(self.sent),
             _ => {}
         }

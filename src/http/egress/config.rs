@@ -24,7 +24,7 @@ pub struct EgressConfig {
     /// The names of the headers as the module writes them.
     pub header_names: Vec<String>,
     pub meaning: Meaning,
-    /// Whether functions may ask this egress.
+    /// Whether functions may send questions to this egress, and get the server's responses as answers.
     pub answers: bool,
     /// The age at which a waiting result becomes a dead letter.
     pub give_up_after: Option<Duration>,
@@ -34,7 +34,8 @@ pub struct EgressConfig {
     pub timeout: Option<Duration>,
     pub places: Places,
     pub tls: TlsFiles,
-    /// The files that the placeholders `{file:…}` name. The shell reads them.
+    /// The files that the placeholders `{file:…}` refer to. The host's I/O code reads them, not the
+    /// connector.
     pub secret_files: Vec<PathBuf>,
     /// The parts of the URL and the headers that may be secret, apart from those in files.
     pub secrets: Vec<Secret>,
@@ -51,7 +52,8 @@ impl EgressConfig {
         self.timeout.unwrap_or(RESULT_TIMEOUT)
     }
 
-    /// Checks the content of a secret file. The error is a sentence without its subject.
+    /// Checks that a secret file's content is one short line. The error's text is worded to follow the file's
+    /// name.
     pub fn check_secret(text: &str) -> Result<(), InvalidSecret> {
         if text.len() > SECRET_BYTES_MAX || text.contains(char::is_control) {
             return Err(InvalidSecret);

@@ -1,4 +1,4 @@
-//! The HTTP egress as a [`Connector`]: its outbox, and the wiring of its parts.
+//! The HTTP egress as a [`Connector`]: it stores the unsent records, and coordinates the other parts.
 //!
 //! Senders finish their records in any order, and a [`Ledger`] removes entries only from its front. So the
 //! ledger holds a record only until its commit, and then hands it to its lane. A record that keeps failing
@@ -56,14 +56,14 @@ pub(super) struct Egress {
     questions: Questions,
     /// Set while the functions cannot accept answers. The egress then neither starts nor finishes a request.
     is_paused: bool,
-    /// The [salt](Stamp::salt) of new results.
+    /// The random [salt](Stamp::salt) that keeps the `Idempotency-Key` of new results unique after a restore.
     salt: u64,
     times: PointTimes,
     /// The time of the last flush.
     now: Instant,
     answers: Vec<Answered>,
     stop: Option<Stop>,
-    /// Stored results that this egress cannot read.
+    /// The problem to report if the outbox has stored results that this egress cannot read.
     stranded: Option<ConnectorProblem>,
 }
 
@@ -87,7 +87,8 @@ impl Egress {
         for (key, value) in opening.stored {
             match Key::decode(&key) {
                 Some(Key::Outbox { incarnation: HTTP_OUTBOX, number, .. }) => {
-                    // The key of an unreadable record stays, so no new record may get its number.
+                    // An unreadable record stays in storage, so reserve its number before trying to decode
+                    // it.
                     next = number + 1;
                     let Some(record) = Record::decode(&value) else {
                         of_other_kind += 1;
@@ -143,7 +144,7 @@ impl Egress {
 
     fn on_answer(&mut self, answered: Answered, worker: &mut dyn WorkerApi) {
         self.expiry.on_request_ended(self.now);
-        // The operator may have set the record aside meanwhile.
+        // Ignore the answer if the operator removed the record while its request was in flight.
         let Some(sender) = self.lanes.sender_of(answered.number) else { return };
         self.questions.on_attempt_ended(self.now, self.lanes.records_of(sender)[0].0, &answered);
         let Answered { number, outcome, reply, .. } = answered;
@@ -182,7 +183,7 @@ impl Egress {
         }
     }
 
-    /// Deletes records that have left their lanes, and answers the questions among them.
+    /// Deletes finished records from the outbox, and answers those that are questions.
     fn delete(&mut self, records: &[NumberedRecord], end: End<'_>) {
         for (number, record) in records {
             self.questions.finish(*number, record, end);
@@ -224,8 +225,8 @@ impl Egress {
                 self.delete(std::slice::from_ref(&record), End::GivenUp(&text));
                 self.dead_letter(vec![record], kind, &text, worker);
             }
-            // The sender's next result may fail too, so removing these records must not raise its memory
-            // allowance.
+            // Count this as a failure of the sender, so that the freed memory does not let it queue more
+            // results, which may fail too.
             self.tally.on_failure(&sender);
         }
     }
@@ -422,12 +423,14 @@ impl Connector for Egress {
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         let Outgoing { envelope, message_id, has_room } = value;
-        // A point that comes from the backlog or from a dead letter has its time already.
+        // An InfluxDB point from the backlog or from a retried dead letter keeps the timestamp that it
+        // already has.
         let time_of = |series| envelope.time_ms().or_else(|| self.times.next(now, series));
         let stamp = Stamp::read(envelope);
         let mut record = Record::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
         record.sent = stamp.sent;
-        // A message that crosses a cut between workers is stored without a stamp.
+        // A question has no send time if it was stored in transit between two workers at the end of an epoch.
+        // Give it one now.
         if record.is_question() && record.sent.is_none() {
             record.sent = Some(self.expiry.asked_at(now, envelope.time_ms()));
         }
@@ -537,7 +540,7 @@ impl Connector for Egress {
     }
 }
 
-/// Says what has happened to a record that is too old.
+/// Returns the reason to report for a record that has expired.
 fn expired(record: &Record) -> &'static str {
     if record.is_question() { "the timeout has passed" } else { "it waited longer than `giveUpAfter`" }
 }
@@ -546,7 +549,7 @@ fn with_failure(what: &str, failure: Option<&String>) -> String {
     failure.map_or_else(|| what.to_owned(), |failure| format!("{what}, because {failure}"))
 }
 
-/// The key of the [`PointTimes`].
+/// The storage key under which this egress saves its [`PointTimes`].
 fn times_key(config: &EgressConfig) -> Key<'_> {
     Key::Accepted { id: config.name.as_str(), incarnation: 0, number: 0 }
 }

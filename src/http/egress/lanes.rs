@@ -37,14 +37,14 @@ pub(super) struct Lanes {
     /// The ready lanes whose last request did not fail. `ready_again` has the lanes that wait to retry.
     ready: VecDeque<Sender>,
     ready_again: VecDeque<Sender>,
-    /// Whether the last request that has started was a repeat.
+    /// Whether the most recently started request was a retry. Retries and first attempts take turns.
     was_repeat: bool,
     resting: BTreeSet<(Instant, Sender)>,
-    /// The lanes whose turn has come, but which must wait for a trusted clock.
+    /// The senders that are due to send, but must wait until the wall clock is trusted.
     parked: Vec<Turn>,
     in_flight: BTreeMap<u64, Attempt>,
     places: Places,
-    /// The requests in flight whose records were removed. They are listed until the shell is told to abort
+    /// The requests in flight whose records were removed. They are listed until the host is told to abort
     /// them.
     abandoned: Vec<u64>,
     pace: Pace,
@@ -53,15 +53,16 @@ pub(super) struct Lanes {
     taken: u64,
     /// The number of records that the server has refused since it last accepted one.
     refused: usize,
-    /// The number of lanes that have a `streak`.
+    /// The number of senders whose first record is failing, which are the lanes with a `streak`.
     failing: usize,
     /// Why the last attempt could not connect to the server.
     unreachable: Option<String>,
-    /// The number of suspects for each [row](Record::row).
+    /// How many InfluxDB points from failed batches wait for each [row](Record::row), which is a series and a
+    /// time.
     suspected: BTreeMap<u64, u64>,
 }
 
-/// A committed record, with the number in its key.
+/// A committed record, with its sequence number in the outbox.
 pub(super) type NumberedRecord = (u64, Box<Record>);
 
 #[derive(Debug, Default)]
@@ -87,7 +88,7 @@ impl Lane {
     }
 }
 
-/// Records that have left their lane without an answer.
+/// Records that were removed from a sender's queue before the server accepted or refused them.
 pub(super) struct RemovedRecords {
     pub(super) sender: Sender,
     pub(super) records: Vec<NumberedRecord>,
@@ -95,7 +96,7 @@ pub(super) struct RemovedRecords {
     pub(super) failure: Option<String>,
 }
 
-/// The failures of a lane's first record.
+/// The consecutive failed attempts to send the first record in a sender's queue.
 #[derive(Debug)]
 pub(super) struct FailureStreak {
     /// When the first of the failed requests began.
@@ -105,11 +106,13 @@ pub(super) struct FailureStreak {
     conflicts: u32,
     /// Whether the server may still work on one of the attempts.
     is_in_doubt: bool,
-    /// Whether a wait was shortened for a question's last attempt.
+    /// Whether the retry delay was already shortened once, to fit a last attempt before the question's
+    /// timeout.
     has_hurried: bool,
 }
 
-/// A lane that was removed from its ready queue to send next. The caller must start, skip or park it.
+/// A sender's turn to send a request. Its lane has left the ready queue, so the caller must start, skip or
+/// park it.
 #[derive(Debug)]
 pub(super) struct Turn {
     pub(super) sender: Sender,
@@ -131,14 +134,15 @@ struct Attempt {
 /// The time limit of a question.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
-    /// The end of its timeout.
+    /// The time at which the question times out.
     pub(super) at: Instant,
     /// How long the server has lately needed for an answer.
     pub(super) answer_time: Duration,
 }
 
 impl Deadline {
-    /// The longest wait after which an attempt can still be answered. The failed attempt `took` this long.
+    /// The longest retry delay that still leaves time for an answer before the deadline. `took` is the
+    /// duration of the failed attempt.
     fn wait_max(self, now: Instant, took: Duration) -> Duration {
         let left = self.at.saturating_duration_since(now);
         let needed = (self.answer_time.max(took) * 2).max(left / 4);
@@ -146,25 +150,27 @@ impl Deadline {
     }
 }
 
-/// What becomes of the first records of a lane when its request has ended.
+/// What happens to the first records in a sender's queue (its lane) once their request has finished.
 #[derive(Debug, PartialEq)]
 pub(super) enum Disposition {
     /// The server accepted this many records.
     Taken(usize),
-    /// This many become dead letters.
+    /// This many records become dead letters, with the failure as their reason.
     Dead(usize, Failure),
     /// The lane sends another request immediately.
     Again,
     /// The lane tries again later.
     Wait(Failure),
-    /// The lane tries again later, and the first point moves to its end.
+    /// The batch is retried later, and its first InfluxDB point moves to the end of the queue.
     Defer(Failure),
-    /// This many points become suspects, and the lane continues immediately.
+    /// This many InfluxDB points move to the queue that is searched for bad points. The others continue at
+    /// once.
     Suspect(usize),
 }
 
 impl Disposition {
-    /// Holds a record that the server has refused after [`REFUSALS_MAX`] others.
+    /// Keeps a refused record waiting instead of making it a dead letter. After [`REFUSALS_MAX`] refusals in
+    /// a row, the egress's settings are probably at fault.
     pub(super) fn after_refusals(refusal: Failure) -> Self {
         let text = format!("{}. It has refused the last {REFUSALS_MAX} results too", refusal.text);
         Self::Wait(Failure { cause: Cause::Denied, text, ..refusal })
@@ -173,9 +179,10 @@ impl Disposition {
 
 /// Facts about the whole egress that are needed to judge the failure of a single record.
 pub(super) struct Circumstances {
-    /// Whether other senders have other URLs or headers.
+    /// Whether the URL or a header depends on the record, so that a 403 or 404 may concern only one sender.
     pub(super) varies_by_record: bool,
-    /// The records below this number were stored before the start, so the server may have seen them.
+    /// Records below this number were stored before the node started, so the server may have received them
+    /// already.
     pub(super) recovered: u64,
 }
 
@@ -216,7 +223,7 @@ impl Lanes {
         lane.records.push_back((number, record));
     }
 
-    /// Returns the next lane, if a request may start.
+    /// Returns the sender that sends next, if a request may start now.
     pub(super) fn next_turn(&mut self, now: Instant) -> Option<Turn> {
         while self.resting.first().is_some_and(|(until, _)| *until <= now) {
             self.ready_again.extend(self.resting.pop_first().map(|(_, sender)| sender));
@@ -296,7 +303,8 @@ impl Lanes {
         self.in_flight.get(&request).map(|attempt| &attempt.sender)
     }
 
-    /// Judges the outcome of a request with one record.
+    /// Decides from the outcome of a single-record request whether the record is delivered, retried or a dead
+    /// letter.
     pub(super) fn judge(&self, request: u64, outcome: Outcome, circumstances: &Circumstances) -> Disposition {
         let Outcome::Failed(failure) = outcome else { return Disposition::Taken(1) };
         let attempt = &self.in_flight[&request];
@@ -370,7 +378,8 @@ impl Lanes {
         finished
     }
 
-    /// Moves the first points to the lane of suspects, with those that would overwrite them.
+    /// Moves the first `count` InfluxDB points to the queue that is searched for bad points. Later points
+    /// with the same series and time move too, so that they stay in order.
     fn suspect(&mut self, count: usize) {
         let Some(lane) = self.lanes.remove(&Sender::Points) else { unreachable!("a request has a lane") };
         self.failing -= usize::from(lane.streak.is_some());
@@ -383,8 +392,8 @@ impl Lanes {
         }
     }
 
-    /// Removes the `chosen` records. A lane that loses records is reset, and its request in flight is
-    /// abandoned. The exception is a caller's lane that keeps its first record.
+    /// Removes the `chosen` records. A sender's queue that loses records starts afresh, and its request in
+    /// flight is aborted, unless it is a function's queue that keeps its first record.
     pub(super) fn remove(
         &mut self,
         now: Instant,
@@ -523,7 +532,7 @@ impl Lanes {
     }
 }
 
-/// The wait of a sender after its failures.
+/// The delay before a sender retries a failed request.
 const REST: Backoff = Backoff::millis(250, 30_000);
 /// How many times a 409 is retried, on the assumption that an earlier attempt is still running. The retries
 /// last about a minute.
@@ -535,5 +544,5 @@ pub(super) const REFUSALS_MAX: usize = 500;
 const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
 /// Approximate bytes of a [`FailureStreak`], with its quote.
 const FAILURE_STREAK_BYTES: usize = 512;
-/// Approximate bytes of a suspect's row and strikes.
+/// Approximate bytes of bookkeeping for one InfluxDB point that is suspected of failing a batch.
 const SUSPECT_BYTES: usize = 64;

@@ -85,7 +85,7 @@ fn is_worth_hiding(text: &str) -> bool {
     text.len() >= HIDDEN_BYTES_MIN && !["Basic", "Bearer", "Token"].contains(&text)
 }
 
-/// A variable may hold a whole URL, whose scheme and host are not secret.
+/// Strips the scheme and host, which are not secret, from an environment variable's value if that is a URL.
 fn without_origin(value: &str) -> &str {
     match value.split_once("://") {
         Some((_, rest)) => rest.find(['/', '?']).map_or("", |at| &rest[at..]),
@@ -95,7 +95,8 @@ fn without_origin(value: &str) -> &str {
 
 /// Hiding a shorter text would garble ordinary words, and such a text protects nothing.
 const HIDDEN_BYTES_MIN: usize = 4;
-/// A segment or parameter of this length may be a token. Chosen: longer than most words.
+/// A path segment or query parameter of at least this length is masked, because it may be a token. Chosen:
+/// longer than most words.
 const RANDOM_BYTES_MIN: usize = 16;
 /// The longest quote, in bytes. Chosen: InfluxDB's error message for a type conflict fits.
 const QUOTE_BYTES_MAX: usize = 300;

@@ -23,7 +23,7 @@
 //! - The key and the body of a request depend only on the stored record.
 //! - A record is deleted only when the server has accepted it, in the frame that stores its dead letter or
 //!   its answer, or by `messages drop`.
-//! - The connector never sees a secret from a file, and the texts that it gets from the shell are masked.
+//! - The connector never sees a secret from a file, and the host masks secrets in the texts that it reports.
 //!
 //! docs/internals/protocols/http-egress.md has the crash schedules.
 
@@ -133,7 +133,8 @@ impl ConnectorConfig for EgressConfig {
         vec![("httpEgresses", entry)]
     }
 
-    /// The driver prints each request instead of performing it.
+    /// A dry run keeps this egress unchanged, because the host then prints each request instead of sending
+    /// it.
     fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
         StandIn::Same
     }
@@ -152,7 +153,7 @@ impl ConnectorConfig for EgressConfig {
 }
 
 impl EgressConfig {
-    /// Judges the driver's attempt to reach the server, for `doctor`.
+    /// Turns the outcome of `fogfun doctor`'s test request to the server into a verdict.
     pub fn verdict(&self, probed: &Outcome) -> Verdict {
         let place = self.place();
         let (text, grade) = match probed {

@@ -15,7 +15,7 @@ use super::mask::Mask;
 use super::meaning::Meaning;
 use super::reply::{Reply, decompressed};
 
-/// The parcel in which the shell reports the outcome of an attempt.
+/// The host's report to the connector on how one HTTP request ended.
 #[derive(Debug, Clone)]
 pub struct Answered {
     pub number: u64,
@@ -28,7 +28,7 @@ pub struct Answered {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
-    /// The answer fits `delivered`. By default that is every 2xx.
+    /// The server accepted the request: its response matches `delivered`, which by default is every 2xx.
     Taken,
     Failed(Failure),
 }
@@ -293,7 +293,8 @@ const LOGIN: &str = "That looks like a login page";
 const LOGIN_PARTS: [&str; 8] =
     ["authenticat", "authoriz", "login", "logon", "oauth", "session/new", "sessions/new", "signin"];
 const RETURN_PARTS: [&str; 4] = ["continue", "next", "redirect", "return"];
-/// These count only as whole words, because they are parts of many others.
+/// Words that mark a URL as a login page. They count only as whole words, because many other words contain
+/// them.
 const LOGIN_WORDS: [&str; 4] = ["auth", "oidc", "saml", "sso"];
 /// The longest pause that a server can ask for. Chosen: one wrong answer must not stop an egress for days.
 const RETRY_AFTER_SECONDS_MAX: u64 = 3_600;

@@ -27,9 +27,10 @@ pub(super) struct Pace {
     asked_until: Instant,
     /// A description of the response that contained the `Retry-After`.
     asked_by: String,
-    /// Until this time a success does not end the pause.
+    /// Until this time the server counts as overloaded, so a success shortens the pause instead of ending it.
     busy_until: Instant,
-    /// The least time between two requests, and when it has passed.
+    /// The minimum interval between two requests, from `rate`, and the time at which the current interval
+    /// ends.
     spacing: Duration,
     spaced_until: Instant,
 }
@@ -58,7 +59,7 @@ impl Pace {
         self.paused_until.max(self.asked_until).max(self.spaced_until)
     }
 
-    /// Why no request starts, if the server has asked for that.
+    /// Describes the response whose `Retry-After` currently holds back all requests, if there is one.
     pub(super) fn asked_pause(&self, now: Instant) -> Option<&String> {
         (now < self.asked_until).then_some(&self.asked_by)
     }
@@ -76,7 +77,8 @@ impl Pace {
         self.paused_until = self.paused_until.min(now + self.pause);
     }
 
-    /// Requests that were in flight together fail together, and lengthen the pause only once.
+    /// Lengthens the pause between requests after a failure. Requests that started under the same pause
+    /// (`pause_at_start`) lengthen it only once, because they tend to fail together.
     pub(super) fn on_failure(&mut self, now: Instant, pause_at_start: Duration, failure: &Failure) {
         let backoff = match failure.cause {
             Cause::Unreachable => UNREACHABLE,

@@ -8,7 +8,7 @@ use embassy_time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Places {
-    /// [`REQUESTS_MAX`], not counting old requests.
+    /// Allows [`REQUESTS_MAX`] requests in flight, not counting those that are older than `COUNTED_FOR`.
     Default,
     /// The module's `requestsMax`. Every request counts.
     Strict(usize),

@@ -23,7 +23,8 @@ pub(super) struct PointTimes {
     /// The earliest time that a point can get, in Unix milliseconds, and when that was so.
     floor_ms: u64,
     floor_at: Instant,
-    /// The last time of each series that has had a point since the last cut, or is ahead of the floor.
+    /// The last timestamp of each series that got a point in this epoch, or whose timestamp is ahead of
+    /// `floor_ms`.
     last_ms: BTreeMap<u64, u64>,
     is_changed: bool,
 }
@@ -32,7 +33,7 @@ pub(super) struct PointTimes {
 struct StoredTimes {
     #[n(0)]
     floor_ms: u64,
-    /// The hash and the last time of each series whose last time is after the floor.
+    /// The hash and the last timestamp of each series whose last timestamp is later than `floor_ms`.
     #[n(1)]
     ahead: Vec<(u64, u64)>,
 }

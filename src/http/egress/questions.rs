@@ -24,7 +24,8 @@ pub(super) struct Questions {
     /// The questions that are in a lane, by the numbers of their records.
     open: BTreeMap<u64, Progress>,
     times: AnswerTimes,
-    /// The records below this number were stored before the start, so the server may have seen them.
+    /// Records below this number were stored before the node started, so the server may have received them
+    /// already.
     recovered: u64,
     start: Instant,
     /// The answers for the next flush, each with its asker.
@@ -38,20 +39,20 @@ pub(super) struct Questions {
 }
 
 struct Progress {
-    /// When the question has entered its lane.
+    /// When the question entered its sender's queue.
     queued: Instant,
     /// When its request in flight began.
     attempt: Option<Instant>,
     /// Whether the server may have carried out an attempt that has ended.
     is_in_doubt: bool,
     last_status: Option<u16>,
-    /// Whether an attempt has timed out at a server that answers others.
+    /// Whether an attempt timed out while the server answered other requests, which suggests an overload.
     is_crowded: bool,
     /// The path at which the server has the answer, once it has carried out the request.
     see_other: Option<Secret>,
 }
 
-/// How a record has left its lane.
+/// How a record left its sender's queue.
 #[derive(Clone, Copy)]
 pub(super) enum End<'a> {
     Taken(Option<&'a Reply>),
@@ -76,7 +77,7 @@ impl Questions {
         }
     }
 
-    /// Notes a record that enters its lane.
+    /// Starts tracking a record that was queued for sending, if it is a question.
     pub(super) fn on_queued(&mut self, now: Instant, number: u64, record: &Record) {
         if !record.is_question() {
             return;
@@ -133,7 +134,8 @@ impl Questions {
             self.times.on_answer(now, took);
         } else if failure.cause == Cause::Unanswered {
             self.times.on_no_answer(now, took);
-            // A server that is busy with abandoned requests soon answers none in time.
+            // Blame the timeout on overload if the server answered another request meanwhile, or was
+            // overloaded recently. A server that still works on abandoned requests soon answers none in time.
             if self.last_answer.is_some_and(|at| at > began) || began < self.crowded_until {
                 progress.is_crowded = true;
                 self.crowded_until = now + CROWDED_FOR;
@@ -141,7 +143,7 @@ impl Questions {
         }
     }
 
-    /// Answers a record that has left its lane, if it is a question.
+    /// Creates the answer for a finished record, if the record is a question.
     pub(super) fn finish(&mut self, number: u64, record: &Record, end: End<'_>) {
         let Some(progress) = self.open.remove(&number) else { return };
         let Some((asker, question)) = record.question() else { unreachable!("the record is a question") };
@@ -160,7 +162,8 @@ impl Questions {
             answer = reply.add_to(answer, question.answer_format.unwrap_or_default());
         }
         let meaning = match end {
-            // The service has declined this request, but an earlier one may have had its effect.
+            // The service declined this attempt, but an earlier attempt may have taken effect, so the outcome
+            // is unknown.
             End::Refused(failure, _) if !failure.may_have_effect && !answer.rejected => {
                 QuestionEnd::Unanswered
             }

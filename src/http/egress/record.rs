@@ -36,9 +36,9 @@ pub(super) struct Record {
     pub(super) time_ms: Option<u64>,
     /// The body of its request, or its line in a batch.
     pub(super) body: Payload,
-    /// Only a question, and a result of an egress with `giveUpAfter`, has this.
+    /// When the function sent the record. Set only for a question, or if the egress has `giveUpAfter`.
     pub(super) sent: Option<SentAt>,
-    /// Set if the value is a question, which then has a caller.
+    /// The timeout, if the record is a question. A question always has a `caller`.
     timeout_ms: Option<NonZeroU64>,
     /// Whether the value has parameters for named placeholders.
     has_parameters: bool,
@@ -51,9 +51,11 @@ pub(super) struct Record {
 /// Identifies a group of records that are delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Sender {
-    /// The points of `format: influx`, which share their requests.
+    /// All InfluxDB points (`format: influx`), whichever function sent them, because they are batched
+    /// together.
     Points,
-    /// The points of failed batches, and later ones that would overwrite them.
+    /// The InfluxDB points of failed batches, which are searched for bad points, and later points that would
+    /// overwrite them.
     Suspects,
     /// The records of one function instance, or those of routers.
     Caller(Option<Address>),
@@ -134,7 +136,8 @@ impl Record {
         Ok(record)
     }
 
-    /// Reads the body as a point. A NaN becomes `null`, also in the value, which earlier versions must read.
+    /// Parses the body as an InfluxDB point. NaN is replaced by `null`, also in the stored value, so that
+    /// earlier versions can read it.
     fn parse_point(&mut self) -> Result<Point, String> {
         Point::parse(&self.body).or_else(|error| {
             let Ok(Some(fixed)) = Format::Json.check(&self.body.to_bytes(), None) else { return Err(error) };

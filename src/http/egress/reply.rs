@@ -19,7 +19,7 @@ pub const REPLY_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(REPLY_BYTES_MAX > BODY_BYTES_MAX);
 const ENCODINGS: [&str; 3] = ["gzip", "x-gzip", "deflate"];
 
-/// The body is not masked.
+/// The server's HTTP response to a question. Secrets in its body are not masked.
 #[derive(Debug, Clone)]
 pub struct Reply {
     status: StatusCode,

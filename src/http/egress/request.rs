@@ -1,5 +1,4 @@
-//! One attempt at a request, as the connector passes it to the shell, its URL and headers, and
-//! its redirects.
+//! One attempt at an HTTP request, as the connector passes it to the host: its URL, headers and redirects.
 //!
 //! A redirect is followed only within the same server, because another one would get the secrets.
 //!
@@ -27,7 +26,8 @@ use super::template::{FillError, PlaceholderValues, Template};
 use crate::FullBody;
 use crate::client::location;
 
-/// The parcel with one attempt. Unless it is abandoned, the shell answers it with one `Answered`.
+/// The connector's order to the host to send one HTTP request. The host replies with one `Answered`, unless
+/// the request is aborted.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Request {
     pub number: u64,
@@ -44,7 +44,7 @@ pub struct Request {
     pub see_other: Option<Secret>,
 }
 
-/// The parcel that aborts the attempt with this number, because its record is gone.
+/// The connector's order to the host to abort the request with this number, because its record was removed.
 #[derive(Debug)]
 pub struct Abandon(pub u64);
 
@@ -169,7 +169,8 @@ impl Filled {
     }
 }
 
-/// Removes from a redirect's target the parameters that the request had too. They say nothing about a login.
+/// Removes from a redirect's target the query parameters that the request had too, so that only those added
+/// by the server can make it look like a login page.
 fn without_parameters_of(request: &str, target: &str) -> String {
     let Some((path, query)) = target.split_once('?') else { return target.to_owned() };
     let own = request.split_once('?').map_or("", |(_, query)| query);

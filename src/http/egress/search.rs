@@ -25,7 +25,7 @@ use super::outcome::{Cause, Failure, Outcome};
 
 pub(super) struct Search {
     batches: Batches,
-    /// The number of the first point in the last batch.
+    /// The outbox number of the first point in the last batch that was sent.
     first: u64,
     /// Set if the server refused a batch with only the point `first`. The next request tests whether the
     /// point or the egress's settings caused the refusal.
@@ -41,7 +41,7 @@ pub(super) struct Search {
 #[derive(Default)]
 struct Strikes {
     count: u32,
-    /// The value of [`Search::taken`] at the point's last 500.
+    /// The number of accepted batches ([`Search::taken`]) when this point last got the status 500.
     taken: u64,
 }
 

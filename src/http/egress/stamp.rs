@@ -26,7 +26,8 @@ impl Stamp {
         Self { salt: number(SALT), sent: SentAt::read(envelope) }
     }
 
-    /// Replaces the stamp that a retried dead letter may have. A point keeps its time.
+    /// Writes the salt and the send time into the envelope's headers, replacing those of a retried dead
+    /// letter. An InfluxDB point keeps its timestamp.
     pub(super) fn write(self, envelope: &mut Envelope) {
         let time_ms = envelope.time_ms();
         envelope.headers = None;

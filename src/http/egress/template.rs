@@ -229,7 +229,8 @@ impl Part {
             ("caller.namespace", _) => Ok(Self::CallerNamespace),
             ("value", _) => Ok(Self::Value),
             ("idempotencyKey", _) => Ok(Self::IdempotencyKey),
-            // The sender's id is most likely meant.
+            // Reject `{id}` instead of treating it as a named parameter, because the user probably meant
+            // `{caller.id}`.
             ("id", _) => Err(TemplateError::UnknownPlaceholder),
             _ if name.contains('.') => Err(TemplateError::UnknownPlaceholder),
             _ => Ok(Self::Named(name.to_owned())),

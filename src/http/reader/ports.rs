@@ -163,12 +163,14 @@ fn topics(node: &Yaml, report: &mut Report) -> Option<Vec<String>> {
     Some(topics)
 }
 
-/// The ingress has no authentication, so by default only this board can reach it.
+/// The default address of an HTTP ingress. It has no authentication, so only this board can reach it by
+/// default.
 const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// The playground is for experiments, and often runs in a container.
+/// The default address of the playground's ports, because the playground is for experiments and often runs in
+/// a container.
 const EVERY_INTERFACE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
-/// Equal to the default number of remembered MQTT message ids.
+/// The default of `idempotencyKeys`. It equals the default number of remembered MQTT message ids.
 const IDEMPOTENCY_KEYS: u16 = 32;
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// The wait is bounded because each waiting request occupies a connection.
+/// The highest `waitMax`. It is bounded because each request that waits for a reply occupies a connection.
 const WAIT_MAX_MAX: Duration = Duration::from_secs(600);

@@ -16,19 +16,19 @@ pub mod wire;
 use fogfun_core::remote::url::Url;
 use fogfun_core::value::credentials::Secret;
 
-/// The replicas that a node calls.
+/// The `fogfun replica` processes on other machines to which a node sends its function calls.
 #[derive(Clone, Debug)]
 pub struct ReplicaSettings {
-    /// Each address of a URL's host is one replica.
+    /// The configured URLs. Each IP address that a URL's host resolves to counts as one `fogfun replica`.
     pub urls: Vec<Url>,
     pub credentials: Credentials,
 }
 
-/// What a node and its replicas must have in common.
+/// What a node and each `fogfun replica` must have in common before the replica accepts the node's calls.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     /// A fingerprint of the programs' code.
     pub version: u64,
-    /// It consists of visible ASCII.
+    /// The shared secret that authenticates the node to a `fogfun replica`. It consists of visible ASCII.
     pub secret: Option<Secret>,
 }

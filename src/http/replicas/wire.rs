@@ -1,4 +1,4 @@
-//! The requests of a node to a replica, and their responses.
+//! The HTTP requests of a node to a `fogfun replica`, which runs functions for it, and their responses.
 //!
 //! | header | of | content |
 //! |---|---|---|
@@ -50,14 +50,14 @@ pub fn request(
     request.body(body).map_err(|error| Failure::new(CallFailure::Unreachable, error.to_string()))
 }
 
-/// What a node asks of a replica.
+/// A node's HTTP request to a `fogfun replica`, which runs functions for it: a health probe or a call.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ReplicaRequest {
     Probe,
     Call { endpoint: EndpointIndex, kind: CallKind, reply_bytes_max: Option<usize> },
 }
 
-/// Reads the head of a request. Only a node with the replica's own credentials gets through.
+/// Parses the head of a request to a `fogfun replica`. Refuses it unless secret and code version match.
 pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Result<ReplicaRequest, Refusal> {
     let headers = request.headers();
     // Refuses browsers. After DNS rebinding a web page could send `fogfun-version`, but its browser would
@@ -86,7 +86,7 @@ pub fn read_request<B>(credentials: &Credentials, request: &Request<B>) -> Resul
     Ok(ReplicaRequest::Call { endpoint, kind, reply_bytes_max: number(headers, REPLY_BYTES) })
 }
 
-/// The response of a replica whose programs serve.
+/// The response to a health probe, from a `fogfun replica` whose programs are serving.
 pub fn probe_response() -> Response<FullBody> {
     let mut response = answer::text(StatusCode::OK, "the replica serves");
     response.headers_mut().insert(OUTCOME, StatusCode::OK.as_u16().into());
@@ -115,7 +115,7 @@ pub fn response(outcome: CallOutcome) -> Response<FullBody> {
     }
 }
 
-/// Returns the outcome of the call at the replica's program, or why the replica has not made the call.
+/// Parses the response of a `fogfun replica`: the outcome of the function call, or why the call was not made.
 pub fn read_response(response: &Response<Bytes>) -> CallOutcome {
     let headers = response.headers();
     let body = response.body();

@@ -105,7 +105,8 @@ pub fn whole(status: StatusCode, content_type: Option<&'static str>, body: Bytes
 
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 const OCTETS: &str = "application/octet-stream";
-/// The cause of a 503 (a full memory account, a stop) rarely lasts longer than a second.
+/// The `Retry-After` of a 503. Its cause, such as full memory or a shutdown, rarely lasts longer than a
+/// second.
 const RETRY_AFTER_SECONDS: &str = "1";
 
 #[cfg(test)]

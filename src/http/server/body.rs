@@ -42,7 +42,8 @@ impl Partial {
         Ok(())
     }
 
-    /// Makes the value of the received bytes. A form, and JSON that was corrected, count at their new size.
+    /// Converts the received bytes into a value. If that makes a form or repaired JSON larger, the extra
+    /// bytes count against the budget too.
     pub fn value(&mut self, body_type: BodyType) -> Result<TypedValue, Refusal> {
         let may_grow = matches!(body_type, BodyType::Form { .. } | BodyType::Json(_));
         let value = body_type.value(self.bytes())?;

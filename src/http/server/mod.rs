@@ -29,13 +29,16 @@ const _: () = assert!(HEAD_BYTES_MAX <= CONNECTION_BUFFER_BYTES);
 /// The timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
-    /// From the accept or the last response to the end of the next head. Closes slow and idle connections.
+    /// The time from the accept or the last response until the next request's headers must be complete. It
+    /// closes slow and idle connections.
     pub head: Duration,
-    /// From the end of the head to the end of the body; then the server answers 408.
+    /// The time from the end of the headers until the body must be complete. After that the server answers
+    /// 408.
     pub body: Duration,
     /// How long a client may read nothing of its response before the server closes the connection.
     pub write: Duration,
-    /// Until a record is committed; then the server answers 503, so a stalled store cannot hold clients.
+    /// How long a request waits for its record's commit before the server answers 503, so that stalled
+    /// storage cannot keep clients waiting.
     pub commit: Duration,
 }
 
@@ -46,12 +49,12 @@ impl Default for Times {
     }
 }
 
-/// The response to a connection beyond the bound.
+/// The response to a new connection when `CONNECTIONS_MAX` connections are already open.
 pub const TOO_MANY_CONNECTIONS: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
 content-type: text/plain; charset=utf-8\r\ncontent-length: 27\r\n\r\nall connections are in use\n";
 
-/// The response to a head beyond the bound on its bytes or lines.
+/// The response to a request whose headers are too long or too many.
 pub const HEAD_TOO_LARGE: &[u8] = b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\n\
     content-type: text/plain; charset=utf-8\r\ncontent-length: 93\r\n\r\n\
     the request has too many or too long headers; send fewer, or delete the cookies of this host\n";

@@ -8,8 +8,8 @@ use fogfun_core::value::TypedValue;
 /// Records in all queues together; further ones are dropped and counted. StateFun's playground holds 2^20 per
 /// topic.
 pub(crate) const FETCHABLE_RECORDS_MAX: Limit<usize> = Limit { real: 65_536, tiny: 4 };
-/// Bytes of all queued records, including [`RECORD_BYTES`] each: the cost of an egress that no client reads.
-/// A higher limit on values adds room for four of the largest.
+/// The limit on the bytes of all queued records, including [`RECORD_BYTES`] each. It bounds the memory of an
+/// egress that no client reads. If the size limit on values is raised, this grows by four times the increase.
 pub(crate) const FETCHABLE_BYTES_MAX: Limit<usize> = Limit { real: 4 * 1024 * 1024, tiny: 400 };
 /// The approximate overhead of a queued record, in bytes.
 const RECORD_BYTES: usize = 32;

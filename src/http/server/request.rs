@@ -250,7 +250,8 @@ fn body_type(method: &Method, query: Option<&str>, headers: &HeaderMap) -> Resul
         };
     }
     match declared {
-        // Text and bytes can be empty, unlike JSON.
+        // A request without a body is an empty value if it declares text or bytes. Empty JSON would be
+        // invalid.
         Ok(empty @ (BodyType::Text | BodyType::Bytes(_))) if query.is_none() && *method != Method::GET => {
             Ok(empty)
         }
@@ -325,8 +326,8 @@ fn wait(ingress: &HttpIngress, headers: &HeaderMap) -> Option<Duration> {
     (!wait.is_zero()).then_some(wait)
 }
 
-/// The fields of `query`, and the few headers that the function receives. No such header is meant for
-/// secrets.
+/// Builds the record's headers from the method's name, the fields of `query`, and the few HTTP headers that a
+/// function may see. None of those HTTP headers is meant for secrets.
 fn passed_on(headers: &HeaderMap, query: &str, method: Option<&str>) -> Result<Option<Headers>, Refusal> {
     let mut passed = Headers::new();
     if let Some(method) = method {

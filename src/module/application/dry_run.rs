@@ -10,7 +10,8 @@ use super::Application;
 use crate::settings::Declared;
 
 impl Application {
-    /// Replaces each ingress and egress, and removes the listener, the metrics and the gateway to Flink.
+    /// Prepares a dry run: replaces each ingress and egress by the stand-in that the callbacks return, and
+    /// removes the listener, the metrics and the gateway to Flink.
     pub fn make_dry<E>(
         &mut self,
         replace_mqtt: impl Fn(&Declared<SessionConfig>) -> Arc<dyn ConnectorConfig>,

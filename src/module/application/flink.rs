@@ -48,7 +48,8 @@ impl Application {
         Ok(Endpoint::new(Arc::clone(self) as _, self.deployment()?))
     }
 
-    /// Completes the settings of the gateway, once the functions are bound.
+    /// Stores an outline of the application in the settings of the Flink gateway, once the functions are
+    /// bound.
     pub(super) fn outline_for_gateway(&mut self) {
         let Some(mut gateway) = self.gateway.as_ref().and_then(|it| it.downcast::<FlinkConfig>()) else {
             return;

@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::Module;
 use crate::kinds::{OwnDocuments, REVIEW_MARK};
 
-/// What objects in Rust say about themselves.
+/// The description of an application's Rust objects, which their `App` passes to the module.
 #[doc(hidden)]
 pub struct Objects {
     pub function_types: Vec<TypeName>,
-    /// The documents that they add to the module.
+    /// The YAML documents that the objects add to `module.yaml`.
     pub wiring: String,
     pub declarations: Value,
-    /// Each of these texts, and of the warnings, begins with a file and a line.
+    /// The errors in the objects' declarations. Each error, and each warning, begins with a file and a line.
     pub mistakes: Vec<String>,
     pub warnings: Vec<String>,
     /// The topics with placeholders, as pairs of egress id and topic. They are not in the wiring.
@@ -24,7 +24,8 @@ pub struct Objects {
 #[derive(Clone, Default)]
 pub struct BuiltIn {
     pub specification: Option<&'static str>,
-    /// The wiring and the review of the objects, as a Python application prints its own.
+    /// The objects' generated YAML, followed by their declarations and warnings, in the format that a Python
+    /// application prints.
     pub objects: Option<String>,
 }
 
@@ -49,7 +50,7 @@ impl Module {
         self.specification.is_some()
     }
 
-    /// Appends the wiring of the objects to a module's text.
+    /// Appends the YAML documents that the Rust objects generate to a module's text.
     #[doc(hidden)]
     pub fn with_wiring(&self, text: &str) -> String {
         self.objects

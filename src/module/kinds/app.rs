@@ -15,7 +15,8 @@ use crate::origin;
 use crate::yaml::{self, Entry, Value, Yaml};
 
 pub(super) const KIND: &str = "fogfun.python.v1/app";
-/// Begins the line of JSON that follows an application's wiring.
+/// Marks the line of JSON, with declarations and warnings, that an application prints after its generated
+/// YAML.
 pub const REVIEW_MARK: &str = "\n# review: ";
 const RENAME: &str = "fogfun.state.v1/rename";
 /// The keys that tell documents of one kind apart.
@@ -27,11 +28,13 @@ pub struct App {
     pub file: String,
 }
 
-/// What a module's own documents mean for the wiring that joins them.
+/// The facts from the user's documents in `module.yaml` that affect how an application's generated YAML is
+/// added.
 pub struct OwnDocuments {
     /// The `spec` of each rename, as written. An edit that a rename covers needs no warning.
     pub renames: Vec<BTreeMap<String, String>>,
-    /// `None` if the module has a broker document without a name.
+    /// The address for the broker document that is added to the generated YAML. `None` if the module has its
+    /// own broker document without a name.
     default_broker: Option<&'static str>,
 }
 
@@ -76,7 +79,8 @@ impl OwnDocuments {
         Self { renames, default_broker }
     }
 
-    /// Returns all documents that the application adds to its module.
+    /// Returns the application's generated YAML (`wiring`), preceded by a default broker if the module has
+    /// none.
     pub fn documents(&self, wiring: &str) -> String {
         match self.default_broker {
             Some(address) => {
@@ -91,7 +95,7 @@ impl OwnDocuments {
     }
 }
 
-/// [`Specification::parse`] reports the mistakes of the text.
+/// Parses the YAML documents and ignores errors, which [`Specification::parse`] reports later.
 fn documents_of(text: &str) -> Vec<Yaml> {
     yaml::read(text, None, &mut Report::new(Arc::new(Source::default())))
 }
@@ -119,7 +123,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     fields.finish(report);
 }
 
-/// Merges each document of the wiring into the module's document of the same kind and name, if there is one.
+/// Merges each generated document into the user's document of the same kind and name, if there is one.
 pub(crate) fn merge_wiring(text: &str, documents: &mut Vec<Yaml>, report: &mut Report) {
     let Some(separator) = origin::separator_line(text) else { return };
     let own_count = documents.partition_point(|document| document.begin().line < separator);
@@ -139,8 +143,8 @@ fn is_same(one: &Yaml, other: &Yaml) -> bool {
     kind_of(one) == kind_of(other) && NAMING_KEYS.iter().all(|key| name(one, key) == name(other, key))
 }
 
-/// The module's keys override the wiring's, except lists: methods would otherwise silently lose their topics
-/// or schedules.
+/// Adds the generated keys (`printed`) to the user's document. The user's keys win, but overriding a list is
+/// an error, because methods would silently lose their topics or schedules.
 fn add_keys(own: &mut Vec<Entry>, printed: &[Entry], report: &mut Report) {
     for entry in printed {
         match own.iter().find(|other| other.key == entry.key) {

@@ -12,7 +12,7 @@ use crate::yaml::{Entry, Value, Yaml};
 
 mod vocabulary;
 
-/// The keys that have a name of their own in module.yaml, each with its name in Home Assistant.
+/// The entity keys that module.yaml accepts outside `discovery`, each with its name in Home Assistant.
 const SHORTHANDS: [(&str, &str); 4] = [
     ("name", "name"),
     ("deviceClass", "device_class"),
@@ -60,7 +60,8 @@ fn entity(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Ent
     Some(entity)
 }
 
-/// Returns where an entity sets a key of the announcement, or else the entity's start.
+/// Returns the position at which an entity sets this Home Assistant discovery key, or else the entity's
+/// start.
 fn place_of(entity: &Yaml, key: &str) -> Span {
     let shorthand = SHORTHANDS.iter().find(|(_, long)| *long == key).map_or(key, |(short, _)| short);
     let given = entity.find("discovery").and_then(|discovery| discovery.find(key));
@@ -77,7 +78,7 @@ fn component<'n>(node: &'n Yaml, report: &mut Report) -> Option<&'n str> {
     fields::expected(node.place, "a component such as `sensor` or `binary_sensor`", &node.value, report)
 }
 
-/// Chosen: three times the longest name in Home Assistant.
+/// The longest `component`, in bytes. Chosen: three times the longest component name in Home Assistant.
 const COMPONENT_BYTES_MAX: usize = 57;
 
 /// Reads `discoveryPrefix`, which begins the discovery topic.
@@ -91,7 +92,7 @@ fn prefix(node: &Yaml, report: &mut Report) -> Option<String> {
     fields::expected(node.place, "a short topic such as `homeassistant`", &node.value, report)
 }
 
-/// Chosen: room for a few levels.
+/// The longest `discoveryPrefix`, in bytes. Chosen: room for a few topic levels.
 const PREFIX_BYTES_MAX: usize = 64;
 
 /// Reads `device`. A topic belongs to one device, so the name may use only the topic's placeholders.

@@ -110,12 +110,12 @@ pub struct Specification {
     pub at_listener: Vec<Declared<SessionConfig>>,
     /// The ingresses or egresses whose sessions carry this site's reports, one for each hub.
     pub reporters: Vec<TypeName>,
-    /// `None` if no document names the listener.
+    /// The settings of the node's own MQTT server; `None` if no document declares or uses it.
     pub listener: Option<Declared<ListenerConfig>>,
     /// The ingresses and egresses of all other kinds.
     pub(super) others: Vec<Declared<dyn ConnectorConfig>>,
     pub endpoints: Vec<Declared<EndpointConfig>>,
-    /// Where the programs run, if this node does not start them.
+    /// The `fogfun replica` processes that run the programs, if this node does not start them itself.
     pub replicas: Option<Arc<ReplicaSettings>>,
     /// The gateway to Flink, which follows `others` among the connectors.
     pub gateway: Option<Declared<dyn ConnectorConfig>>,
@@ -199,7 +199,8 @@ impl Specification {
         all.filter(|(_, config)| config.has_session() || config.login().is_some()).map(|(index, _)| index)
     }
 
-    /// Returns why the module must not start with offsets under these ids and topic numbers.
+    /// Returns the reasons why the module must not start with the `stored` Kafka offsets, each of which is
+    /// identified by an ingress id and a topic number.
     pub fn offset_refusals(&self, stored: &[(String, u64)]) -> Vec<String> {
         let module = self.connectors();
         PROTOCOLS.iter().flat_map(|protocol| protocol.refusals(&module, stored)).collect()

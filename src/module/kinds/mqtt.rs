@@ -126,7 +126,8 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
     Broker { host, port, protocol, tls: tls.then_some(tls_files), web_socket_path, alpn }
 }
 
-/// `plain_scheme` is the address's scheme, if that has no TLS.
+/// Reads `alpn`, a protocol name for TLS. `plain_scheme` is the address's scheme if that has no TLS, which is
+/// an error.
 fn alpn(node: &Yaml, plain_scheme: Option<&str>, report: &mut Report) -> Option<String> {
     let text = fields::text(node, report)?;
     if let Some(scheme) = plain_scheme {
@@ -181,23 +182,24 @@ pub(super) fn default_client_id(name: &TypeName) -> String {
     format!("fogfun-{}-{}-{IDENTITY}", name.namespace(), name.name())
 }
 
-/// A week: longer than the repair of a board, and short enough not to burden the broker.
+/// The default `sessionExpiry`. A week is longer than the repair of a board, and does not burden the broker.
 const SESSION_EXPIRY: Duration = Duration::from_secs(7 * 86_400);
 const SESSION_EXPIRY_MIN: Duration = Duration::from_secs(1);
-/// MQTT counts seconds with 32 bits, and the highest value means "never expires".
+/// The highest `sessionExpiry`. MQTT counts seconds with 32 bits, and the highest value means "never
+/// expires".
 pub(super) const SESSION_EXPIRY_MAX: Duration = Duration::from_secs(u32::MAX as u64 - 1);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// A loaded board on a slow network cannot meet a shorter keep-alive.
 const KEEP_ALIVE_MIN: Duration = Duration::from_secs(1);
 /// MQTT counts seconds with 16 bits.
 const KEEP_ALIVE_MAX: Duration = Duration::from_secs(u16::MAX as u64);
-/// Long enough for any name, short enough for any broker.
+/// The longest client id, in bytes: long enough for any name, and short enough for any broker.
 const CLIENT_ID_BYTES_MAX: usize = 256;
-/// TLS counts the length of such a name with 8 bits.
+/// The longest `alpn` protocol name. TLS stores its length in 8 bits.
 const ALPN_BYTES_MAX: usize = 255;
-/// Room for a topic, some properties and a reading.
+/// The lowest `packetBytesMax`: room for a topic, some properties and a sensor reading.
 const PACKET_BYTES_MIN: u32 = 256;
-/// The largest value, and 64 KiB for topic and properties.
+/// The highest `packetBytesMax`: the largest payload, plus 64 KiB for topic and properties.
 #[expect(clippy::cast_possible_truncation, reason = "asserted below")]
 const PACKET_BYTES_MAX: u32 = MQTT_PAYLOAD_BYTES_MAX as u32 + 65_536;
 const _: () = assert!(MQTT_PAYLOAD_BYTES_MAX < 1 << 28);

@@ -62,7 +62,8 @@ fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut Report) -> Vec<Entry>
         let help = near.map_or_else(add, |near| format!("did you mean `{near}`?"));
         report.add(node.place, format!("module.yaml has no broker with the name `{name}`"), help);
     }
-    // The missing address needs no error of its own.
+    // Insert an `address` that is marked as broken, so that the unknown broker causes no second error about a
+    // missing address.
     let value = Yaml { value: Value::Broken, place: node.place };
     vec![Entry { key: "address".to_owned(), key_place: node.place, value }]
 }
@@ -104,9 +105,9 @@ pub(super) fn check(spec: &Yaml, report: &mut Report) {
 }
 
 impl Specification {
-    /// Gives the sessions at named brokers the client ids of this data directory, as at the unnamed one. A
-    /// node under `dev` would otherwise take the sessions of its site's service, and empty their queues.
-    /// Such a node is not a site, so it does not report either.
+    /// For `fogfun dev`: gives the sessions at named brokers client ids that are unique to this data
+    /// directory, and turns off site reports. The node would otherwise take over the sessions of the site's
+    /// real service, and empty their queues.
     pub fn use_own_client_ids(&mut self) {
         self.reporters.clear();
         for session in

@@ -16,7 +16,8 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
     let topic = topic_node.and_then(|node| mqtt::template(node, report));
     let qos = mqtt::qos(&mut fields, report);
     let retain = fields.optional("retain").and_then(|node| fields::boolean(node, report));
-    // Records that name their own topic also have a finished payload, and need no format.
+    // `format` is required only with `topic`. Without one, each record brings its own topic and encoded
+    // payload.
     let format_node = match topic_node {
         Some(_) => fields.required("format", "number"),
         None => fields.optional("format"),

@@ -119,7 +119,8 @@ impl Topic {
     }
 }
 
-/// The settings that id sources are checked against. A field is `None` if it already has an error.
+/// The topic's settings against which the source of an id (a capture, JSON pointer or property) is validated.
+/// A field is `None` if it already has an error.
 struct Context<'a> {
     pattern: Option<&'a TopicPattern>,
     format: Option<Format>,
@@ -275,6 +276,6 @@ fn property(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<S
     Some(name.to_owned())
 }
 
-/// Somewhat more than the 20 records that a broker usually has in flight. Each id adds 8 bytes to what every
-/// record of the scope writes.
+/// How many message ids are remembered by default to detect duplicates: somewhat more than the 20 records
+/// that a broker usually has in flight. Each id adds 8 bytes to what every record of the scope writes.
 const MESSAGE_IDS_REMEMBERED: u16 = 32;

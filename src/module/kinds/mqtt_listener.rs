@@ -172,7 +172,8 @@ fn check_access_list(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, re
 }
 
 impl Specification {
-    /// Only checks the listener's files: the node reads them again when they change.
+    /// Validates the listener's users, access list and TLS files. Their content is not kept, because the node
+    /// reads them again when they change.
     pub(crate) fn check_files_of_listener(
         &self,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
@@ -189,7 +190,8 @@ impl Specification {
         }
     }
 
-    /// Moves the ingresses and egresses at the listener out of the sessions. They imply the listener.
+    /// Moves the ingresses and egresses with `address: listener` from `at_brokers` to `at_listener`. Adds a
+    /// default listener if one is needed and the module declares none.
     pub(crate) fn gather_at_listener(&mut self, report: &mut Report) {
         self.at_listener = self.at_brokers.extract_if(.., |session| session.broker.is_listener()).collect();
         for session in &self.at_listener {

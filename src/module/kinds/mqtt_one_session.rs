@@ -13,7 +13,7 @@ use crate::fields::{self, Fields};
 use crate::settings::Declared;
 use crate::yaml::{Entry, Value, Yaml};
 
-/// Checks the keys of a broker document that concern its one session.
+/// Checks a broker document's `oneSession`, and rejects session keys such as `keepAlive` without it.
 pub(super) fn check(fields: &mut Fields<'_>, report: &mut Report) {
     let has_one = fields.optional(KEY).map_or(Some(false), |node| fields::boolean(node, report));
     for key in SESSION_KEYS {
@@ -33,8 +33,8 @@ pub(super) fn check(fields: &mut Fields<'_>, report: &mut Report) {
     }
 }
 
-/// Copies the keys of each broker's one session into its first ingress. The metrics have a connection of
-/// their own over the same link, so they get the `keepAlive`.
+/// For each broker with `oneSession`, copies the session's keys into its first ingress, which owns the
+/// session. The metrics connect separately to the same broker, so they get only `keepAlive`.
 pub(super) fn give_session_keys(documents: &mut [Yaml], brokers: &[Yaml]) {
     for broker in with_one_session(brokers) {
         give_to_first(INGRESS, &SESSION_KEYS, broker, documents);
@@ -56,7 +56,7 @@ fn give_to_first(kind: &str, keys: &[&str], broker: &Yaml, documents: &mut [Yaml
 }
 
 impl Specification {
-    /// Joins the ingresses and egresses of each broker that has one session.
+    /// Makes the ingresses and egresses of each broker with `oneSession: true` share one MQTT session.
     pub(crate) fn share_sessions(&mut self, documents: &[Yaml], report: &mut Report) {
         for broker in with_one_session(documents) {
             let uses = |session: &&Declared<SessionConfig>| is_at(&session.spec, broker);
@@ -96,7 +96,8 @@ fn is_of_kind(document: &Yaml, kind: &str) -> bool {
     document.find("kind").and_then(Yaml::text) == Some(kind)
 }
 
-/// A document that uses a broker has a copy of its `address`, which keeps its position.
+/// Whether the document `spec` uses this broker. If so, it has a copy of the broker's `address`, with the
+/// same position in the file.
 pub(super) fn is_at(spec: &Yaml, broker: &Yaml) -> bool {
     spec.find("address").is_some_and(|address| Some(address) == broker.find("address"))
 }

@@ -12,7 +12,8 @@ use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
 use crate::yaml::Yaml;
 
-/// `listener` has the other keys of the document.
+/// Reads the listener's `sessions`. `listener` has the settings that were already read from the same
+/// document.
 pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Vec<Arc<DeclaredSession>> {
     let is_site = |session: &DeclaredSession| {
         let site = listener.sites.as_ref().zip(session.user.as_ref());
@@ -25,9 +26,9 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
 /// Whose sessions a list declares.
 #[derive(Clone, Copy)]
 pub(super) enum Owner {
-    /// Each session names its user.
+    /// The list under `sessions`, in which each entry can name its user.
     User,
-    /// Every site has each session, with its name in place of `%u`.
+    /// The list under `sites`: every site gets each of these sessions, with its user name in place of `%u`.
     Sites,
 }
 

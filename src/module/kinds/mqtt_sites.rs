@@ -15,7 +15,7 @@ use crate::error::{LoadError, Report};
 use crate::fields::{self, Fields};
 use crate::yaml::{Value, Yaml};
 
-/// `listener` has the other keys of the document.
+/// Reads the listener's `sites`. `listener` has the settings that were already read from the same document.
 pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Option<SitePattern> {
     let mut fields = Fields::of(node, "`sites`", report)?;
     let users = fields.optional("users").map_or_else(|| vec!["*".to_owned()], |node| names(node, report));
@@ -112,7 +112,8 @@ impl Specification {
         }
     }
 
-    /// Marks the sessions at each broker that has `report: true`, and chooses the first for the reports.
+    /// For each broker with `report: true`, marks its sessions as connected to a hub, and chooses the first
+    /// one to carry this site's status reports.
     pub(crate) fn choose_reporters(&mut self, documents: &[Yaml], report: &mut Report) {
         let brokers = documents.iter().filter(|document| mqtt_broker::kind_of(document) == mqtt_broker::KIND);
         for broker in brokers.filter_map(|document| document.find("spec")) {
@@ -143,5 +144,6 @@ impl Specification {
     }
 }
 
-/// Chosen: longer than the restart of a board or of a router.
+/// The default `awayMax`: how long a site may be offline without an alarm. Chosen: longer than the restart of
+/// a board or of a router.
 const AWAY_MAX: Duration = Duration::from_secs(600);

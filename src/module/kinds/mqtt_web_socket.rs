@@ -6,7 +6,7 @@ use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::yaml::{Value, Yaml};
 
-/// `listener` has the other ports.
+/// Reads the listener's `webSocket`. A `port` that `listener` already uses is ignored.
 pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) -> Option<WebSocketConfig> {
     if !matches!(node.value, Value::Mapping(_)) {
         return fields::boolean(node, report)?.then(WebSocketConfig::default);

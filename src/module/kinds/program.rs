@@ -42,7 +42,7 @@ pub(super) fn read(node: &Yaml, processes: Option<&Yaml>, report: &mut Report) -
     Some(UrlTemplate::Program(Arc::new(Program { words, directory, processes: processes? })))
 }
 
-/// [`EACH_CORE`] counts as one, until the caller says how many cores the machine has.
+/// Reads `processes`. [`EACH_CORE`] is read as 1, and replaced later when the number of cores is known.
 fn read_processes(node: &Yaml, report: &mut Report) -> Option<usize> {
     let count = match node.text() {
         Some(EACH_CORE) => Some(1),

@@ -282,7 +282,7 @@ const CRON_FIELDS: [(&str, u16, u16); 7] = [
     ("weekday", 0, 7),
     ("year", 1, 5000),
 ];
-/// Schedules of one document. Each may send a tick in the same turn.
+/// The most schedules in one document. All of them may be due at the same moment.
 const SCHEDULES_MAX: usize = 256;
 /// The shortest interval. It is limited because each tick causes a disk write.
 const EVERY_MIN: Duration = Duration::from_millis(10);

@@ -8,7 +8,8 @@ use solar_positioning::Location;
 use crate::error::Report;
 use crate::settings::Declared;
 
-/// Warns of a place that cannot be in the zone. Users choose UTC anywhere, so that zone fits every place.
+/// Warns if the latitude or longitude does not fit the time zone. UTC is not checked, because users choose it
+/// anywhere.
 pub(super) fn check(config: &SchedulesConfig, declared: &Declared<dyn ConnectorConfig>, report: &mut Report) {
     let Some(Location { latitude, longitude }) = location(config) else { return };
     let january_hours = config.zone.offset_hours(EARLIEST_MS);
@@ -39,7 +40,7 @@ pub(super) fn check(config: &SchedulesConfig, declared: &Declared<dyn ConnectorC
     }
 }
 
-/// The place, if a schedule uses it.
+/// The configured latitude and longitude, if any schedule follows the sun.
 fn location(config: &SchedulesConfig) -> Option<Location> {
     config.schedules.iter().find_map(|schedule| match schedule.rule {
         Rule::Sun(sun) => Some(sun.location),
@@ -54,6 +55,7 @@ fn hours_from_sun(longitude: f64, offset_hours: f64) -> f64 {
 }
 
 const DEGREES_PER_HOUR: f64 = 15.0;
-/// The west of China is about three hours from its zone, further than any other populated region.
+/// The largest plausible difference between solar time and the time zone, in hours. The west of China is
+/// about three hours from its zone, further than any other populated region.
 const HOURS_APART_MAX: f64 = 3.5;
 const HALF_YEAR_MS: u64 = 182 * 86_400_000;

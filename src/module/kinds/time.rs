@@ -47,7 +47,7 @@ impl Specification {
         if self.time.has_own_zone { self.time.zone.name() } else { None }
     }
 
-    /// That zone with its built-in rules, for functions in other processes.
+    /// The module's time zone with its built-in rules, to pass to functions in other processes.
     pub fn named_zone(&self) -> Option<NamedZone> {
         self.time_zone().and_then(Zone::built_in)
     }
@@ -110,8 +110,8 @@ pub(super) fn read_zone(node: &Yaml, report: &mut Report) -> Option<Zone> {
     }
 }
 
-/// Suggests only the names of places. An offset or an abbreviation that differs in one character is hours
-/// off.
+/// Returns the help for an unknown time zone. It suggests only zones named after places, because an offset or
+/// an abbreviation that differs in one character is hours off.
 fn advise(text: &str, names: &[String]) -> String {
     if text.contains(|character: char| character.is_ascii_digit()) {
         return format!("an offset says nothing about summer time, so name a city in your zone, {EXAMPLE}");
@@ -140,10 +140,10 @@ fn city_of(name: &str) -> &str {
 }
 
 const EXAMPLE: &str = "such as `Europe/Berlin` or `America/Los_Angeles`; on a machine with systemd, `timedatectl list-timezones` lists them";
-/// The length of `CEST`.
+/// A name up to this long, like `CEST`, is taken for the abbreviation of a time zone.
 const ABBREVIATION_BYTES_MAX: usize = 4;
-/// Chosen: a Raspberry Pi handles some ten thousand records in this time, and a timer this late is still
-/// useful.
+/// The default `catchUp`: how long timers wait after a start for the records of the downtime. Chosen: a
+/// Raspberry Pi handles some ten thousand records in this time, and a timer this late is still useful.
 const CATCH_UP: Duration = Duration::from_secs(30);
 const CATCH_UP_MAX: Duration = Duration::from_secs(86_400);
 

@@ -101,7 +101,7 @@ pub(super) fn hint(key: &str) -> Option<&'static str> {
     })
 }
 
-/// Removes the sizes from a `transport` of the type `okhttp`, which ignores them.
+/// Removes `pool_size` and `payload_max_bytes` from a `transport` of the type `okhttp`, which ignores them.
 pub(super) fn remove_ignored(transport: &mut Yaml) {
     if transport.find("type").and_then(Yaml::text) == Some(OKHTTP) {
         transport.remove("pool_size");

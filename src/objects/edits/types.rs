@@ -29,7 +29,8 @@ impl<'a> Comparison<'a> {
         Self { before, now, former, language, remedy, open: Vec::new() }
     }
 
-    /// `path` names the value.
+    /// Returns a warning for each way in which values stored as `old` do not fit `new`. `path` names the
+    /// value in them.
     pub(super) fn problems(&mut self, old: &Shape, new: &Shape, path: &str) -> Vec<String> {
         let inner = format!("{path}[…]");
         match (old, new) {
@@ -49,7 +50,8 @@ impl<'a> Comparison<'a> {
             }
             (_, Shape::Union(options)) if !old.is_optional() => self.of_union(old, new, options, path),
             (Shape::Struct(old), Shape::Struct(new)) => self.of_struct(old, new, path),
-            // JSON has each key as a text.
+            // JSON stores every map key as a string, so string keys in Rust fit any old key type. Compare
+            // only the values.
             (Shape::Map(_, old), Shape::Map(key, new))
                 if key.kind() == "str" && self.language == Language::Rust =>
             {
@@ -69,7 +71,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Reports the problems of the option that has the old type's kind and name, unless another one fits.
+    /// Returns no problems if any option of the new union type can read `old`. Otherwise returns those of the
+    /// option that is written like the old type, or else a general mismatch.
     fn of_union(&mut self, old: &Shape, new: &Shape, options: &[Shape], path: &str) -> Vec<String> {
         let mut of_alike = None;
         for option in options {
@@ -93,7 +96,7 @@ impl<'a> Comparison<'a> {
             return Vec::new();
         }
         self.open.push(pair);
-        // In Python, an attribute was stored under its name before it got a `Key`.
+        // In Python, an attribute that has just got a `Key` still reads the values stored under its name.
         let with_new_key = || new.iter().filter(|(key, _)| !old.contains_key(*key)).map(|(_, it)| it);
         let reader_of = |key: &String| new.get(key).or_else(|| with_new_key().find(|it| it.name == *key));
         let mut problems = Vec::new();
@@ -139,7 +142,7 @@ impl<'a> Comparison<'a> {
             ("f32" | "timedelta", "float") | ("f32" | "float", "Decimal") => true,
             ("date", "datetime") => self.language == Language::Python,
             ("date", "DateTime") => true,
-            // Rust has no types for these.
+            // Rust has no `Decimal` or `timedelta`, so a string or float stored by Rust may have meant one.
             ("str", "Decimal") | ("float", "timedelta") => self.former == Language::Rust,
             ("bool" | "f32" | "float" | "timedelta" | "bytes" | "base64" | "None", "str") => false,
             _ => old == new || new == "str",
@@ -165,7 +168,8 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// A new member in the middle of Python's `auto()` renumbers the later ones.
+/// Returns the first enum member whose value has changed, as happens when a member is inserted among Python's
+/// `auto()` values.
 fn changed_member<'a>(old: &'a [(String, Value)], new: &[(String, Value)]) -> Option<&'a str> {
     let has_changed = |(name, value): &&(String, Value)| new.iter().any(|it| it.0 == *name && it.1 != *value);
     old.iter().find(has_changed).map(|(name, _)| name.as_str())

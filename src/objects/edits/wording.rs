@@ -6,7 +6,8 @@ use crate::declarations::Language::{self, Python, Rust};
 use crate::shape::Shape;
 
 impl Language {
-    /// Returns the former name of a Python application, which is the namespace of all its classes.
+    /// Returns the former name of a Python application if it was renamed. That name is the namespace of its
+    /// classes.
     pub(super) fn lost_application<'a>(self, function_type: &'a str, name: &str) -> Option<&'a str> {
         let (namespace, _) = function_type.split_once('/')?;
         (self == Python && namespace != name).then_some(namespace)
@@ -76,7 +77,8 @@ impl Language {
         }
     }
 
-    /// A Python dataclass keeps stored attributes that it no longer declares, but a Rust struct erases them.
+    /// Returns the warning for a removed attribute. A Python dataclass keeps its stored values, but a Rust
+    /// struct erases them.
     pub(super) fn lost_attribute(self, name: &str, key: &str, path: &str) -> String {
         match self {
             Python => format!(

@@ -17,7 +17,8 @@ use crate::encoding::json_value;
 /// The caller of a test's own messages.
 const TEST: TypeName = TypeName::from_static("test/harness");
 
-/// With `broker`, only the ingresses at that broker get the record. `Some(None)` is the one without a name.
+/// Returns the messages that an MQTT record on `topic` causes. With `broker`, only the ingresses at that
+/// broker get the record; `Some(None)` means the broker without a name.
 pub(super) fn record(
     application: &Application,
     broker: Option<Option<&str>>,

@@ -45,7 +45,8 @@ pub(crate) fn on_outcome(context: &mut Context<'_>, result: OperationResult) -> 
     Ok(())
 }
 
-/// Flink fires a timer that was cancelled after it had fallen due, so the ticket may be closed.
+/// Fails the missing answers of a question that timed out, and sends its continuation. The question may be
+/// closed already, because Flink still fires a timer that was cancelled after it fell due.
 pub(crate) fn on_timeout(context: &mut Context<'_>, message: &TypedValue) -> Result {
     let timer: Value = serde_json::from_slice(message.bytes())?;
     let ticket = timer["ticket"].as_str().unwrap_or_default();
@@ -61,7 +62,8 @@ pub(crate) fn on_timeout(context: &mut Context<'_>, message: &TypedValue) -> Res
     open.send_continuation(context)
 }
 
-/// `asked` is the egress, the function type or the task that has answered.
+/// Stores one answer in its open question, or skips it if it is late. `asked` names the egress, function type
+/// or task that answered.
 fn take(context: &mut Context<'_>, asked: &str, mut answer: RawAnswer) -> Result {
     let whole_ticket = std::mem::take(&mut answer.ticket);
     let quote = std::mem::take(&mut answer.question);

@@ -87,7 +87,7 @@ fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &StoredQue
     }
 }
 
-/// Returns what was asked, as text.
+/// Sends a question to one object, service or task, and returns a description of it as text.
 fn send(
     context: &mut Context<'_>,
     egresses: &Egresses,

@@ -44,7 +44,7 @@ pub(crate) struct ReplyTo {
     to: [SmolStr; 2],
     #[serde(default, skip_serializing_if = "String::is_empty")]
     ticket: String,
-    /// The beginning of the question's text, for `why`.
+    /// The beginning of the text of the caller's question, which `fogfun why` shows with the answer.
     #[serde(default)]
     question: String,
 }
@@ -59,7 +59,8 @@ impl OpenQuestions {
         self.0.values().flat_map(|open| &open.answers).filter(|answer| answer.is_none()).count()
     }
 
-    /// The bytes by which the state would exceed the node's limit. A continuation has at most its size.
+    /// The bytes by which the open questions, with room for their missing answers, exceed the size limit on a
+    /// state. If they fit, so does the message to each continuation.
     pub(super) fn excess(&self, context: &Context<'_>) -> Result<usize> {
         let bytes = CONTINUATION_TYPENAME.len() + serde_json::to_vec(&self.0)?.len();
         Ok((bytes + self.awaited() * FAILURE_BYTES).saturating_sub(context.value_bytes_max()))
@@ -72,7 +73,7 @@ impl OpenQuestions {
 }
 
 impl StoredQuestion {
-    /// Sends the question, which has all its answers, to its own object.
+    /// Sends the fully answered question to the object that asked, where it runs the `#[then]` method.
     pub(crate) fn send_continuation(&self, context: &mut Context<'_>) -> Result {
         let continuation = json_value(CONTINUATION_TYPENAME, &serde_json::to_vec(self)?);
         context.send(context.self_address().clone(), continuation)
@@ -80,7 +81,8 @@ impl StoredQuestion {
 }
 
 impl ReplyTo {
-    /// `answer` has the ticket and the text of the question, unless the caller is a client.
+    /// Records where to send the reply. `answer` has the question's ticket and text, unless the caller is an
+    /// HTTP client.
     pub(crate) fn new(caller: &Address, answer: RawAnswer) -> Self {
         let to = [caller.function_type().as_str().into(), caller.id().into()];
         Self { to, ticket: answer.ticket, question: answer.question }
@@ -99,12 +101,13 @@ impl ReplyTo {
         self.send(context, value)
     }
 
-    /// A client gets the status 422 with the reason.
+    /// Tells a waiting HTTP client that the method rejected its request: the status 422 with the reason.
     pub(crate) fn send_refusal(self, context: &mut Context<'_>, reason: &str) -> Result {
         self.send(context, json_value(REFUSAL_TYPENAME, reason.as_bytes()))
     }
 
-    /// A client gets the status 500 without the reason, which may be a service's.
+    /// Tells the caller that the method failed. An object gets the reason. An HTTP client gets only the
+    /// status 500, because the reason may quote another service.
     pub(crate) fn send_failure(self, context: &mut Context<'_>, reason: &str, is_rejected: bool) -> Result {
         let value = if self.is_client() {
             json_value(FAILURE_TYPENAME, b"")

@@ -44,11 +44,12 @@ pub(super) fn add(context: &mut Context<'_>, call: TaskCall) -> Result {
     store(context, &calls)
 }
 
-/// Begins the next task. Returns those that cannot begin, because an edit has removed them.
+/// Removes the finished task and starts the next. Returns the queued tasks that could not start, because the
+/// code no longer declares them.
 pub(super) fn on_ended(context: &mut Context<'_>, ticket: &str) -> Result<Vec<(TaskCall, FunctionError)>> {
     let mut calls = load(context)?;
     let mut refused = Vec::new();
-    // The object may have been removed meanwhile.
+    // The finished task is no longer listed if the object was removed while the task ran.
     if calls.first().is_some_and(|first| first.ticket == ticket) {
         calls.remove(0);
         while let Some(Err(error)) = calls.first().map(|next| begin(context, next)) {

@@ -163,7 +163,8 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     }
 }
 
-/// Reads a service's body as a payload is read, for the types that need no JSON. `()` takes any body.
+/// Reads a service's response body without JSON, if `T` is bytes, a bool or a number. `()` accepts any body.
+/// Returns `None` for other types.
 fn without_json<T: DeserializeOwned>(answer: &RawAnswer) -> Option<T> {
     if size_of::<T>() == 0 {
         return T::deserialize(Value::Null).ok();

@@ -16,10 +16,10 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Error as _, Visitor};
 pub(super) enum Step {
     Field(&'static str),
     Variant(&'static str),
-    /// The item of a list or tuple that follows these samples, which are JSON.
+    /// The list or tuple item that comes after the given items, which are valid JSON samples.
     Item(Vec<String>),
     Key,
-    /// The value of a map under this sample of a key.
+    /// The value of a map entry. Holds a valid JSON sample of a key.
     Entry(String),
 }
 
@@ -43,7 +43,7 @@ pub(super) struct NamedType {
     pub(super) name: &'static str,
     /// The fields or variants, with their aliases.
     pub(super) members: &'static [&'static str],
-    /// Tells two uses of a generic type apart.
+    /// The full type name of serde's visitor, which tells two instances of a generic type apart.
     pub(super) identity: &'static str,
 }
 
@@ -81,7 +81,8 @@ impl<'a> Probe<'a> {
         Err(ended())
     }
 
-    /// Notes the form at the end of the path, or else takes the next step.
+    /// At the end of the path, records which form the type asked for and stops. Otherwise descends one step
+    /// further.
     fn visit<V: Visitor<'a>>(self, form: Form, visitor: V) -> Result<V::Value, Error> {
         let Some((step, path)) = self.path.split_first() else {
             self.found.borrow_mut().form = form;
@@ -209,7 +210,7 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
     }
 }
 
-/// Presents a map, a list or a variant that has only the part of one step.
+/// Presents serde's visitor with a map, list or enum that leads only to the part which `step` selects.
 struct Access<'a> {
     step: &'a Step,
     inner: Probe<'a>,
@@ -261,7 +262,7 @@ impl<'a> de::EnumAccess<'a> for Access<'a> {
     }
 }
 
-/// The content of a variant is not a separate type, unless it is a newtype.
+/// Probes an enum variant's content. Only a newtype variant contains a separate type to descend into.
 impl<'a> de::VariantAccess<'a> for Probe<'a> {
     type Error = Error;
 

@@ -34,7 +34,8 @@ struct Walk<'a> {
     path: Vec<Step>,
 }
 
-/// Chosen: deeper than stored data is nested, and it ends a list that contains itself.
+/// Types nested deeper than this count as `Any`, which stops the tracing of a list that contains itself.
+/// Chosen: deeper than stored data is nested.
 const DEPTH_MAX: usize = 16;
 /// A longer tuple is an array, whose items all have the type of the first.
 const TUPLE_LENGTH_MAX: usize = 16;
@@ -63,7 +64,8 @@ impl Tracer {
         )
     }
 
-    /// Reserves a name that no struct of Python has either.
+    /// Adds an empty struct to the table, and returns its unique name. The `#r` keeps it apart from Python's
+    /// names.
     fn add_struct(&mut self, name: &str) -> String {
         let unique = format!("{name}#r{}", self.structs.len());
         self.structs.insert(unique.clone(), BTreeMap::new());
@@ -104,7 +106,7 @@ impl Walk<'_> {
         traced
     }
 
-    /// Returns the error of the current part for this JSON.
+    /// Returns the error with which the part being traced rejects this JSON; `None` if it accepts it.
     fn refusal(&self, json: &str) -> Option<String> {
         (self.probe)(&self.path, Some(json)).verdict.unwrap_or(Err(String::new())).err()
     }
@@ -122,7 +124,8 @@ impl Walk<'_> {
         }
     }
 
-    /// A struct with a flattened field also asks for a map, but does not tell its keys.
+    /// Traces a map's key and value types. A struct with a flattened field also looks like a map, but reveals
+    /// no key type, and so counts as `Any`.
     fn map(&mut self) -> TracedType {
         match self.part(Step::Key) {
             TracedType { shape: key, sample: Some(sample) } if key != Shape::Any => {
@@ -172,7 +175,8 @@ impl Walk<'_> {
         TracedType { shape, sample }
     }
 
-    /// Adds to an empty object each field that the struct misses. Also returns the sample that results.
+    /// Finds a struct's required fields, by adding to an empty JSON object each field that serde reports as
+    /// missing. Also returns the accepted object as a sample, if one was found.
     fn required_fields(&self, fields: &BTreeMap<&str, TracedType>) -> (Vec<String>, Option<String>) {
         let mut required = Vec::new();
         let mut pairs = Vec::new();
@@ -188,7 +192,8 @@ impl Walk<'_> {
         }
     }
 
-    /// serde refuses a key that comes twice, and then names the field that the key fills.
+    /// Finds the field for which `key` may be an alias, by passing the key twice: serde's error then names
+    /// the field.
     fn field_of_alias(&self, key: &str, field: &TracedType) -> Option<String> {
         let pair = format!("{}:{}", json!(key), field.sample.as_ref()?);
         quoted_after("duplicate field `", &self.refusal(&format!("{{{pair},{pair}}}"))?)

@@ -9,7 +9,7 @@ use fogfun_mqtt::config::Entity;
 
 use crate::suggest;
 
-/// Receives a key of the announcement, a message and a remedy.
+/// A callback for a warning. It receives the discovery key at fault, a message and a remedy.
 type Warn<'a> = dyn FnMut(&str, String, String) + 'a;
 
 /// Warns of each setting for which Home Assistant would drop the entity or the setting.
