@@ -105,7 +105,7 @@ impl Downtime {
         self.due = Some(pass.now + STEP_PAUSE);
         let seconds = self.time.as_secs();
         let explain =
-            |why| format!("{why}; some timers or states from before the start last {seconds} s too long");
+            |why| format!("{why}; some timers or states from before this start expire {seconds} s late");
         self.cursor = match &self.cursor {
             Cursor::Timers(after) => {
                 let last = self.shorten_timers(pass, after).map_err(explain)?;

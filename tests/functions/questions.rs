@@ -168,7 +168,7 @@ fn an_answer_that_does_not_fit_is_named_everywhere_and_a_secret_nowhere() {
     assert!(stage.ask("order/a/look", "-").starts_with("200 the body of the answer does not fit"));
     server.join().unwrap();
     assert!(stage.says(&["status"]).contains("An answer from home/prices could not be read"));
-    assert!(stage.node.log().contains("an answer of home/prices was not read"));
+    assert!(stage.node.log().contains("could not read an answer from `home/prices`"));
     stage.send("order/a/look", "-");
     wait_until("the question is open", PATIENCE, || stage.says(&["timers"]).contains("key=***"));
     let why = stage.says(&["why", "home/order", "a", "--full"]);

@@ -174,7 +174,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     #[cold]
     pub(crate) fn report_unread(&mut self, now: Instant, index: InstanceIndex, unread: &Unread) {
         let Unread { asked, reason, .. } = unread;
-        let text = format!("an answer of {asked} was not read: {reason}");
+        let text = format!("could not read an answer from `{asked}`, so the question failed: {reason}");
         let text = EventText::of_address(&self.instances.at(index).address, &text);
         self.outputs.event(AlarmKind::QuestionsFailing, text);
         self.connectors.failures.add(now, asked, QuestionFailure::Unread, reason, false);

@@ -78,7 +78,7 @@ impl Remote {
         let waited = self.batches_at(breaker).count();
         outputs.event(
             AlarmKind::EndpointUp,
-            format!("{name} answers again after {seconds} s; {waited} addresses waited"),
+            format!("{name} answers again after {seconds} s; messages for {waited} ids had to wait"),
         );
     }
 }

@@ -232,7 +232,7 @@ fn an_endpoint_that_is_up_again_is_told_once_with_how_long_it_was_down_and_who_w
     assert!(bench.events_of("endpoint-up").is_empty());
     answer_for(&mut bench, Duration::from_secs(2), |body| endpoint.answer(body));
     let up = bench.events_of("endpoint-up");
-    assert!(up.len() == 1 && up[0].ends_with(" s; 3 addresses waited"), "{up:?}");
+    assert!(up.len() == 1 && up[0].ends_with(" s; messages for 3 ids had to wait"), "{up:?}");
     let is_long = ["59", "60"].iter().any(|time| up[0].contains(&format!("/a answers again after {time} s")));
     assert!(is_long, "{up:?}");
 }
