@@ -1,4 +1,4 @@
-//! The file `clock` in the data directory, which lets runtime time advance while no node runs.
+//! The file `clock`, which lets the node's monotonic clock (runtime time) advance while no node runs.
 //!
 //! An idle node writes no frames, so the log does not contain its latest runtime time. The file pairs one
 //! reading of runtime time with one of the kernel's boot clock. Within the same boot, the current runtime
@@ -35,13 +35,15 @@ impl SavedClock {
         unseal(&read_small(&data.join(NAME)).ok()?, MAGIC)
     }
 
-    /// The present runtime time, if the file is from this boot.
+    /// Calculates the node's current runtime time from the saved clock. `None` if the machine has rebooted
+    /// since.
     fn now(&self) -> Option<Instant> {
         (self.boot.is_some() && self.boot == boot_name()).then(|| self.clock.now())
     }
 }
 
-/// What the file knows about the runtime time of the node `identity`.
+/// Reads the saved runtime time from the clock file. Returns no readings if the file is missing, damaged, or
+/// belongs to another node than `identity`.
 pub fn read(data: &Path, identity: u64) -> Readings {
     let Some(saved) = SavedClock::load(data).filter(|saved| saved.identity == identity) else {
         return Readings::default();
@@ -53,7 +55,7 @@ pub fn save(data: &Path, identity: u64, clock: Clock) {
     let path = data.join(NAME);
     let mut bytes = Vec::new();
     seal(&mut bytes, MAGIC, &SavedClock { identity, boot: boot_name(), clock });
-    // Overwriting needs no free space.
+    // Overwrite the file in place, because that also works on a full disk.
     let opened = private().create(true).truncate(false).open(&path);
     if let Err(error) = opened.and_then(|file| file.write_all_at(&bytes, 0)) {
         log::warn!("{}: {error}; after a restart, timers may fire late", path.display());
@@ -81,7 +83,8 @@ impl Follower {
         Self { data: data.to_owned(), saved: Mutex::default() }
     }
 
-    /// Saves the time if it differs from the file's. A thread does that, because the disk may hang.
+    /// Saves the leader's time `runtime` if the file differs from it by more than `DRIFT_MS_MAX`. A separate
+    /// thread writes the file, because the disk may hang.
     pub fn follow(&self, identity: u64, runtime: Instant) {
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         if saved.is_none_or(|saved| saved.now().as_millis().abs_diff(runtime.as_millis()) > DRIFT_MS_MAX) {
@@ -94,7 +97,8 @@ impl Follower {
 
 const NAME: &str = "clock";
 const MAGIC: [u8; 8] = *b"FOGFUNCK";
-/// How far a standby's file may be from the leader's time. Chosen: more than a heartbeat's usual delay.
+/// A standby rewrites its clock file when the file differs from the leader's time by more than this. Chosen:
+/// more than a heartbeat's usual delay.
 const DRIFT_MS_MAX: u64 = 250;
 
 #[cfg(test)]

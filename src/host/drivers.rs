@@ -7,7 +7,7 @@ use crate::connections::driver::{ConnectorDriver, DriverStart};
 
 pub struct Driver {
     pub start: fn(&DriverStart<'_>) -> Box<dyn ConnectorDriver>,
-    /// Tries the peers of the driver's connectors, for `doctor`.
+    /// For `doctor`: tests the connections to the servers that this driver's connectors use.
     pub examine: Option<fn(&Specification) -> Vec<Verdict>>,
 }
 

@@ -15,7 +15,7 @@ use fogfun_worker::io::{ConnectorIndex, WorkerIndex, WorkerInput};
 
 #[derive(Debug)]
 pub enum Event {
-    /// A worker on another thread has finished a turn.
+    /// A worker on another thread has processed a batch of inputs, and passes its outputs to thread 0.
     Worker {
         /// The worker's outputs in order, except those that it sent directly to other workers.
         deliveries: Vec<Delivery>,
@@ -36,16 +36,18 @@ pub enum Event {
         connector: ConnectorIndex,
         input: ConnectorInput,
     },
-    /// Helpers have answered requests: worker, number of the request, outcome.
+    /// Helper processes have finished these function calls. Each entry has the worker that asked, the number
+    /// of its request, and the outcome.
     Computed(Vec<(WorkerIndex, u64, Outcome)>),
-    /// A driver's parcel for `connector`, on the worker that owns `group`. That is the key group
-    /// of the connector's name, or of the record's id if the connector runs on every worker.
+    /// A value that a driver sends to `connector`, on the worker that owns `group`. That is the key group of
+    /// the connector's name, or of the record's id if the connector runs on every worker.
     Parcel {
         connector: ConnectorIndex,
         group: KeyGroup,
         parcel: Parcel,
     },
-    /// A driver's parcel for a connector on worker 0, which waits until a majority has confirmed the leader.
+    /// A value that a driver sends to a connector on worker 0. It is delivered only after a majority of the
+    /// boards has confirmed that this board still leads.
     Confirm {
         connector: ConnectorIndex,
         parcel: Parcel,
@@ -65,7 +67,8 @@ pub enum Event {
     Snapshot {
         to: UnixStream,
     },
-    /// A status request to which the cluster thread has added its part.
+    /// A status request that the member thread has passed on with the cluster's status. Thread 0 adds the
+    /// rest, and answers.
     Status {
         cluster: Box<ClusterStatus>,
         answer: smol::channel::Sender<AdminAnswer>,
@@ -88,7 +91,7 @@ impl Paths {
         Self { main: Arc::default(), workers: (1..workers).map(|_| Arc::default()).collect() }
     }
 
-    /// Wakes every worker for one turn, even if its inbox is empty.
+    /// Wakes every worker thread for one iteration of its loop, even if its inbox is empty.
     pub(super) fn wake_up(&self) {
         self.main.wake_up();
         self.workers.iter().for_each(|inbox| inbox.wake_up());

@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 use fogfun_module::{Disk, Hardware};
 use rustix::fs::{major, minor};
 
-/// Reads the hardware under the data directory, or under its nearest ancestor if it does not exist yet.
+/// Reads the board's model, and the disks that hold the data directory (or its nearest ancestor if it does
+/// not exist yet).
 pub fn read(data: &Path) -> Hardware {
     let root = Path::new("/");
     let directory = nearest_real(data);
@@ -47,12 +48,12 @@ fn model(root: &Path) -> Option<String> {
     Some(model.trim_end_matches('\0').trim().to_owned())
 }
 
-/// `number` is the device number of `directory`, as `MAJOR:MINOR`.
+/// Returns the physical disks that hold `directory`. `number` is its device number, as `MAJOR:MINOR`.
 fn disks(root: &Path, number: &str, directory: &Path) -> Vec<Disk> {
     let of_mount = || {
         let mounts = read_text(&root.join("proc/self/mountinfo"))?;
         let source = root.join("dev").join(mount_of(&mounts, directory)?.source.strip_prefix("/dev/")?);
-        // `/dev/mapper/NAME` is a link to the kernel's name.
+        // Resolve symbolic links, because `/dev/mapper/NAME` is a link to the device name that `/sys` uses.
         let source = source.canonicalize().unwrap_or(source);
         root.join("sys/class/block").join(source.file_name()?).canonicalize().ok()
     };
@@ -67,7 +68,8 @@ pub(crate) struct Mount<'a> {
     pub(crate) options: &'a str,
 }
 
-/// Returns the innermost mount that holds `directory`. Of several on one point, the last is on top.
+/// Returns the innermost mount that contains `directory`. Among several mounts on the same mount point, the
+/// last one listed counts.
 pub(crate) fn mount_of<'a>(mounts: &'a str, directory: &Path) -> Option<Mount<'a>> {
     let escaped = directory.to_str()?.replace('\\', r"\134").replace(' ', r"\040").replace('\t', r"\011");
     let holding = mounts.lines().filter_map(|line| {
@@ -80,7 +82,8 @@ pub(crate) fn mount_of<'a>(mounts: &'a str, directory: &Path) -> Option<Mount<'a
     holding.max_by_key(|(point, _)| point.len()).map(|(_, mount)| mount)
 }
 
-/// `device` is a block device's directory in `/sys/devices`.
+/// Returns the physical disks under a block device, through partitions, LUKS, LVM and RAID. `device` is its
+/// directory in `/sys/devices`.
 fn disks_under(device: &Path, depth_max: usize) -> Vec<Disk> {
     let whole = match device.parent() {
         Some(parent) if device.join("partition").exists() => parent,
@@ -104,7 +107,7 @@ fn read_text(path: &Path) -> Option<String> {
     fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Chosen: LVM on LUKS on RAID is three deep.
+/// The most layers of block devices that are followed down to a disk. Chosen: LVM on LUKS on RAID has three.
 const STACKED_DEVICES_MAX: usize = 8;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Records the running invocations in a small mapped file that outlives the process. A message is poison once
-//! the process has died three times while handling it.
+//! Records the running invocations in a small mapped file that outlives the process. A message becomes a dead
+//! letter once the process has died three times while handling it.
 //!
 //! The file is never synced: it must survive a crash of the process, but not a power cut. It is below
 //! `$RUNTIME_DIRECTORY` if that is set (which needs `RuntimeDirectoryPreserve=yes`), else in the data
@@ -29,7 +29,8 @@ use fogfun_process::clock::{Clock, monotonic_micros};
 use fogfun_worker::io::WorkerIndex;
 use fogfun_worker::{Notes, Suspect};
 
-/// The maximum number of suspects. A new suspect replaces the one with the fewest crashes.
+/// The most suspects: messages that were being handled when the process crashed. A new suspect replaces the
+/// one with the fewest crashes.
 pub const SUSPECTS_MAX: usize = 64;
 
 const MAGIC: u64 = u64::from_be_bytes(*b"fognote1");
@@ -66,7 +67,8 @@ impl NotesFile {
         Ok(Arc::new(notes))
     }
 
-    /// Empty notes without a file, for a stopped node, which invokes nothing.
+    /// Returns an empty record of running invocations, without a file. It is for offline commands, which
+    /// invoke nothing.
     pub fn at_rest() -> Arc<Self> {
         Arc::new(Self::of_words(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS]))))
     }
@@ -75,7 +77,8 @@ impl NotesFile {
         Self { words, names: Mutex::default() }
     }
 
-    /// Records that the process is about to re-execute itself, so running invocations do not become suspects.
+    /// Records that the process is about to re-execute itself, so that the running invocations are not blamed
+    /// for a crash.
     pub fn replace(&self) {
         self.word(1).store(1, Ordering::Relaxed);
     }
@@ -87,7 +90,8 @@ impl NotesFile {
         places.map(suspect).collect()
     }
 
-    /// Clears all suspects, because another board has handled them without crashing.
+    /// Forgets which messages were being handled at a crash, because another board has handled them without
+    /// crashing.
     pub fn clear_suspects(&self) {
         (0..SUSPECTS_MAX).for_each(|place| self.suspect_words(place)[0].store(0, Ordering::Relaxed));
     }
@@ -163,17 +167,20 @@ impl NotesFile {
     }
 }
 
-/// One worker's access to the notes. Noting an invocation takes four stores and no system call.
+/// One worker's handle for recording its running invocation in the mapped file. That takes four stores and no
+/// system call.
 #[derive(Debug)]
 pub struct WorkerNotes {
     clock: Option<Clock>,
     file: Arc<NotesFile>,
     worker: usize,
-    /// For each function number, whether the file has its name.
+    /// For each function number, whether its name is already registered in the shared `names`.
     is_named: Vec<bool>,
-    /// Suspects that the working epoch has consumed; nearly always none.
+    /// The messages suspected of a crash that the current epoch has consumed, as hashes of address and
+    /// message. Nearly always empty.
     consumed: Vec<(u64, u64)>,
-    /// Suspects that the epoch in flight has consumed.
+    /// The messages suspected of a crash that were consumed by the epoch being committed. Their crash counts
+    /// are cleared once it is durable.
     cut: Vec<(u64, u64)>,
 }
 

@@ -28,11 +28,13 @@ pub fn holds(path: &Path) -> bool {
         || hardware::read(&written).disks.iter().any(|disk| disk.name.starts_with("zram"))
 }
 
-/// Returns a directory of the file system that takes the writes, if `directory` is under an overlay.
+/// If `directory` is on an overlay file system, returns the overlay's upper directory, which receives the
+/// writes.
 fn upper_layer(directory: &Path) -> Option<PathBuf> {
     let mounts = fs::read("/proc/self/mountinfo").ok()?;
     let upper = hardware::nearest_real(&upper_path(&String::from_utf8_lossy(&mounts), directory)?);
-    // In a container the path may lead to another file system. An overlay reports its upper layer's size.
+    // In a container, the upper directory's path may lead to another file system. Accept it only if the sizes
+    // match, since an overlay reports the size of its upper layer.
     (statvfs(&upper).ok()?.f_blocks == statvfs(directory).ok()?.f_blocks).then_some(upper)
 }
 

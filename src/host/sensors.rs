@@ -18,14 +18,16 @@ fn read_below(sys: &Path) -> HostSensors {
     }
 }
 
-/// The firmware's flags. Its device is `soc/soc:firmware`, and on a Pi 5 has an address in both names.
+/// Reads the Raspberry Pi firmware's throttling flags from sysfs. The device is `soc/soc:firmware`; on a Pi
+/// 5, both names also contain an address.
 fn throttled(sys: &Path) -> Option<u32> {
     let mut devices = entries(sys.join("devices/platform"), "soc").flat_map(|soc| entries(soc, "firmware"));
     let text = devices.find_map(|firmware| read_file(firmware.join("get_throttled")))?;
     u32::from_str_radix(text.trim_start_matches("0x"), 16).ok()
 }
 
-/// The alarm of the hwmon device `rpi_volt`, which kernels without `get_throttled` have too.
+/// Reads the under-voltage alarm of the hwmon device `rpi_volt`, which also exists in kernels without
+/// `get_throttled`.
 fn is_under_voltage(sys: &Path) -> Option<bool> {
     let is_it = |device: &PathBuf| read_file(device.join("name")).as_deref() == Some("rpi_volt");
     let device = entries(sys.join("class/hwmon"), "hwmon").find(is_it)?;

@@ -38,7 +38,7 @@ pub fn random_password() -> Result<String, PathError> {
     random().map(hex::encode)
 }
 
-/// A missing file has no users.
+/// Reads a file of users. A missing file counts as one without users.
 pub fn read(path: &Path) -> Result<Users, UsersError> {
     match files::read_provided(path) {
         Ok(bytes) => {
@@ -53,7 +53,7 @@ fn change(
     path: &Path,
     change: &mut dyn FnMut(&mut Users) -> Result<bool, UsersError>,
 ) -> Result<bool, UsersError> {
-    // Replacing a symbolic link would leave the file behind it unchanged.
+    // Follow a symbolic link first, because replacing the link itself would leave the real file unchanged.
     let target = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };
     let path = target.as_deref().unwrap_or(path);
     let with_path = PathError::at(path);
@@ -65,7 +65,8 @@ fn change(
     let before = fs::metadata(path);
     let changed = change(&mut users)?;
     files::replace_file(path, &users.to_text()).map_err(with_path)?;
-    // A service reads the file through its group. Only root may change a file's owner.
+    // Give the new file the old one's owner, group and mode, because the service reads it through its group.
+    // This may fail, since only root may change an owner.
     if let Ok(before) = before
         && chown(path, Some(before.uid()), Some(before.gid())).is_ok()
     {

@@ -9,7 +9,7 @@ pub fn return_large_buffers() {
     #[expect(unsafe_code, reason = "std and rustix have no mallopt")]
     // SAFETY: mallopt takes no pointers, and these two settings do not affect existing allocations.
     unsafe {
-        // glibc's initial value. Setting it turns the adjustment off.
+        // 128 KiB is glibc's initial threshold. Setting it explicitly stops glibc from raising it.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 128 * 1024);
         // Keeps some free memory, so that a heap does not shrink and grow with every epoch.
         libc::mallopt(libc::M_TRIM_THRESHOLD, 1024 * 1024);

@@ -16,9 +16,10 @@ use rustix::process::{
 };
 use smol::Timer;
 
-/// How long a zombie is left to the code that started it, which may want its exit status.
+/// How long process 1 waits before it reaps a zombie, because the code that started that child may want its
+/// exit status.
 const ZOMBIE_PATIENCE: Duration = Duration::from_secs(1);
-/// The time that killed children get to end before the next round.
+/// The time that killed children get to exit before `kill_descendants` looks for further ones.
 const KILL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Sets close-on-exec on the descriptors whose path is selected, so that child programs do not inherit them.
@@ -45,7 +46,8 @@ pub fn end_with_parent(command: &mut Command, signal: Signal) {
     // SAFETY: the closure only makes system calls and does not allocate, so it is safe between fork and exec.
     unsafe {
         command.pre_exec(move || {
-            // Until the exec, a handler of the parent would swallow the signal.
+            // Reset the signal to its default action. Until the exec, the handler inherited from the parent
+            // would swallow it.
             libc::signal(signal.as_raw(), libc::SIG_DFL);
             set_parent_process_death_signal(Some(signal))?;
             if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
@@ -94,7 +96,8 @@ struct Child {
 
 fn children() -> Vec<Child> {
     let own = getpid().as_raw_nonzero().to_string();
-    // The `/proc` of another PID namespace numbers the processes differently.
+    // Find no children if `/proc` belongs to another PID namespace, because its process ids would be wrong
+    // here.
     if !fs::read_link("/proc/self").is_ok_and(|number| number == Path::new(&own)) {
         return Vec::new();
     }

@@ -114,7 +114,7 @@ pub fn monotonic_micros() -> u64 {
     micros(clock_gettime(ClockId::Monotonic))
 }
 
-/// The monotonic time, for the state machines that run outside the runtime clock.
+/// Returns CLOCK_MONOTONIC as an `Instant`, for the state machines that do not use the node's runtime time.
 pub fn now() -> Instant {
     Instant::from_micros(monotonic_micros())
 }
@@ -129,8 +129,9 @@ fn kernel_clock_is_synchronised() -> bool {
     is_synchronised(state, timex.status, timex.maxerror)
 }
 
-/// Some time services keep the flag for "unsynchronised", so that the kernel does not write the RTC. They
-/// still bound the error, which is 16 s in an unsynchronised kernel. systemd judges by that bound too.
+/// Whether the kernel's clock is synchronised: it is not flagged as unsynchronised, or its maximum error is
+/// below 16 s, which is systemd's test. Some time services leave the flag set so that the kernel does not
+/// write the RTC.
 fn is_synchronised(state: libc::c_int, status: libc::c_int, error_us_max: libc::c_long) -> bool {
     let is_flagged = state == libc::TIME_ERROR || status & libc::STA_UNSYNC != 0;
     state >= 0 && (!is_flagged || (1..16_000_000).contains(&error_us_max))
@@ -156,7 +157,8 @@ pub(crate) struct ClockDriver {
 struct Timers {
     /// Due times in microseconds, with their wakers. Unordered, because there are few.
     wakers: Vec<(u64, Waker)>,
-    /// Thread 0 while it waits: a new timer wakes it.
+    /// The waker of thread 0 while it sleeps. Setting a new timer wakes it, so that it recomputes its
+    /// timeout.
     waiting: Option<Waker>,
 }
 

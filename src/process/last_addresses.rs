@@ -25,7 +25,8 @@ pub fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-/// Reads the addresses that earlier processes have found, and saves new ones there from now on.
+/// Loads the addresses that earlier processes have saved in the directory `data`, and saves new ones there
+/// from now on.
 pub fn keep_in(data: &Path) {
     KNOWN.keep_in(data.join("addresses"));
 }
@@ -43,7 +44,8 @@ struct Table {
 #[derive(Default)]
 struct Name {
     addresses: Vec<SocketAddr>,
-    /// A thread is waiting for the name server. A silent one must not make threads pile up.
+    /// Whether a thread is already waiting for the name server's answer for this name. No second one is
+    /// started then, so that threads do not pile up while the server is silent.
     is_asked: bool,
     /// The addresses in the file.
     saved: Vec<SocketAddr>,
@@ -101,7 +103,7 @@ impl KnownAddresses {
             if name.begin_save()
                 && let Some(file) = table.file.clone()
             {
-                // The disk may hang.
+                // Save on another thread, because the disk may hang.
                 detach(move || self.save(&file));
             }
         }
@@ -135,12 +137,14 @@ impl Table {
 }
 
 impl Name {
-    /// Returns whether the file must be written.
+    /// Returns whether the file must be written, because the name has a new address and its last save is long
+    /// enough ago. If so, notes the addresses as saved.
     fn begin_save(&mut self) -> bool {
         let is_new = self.addresses.iter().any(|address| !self.saved.contains(address));
         let is_due = is_new && self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_EVERY);
         if is_due {
-            // The first answer says nothing about how often the name changes.
+            // The first save for a name does not start the `SAVE_EVERY` interval, because it does not show
+            // that the addresses change often.
             self.saved_at = (!self.saved.is_empty()).then(Instant::now);
             self.saved.clone_from(&self.addresses);
         }
@@ -148,11 +152,13 @@ impl Name {
     }
 }
 
-/// How long a lookup waits if the name has had an answer. A name server in the house takes milliseconds.
+/// How long a lookup waits for the name server before it uses the remembered addresses. A name server in the
+/// house takes milliseconds.
 const WAIT_MAX: Duration = Duration::from_millis(300);
 /// The least time between saves for one name. A name in the cloud may have other addresses at each lookup.
 const SAVE_EVERY: Duration = Duration::from_secs(600);
-/// Names that are remembered. An endpoint's URL may have another one for each function.
+/// The most host names whose addresses are remembered. An endpoint's URL may have a different host for each
+/// function.
 const NAMES_MAX: usize = 256;
 
 #[cfg(test)]

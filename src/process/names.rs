@@ -18,14 +18,16 @@ fn ask_both(
     library: impl Fn() -> io::Result<Vec<SocketAddr>>,
     system: impl Fn() -> Option<Vec<SocketAddr>>,
 ) -> io::Result<Vec<SocketAddr>> {
-    // A name server may ignore a name of mDNS until the connection attempt is over.
+    // For an mDNS name (`.local`), ask `getent` first. A DNS server may leave such a query unanswered until
+    // the connection attempt has timed out.
     if host.trim_end_matches('.').to_ascii_lowercase().ends_with(".local") {
         return system().map_or_else(library, Ok);
     }
     library().or_else(|error| system().ok_or(error))
 }
 
-/// Returns `None` if the system has no `getent`, or does not know the name.
+/// Resolves `host` with the system's `getent`. Returns `None` if there is no `getent`, or it does not know
+/// the name.
 fn getent(host: &str, port: u16) -> Option<Vec<SocketAddr>> {
     if host.starts_with('-') {
         return None;
@@ -41,7 +43,8 @@ fn getent(host: &str, port: u16) -> Option<Vec<SocketAddr>> {
     Some(addresses_in(&text, port)).filter(|addresses| !addresses.is_empty())
 }
 
-/// Each line begins with an address, and each address has one line per kind of socket.
+/// Parses the distinct addresses from the output of `getent ahosts`. Each line begins with an address, which
+/// is repeated for each kind of socket.
 fn addresses_in(text: &str, port: u16) -> Vec<SocketAddr> {
     let first_words = text.lines().filter_map(|line| line.split_whitespace().next());
     let mut addresses: Vec<IpAddr> = first_words.filter_map(|word| word.parse().ok()).collect();

@@ -52,7 +52,7 @@ impl Supervisor {
         self.notify("READY=1");
     }
 
-    /// A line for `systemctl status`.
+    /// Sets the line that `systemctl status` shows.
     pub fn status(&self, line: &str) {
         let line = printable(line.split('\n').next().unwrap_or_default(), &[]);
         let end = line.floor_char_boundary(STATUS_BYTES_MAX);
@@ -99,7 +99,8 @@ impl StartProgress {
         Self { supervisor: supervisor.clone(), steps: 0, notified_at: monotonic_micros() }
     }
 
-    /// One more entry of the log was read.
+    /// Counts one more log entry as read, and periodically asks the service manager to extend the start
+    /// timeout.
     pub fn step(&mut self) {
         self.steps = self.steps.wrapping_add(1);
         if self.steps.is_multiple_of(STEPS_PER_CHECK) {
@@ -115,7 +116,8 @@ impl StartProgress {
 const STEPS_PER_CHECK: u32 = 1024;
 const EXTENSION_INTERVAL_US: u64 = 10_000_000;
 
-/// A path, or `@` and the name of an abstract socket. Others (`vsock:`) are for virtual machines.
+/// Opens a socket for the address in `NOTIFY_SOCKET`: a path, or `@` and the name of an abstract socket.
+/// Returns `None` for other forms (`vsock:`), which are for virtual machines.
 fn open(name: &OsStr) -> Option<Arc<(UnixDatagram, SocketAddr)>> {
     let address = match name.as_bytes() {
         [b'@', abstract_name @ ..] => SocketAddr::from_abstract_name(abstract_name).ok()?,

@@ -36,8 +36,9 @@ pub fn check_room() -> io::Result<()> {
     Err(io::Error::other(format!("the limit of {limit} open files allows no more connections; {remedy}")))
 }
 
-/// Linux's default of `fs.nr_open`. Some containers allow a billion, and the programs that the node starts
-/// inherit its limit, and may try to close each number below it.
+/// The highest value to which the open-file limit is raised: Linux's default of `fs.nr_open`. Some containers
+/// allow a billion, but child programs inherit the limit, and may try to close each descriptor below it.
 const RAISED_MAX: u64 = 1 << 20;
-/// Chosen: several times what a fold, a snapshot and the journal open together.
+/// The most file descriptors that connections leave free for storage. Chosen: several times what a fold, a
+/// snapshot and the journal open together.
 const RESERVED_MAX: u64 = 128;

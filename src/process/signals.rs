@@ -52,7 +52,7 @@ pub fn watch(
 
 async fn check_files(supervisor: &Supervisor, reload: Option<Reload>) {
     supervisor.reloading();
-    // The files may be on a disk that stalls.
+    // Check the files on another thread, because their disk may stall.
     let words = smol::unblock(move || reload.map(|reload| reload()).unwrap_or_default()).await;
     for line in &words {
         log::warn!("reload: {line}");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// The CPU time of all its threads.
+/// Returns the CPU time that all threads of process `pid` have used.
 pub fn cpu_ms(pid: u32) -> Option<u64> {
     cpu_ms_in(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }

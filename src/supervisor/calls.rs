@@ -27,11 +27,12 @@ use crate::io::{AttemptNumber, Caller, Output, Outputs, Peer, Place};
 
 #[derive(Default)]
 pub(crate) struct Calls {
-    /// Whether the last failure hit all calls.
+    /// Whether the last failure, such as a crash, affected all calls in flight. The calls suspected of
+    /// causing it then run with no other call beside them.
     pub(crate) isolates: bool,
     waiting: VecDeque<PendingCall>,
     suspects: VecDeque<PendingCall>,
-    /// In the order of their numbers.
+    /// The calls in flight, in the order of their attempt numbers.
     attempts: VecDeque<Attempt>,
     turn: Turn,
 }
@@ -40,32 +41,34 @@ pub(crate) struct Calls {
 enum Turn {
     #[default]
     Open,
-    /// Suspects wait until this time.
+    /// After a restart, only ordinary calls are sent until this time. Suspects, which may have caused the
+    /// crash, wait.
     Reserved {
         until: Instant,
     },
     Draining {
         until: Instant,
     },
-    /// A suspect is under way, and new calls wait until this time.
+    /// A suspect (a call that may have caused a crash or hang) is in flight, and new calls wait until this
+    /// time.
     Taken {
         until: Instant,
     },
 }
 
-/// A call without an outcome.
+/// A call that is queued or in flight, and whose caller has not got an outcome yet.
 pub(crate) struct PendingCall {
     caller: Caller,
     pub(crate) call: Call,
     pub(crate) config: Arc<EndpointConfig>,
     pub(crate) since: Instant,
     pub(crate) is_suspect: bool,
-    /// How often its connection broke while another call may have been the cause.
+    /// How often this call's connection broke while another call may have been the cause.
     pub(crate) breaks: u32,
-    /// The replicas that have failed or refused it.
+    /// The `fogfun replica` servers that have failed or refused this call.
     pub(crate) tried: Vec<Arc<Peer>>,
     pub(crate) failure: Option<Box<FirstFailure>>,
-    /// The answer of a proxy that has refused it.
+    /// The response of a proxy that has refused this call.
     pub(crate) refusal: Option<String>,
 }
 
@@ -97,7 +100,7 @@ impl Calls {
         if pending.is_suspect { self.suspects.push_back(pending) } else { self.waiting.push_back(pending) }
     }
 
-    /// Returns the call whose turn it is.
+    /// Removes and returns the next call to send, or `None` if no call may be sent now.
     pub(crate) fn next(&mut self, now: Instant) -> Option<PendingCall> {
         match self.turn {
             Turn::Reserved { until } if until <= now => {
@@ -119,14 +122,14 @@ impl Calls {
         }
     }
 
-    /// Holds the suspects back after a restart, so that the other calls can catch up. The hold lasts as long
-    /// as the restart took, up to `HEAD_START_MAX`.
+    /// Holds back the suspects (calls that may have caused a crash) after a restart, so that the other calls
+    /// can catch up. The hold lasts as long as the restart took, up to `HEAD_START_MAX`.
     pub(crate) fn reserve(&mut self, now: Instant, start_time: Duration) {
         self.turn = Turn::Reserved { until: now + start_time.min(HEAD_START_MAX) };
     }
 
-    /// Cancels a reservation and lets the suspects go next. Otherwise new calls that crash every process
-    /// would keep the suspects waiting for ever.
+    /// Ends the period after a restart in which suspects (calls that may have caused a crash) are held back,
+    /// and lets them go next. Otherwise new calls that crash every process would keep them waiting for ever.
     pub(crate) fn end_reservation(&mut self, now: Instant) {
         if matches!(self.turn, Turn::Reserved { .. }) && !self.suspects.is_empty() {
             self.turn = Turn::Draining { until: now };
@@ -159,7 +162,8 @@ impl Calls {
         self.attempts.get_mut(self.position(number)?)
     }
 
-    /// Removes an attempt. If it was a suspect's, the ordinary waiting calls go next.
+    /// Removes an attempt from those in flight. If its call was a suspect (one that may have caused a crash
+    /// or hang), the ordinary waiting calls go next.
     pub(crate) fn take(&mut self, number: AttemptNumber) -> Option<Attempt> {
         let attempt = self.attempts.remove(self.position(number)?)?;
         if attempt.pending.is_suspect {
@@ -168,7 +172,7 @@ impl Calls {
         Some(attempt)
     }
 
-    /// Ends the attempts that `chosen` picks, without an outcome from the shell.
+    /// Removes and returns the attempts that `chosen` picks, and tells the host to abandon them.
     pub(crate) fn abandon(
         &mut self,
         chosen: &dyn Fn(&Attempt) -> bool,
@@ -179,8 +183,9 @@ impl Calls {
         numbers.into_iter().filter_map(|number| self.take(number)).collect()
     }
 
-    /// Hands a call's answer to its caller. After a suspect, the next suspect goes next, unless an ordinary
-    /// call has already waited for a head start.
+    /// Hands a call's answer to its caller. If the call was a suspect (one that may have caused a crash or
+    /// hang), the next suspect is sent next, unless an ordinary call has already waited as long as
+    /// `head_start`.
     pub(crate) fn answer(
         &mut self,
         now: Instant,
@@ -198,7 +203,8 @@ impl Calls {
         pending.end(outcome, outputs);
     }
 
-    /// Queues a call again. A suspect keeps its turn.
+    /// Queues a call again. A suspect (a call that may have caused a crash or hang) goes to the front, and is
+    /// sent next.
     pub(crate) fn repeat(&mut self, now: Instant, pending: PendingCall) {
         if pending.is_suspect {
             self.turn = Turn::Draining { until: now + self.head_start(&pending) };
@@ -208,8 +214,8 @@ impl Calls {
         }
     }
 
-    /// Queues a call again that may have caused a failure. A probe runs no function, so it does not become a
-    /// suspect.
+    /// Queues a call again as a suspect, because it may have caused a crash or hang. A probe runs no
+    /// function, so it is queued as an ordinary call.
     pub(crate) fn repeat_as_suspect(&mut self, now: Instant, mut pending: PendingCall) {
         if pending.is_suspect {
             return self.repeat(now, pending);
@@ -226,7 +232,7 @@ impl Calls {
         withdrawn
     }
 
-    /// Forgets a call of the shell. Returns whether it was under way.
+    /// Drops a call that a task of the host has cancelled. Returns whether it was in flight.
     pub(crate) fn cancel(&mut self, number: CallNumber, outputs: &mut Outputs) -> bool {
         let is_cancelled =
             |pending: &PendingCall| pending.caller == Caller::Shell && pending.call.number == number;
@@ -246,7 +252,8 @@ impl Calls {
         self.attempts.iter().map(|attempt| attempt.deadline).min()
     }
 
-    /// When [`next`](Self::next) returns a call, even if no attempt ends.
+    /// Returns the time at which the current wait ends, so that [`next`](Self::next) may return a call even
+    /// if no attempt has finished.
     pub(crate) fn next_turn(&self) -> Option<Instant> {
         match self.turn {
             Turn::Draining { until } => Some(until),
@@ -260,8 +267,9 @@ impl Calls {
         self.attempts.binary_search_by_key(&number, |attempt| attempt.number).ok()
     }
 
-    /// How long a suspect has its process to itself. The time doubles each time its connection breaks again,
-    /// so that a slow suspect eventually runs alone for its whole call.
+    /// How long a suspect (a call that may have caused a crash or hang) has its process to itself. The time
+    /// doubles each time its connection breaks again, so that a slow suspect eventually runs alone for its
+    /// whole call.
     fn head_start(&self, suspect: &PendingCall) -> Duration {
         if !self.isolates {
             return Duration::MIN;
@@ -303,8 +311,9 @@ impl PendingCall {
     }
 }
 
-/// The first head start, unless a quarter of the timeout is shorter. Chosen: the time that one batch of
-/// messages is meant to take.
+/// How long a call that is suspected of a crash or hang first has its process to itself, unless a quarter of
+/// the timeout is shorter. Chosen: the time that one batch of messages is meant to take.
 const HEAD_START_MAX: Duration = Duration::from_secs(5);
-/// After this many doublings, the head start exceeds an hour or the call's timeout.
+/// How often the time that a suspected call runs alone may double. It then exceeds an hour or the call's
+/// timeout.
 const DOUBLINGS_MAX: u32 = 10;

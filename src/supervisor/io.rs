@@ -12,11 +12,13 @@ use fogfun_core::value::key_group::WorkerIndex;
 /// The kind of process in which the supervisor runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// A node, or a command that starts the programs as a node does. Each call names its process.
+    /// A node, or a command that starts the programs as a node does. Each call specifies which process must
+    /// handle it.
     Node,
     /// The node of `fogfun dev`.
     Dev,
-    /// A node or a command with `--replicas`, which starts no process.
+    /// A node or a command with `--replicas`. It starts no process, and sends its calls to `fogfun replica`
+    /// servers.
     NodeWithReplicas,
     /// `fogfun replica`. A call goes to the least busy process, and fails at once if none serves.
     Replica,
@@ -25,9 +27,10 @@ pub enum Role {
 #[derive(Debug)]
 pub enum Input {
     Call(Caller, Call),
-    /// The shell no longer waits for this call of its own.
+    /// The host has cancelled a call that one of its own tasks made, and no longer waits for the outcome.
     Cancel(CallNumber),
-    /// An attempt has ended. `Unreachable` says that no program received the request.
+    /// An attempt to deliver a call has ended with this outcome. `Unreachable` means that no program received
+    /// the request.
     Attempted(AttemptNumber, CallOutcome),
     /// The connection of an attempt has broken, for this reason.
     Broke(AttemptNumber, String),
@@ -48,14 +51,17 @@ pub enum Input {
 
 #[derive(Debug)]
 pub enum Output {
-    /// Start the process. Answered by [`Input::Ended`], and before that by [`Input::Listens`] if it does.
+    /// Start the process. The host reports [`Input::Listens`] if the process begins to listen, and
+    /// [`Input::Ended`] when it exits or fails to start.
     Start(ProcessNumber),
     End(ProcessNumber),
-    /// Make an attempt at the call. The supervisor limits its time.
+    /// Send the call to this process or replica, as the attempt with this number. The supervisor enforces the
+    /// timeout.
     Send(AttemptNumber, Place, Call),
     /// The supervisor no longer waits for this attempt, and ignores its outcome.
     Abandon(AttemptNumber),
-    /// Probe the replica. Answered by [`Input::Probed`] within a second.
+    /// Send a health probe to this `fogfun replica` server. The host reports [`Input::Probed`] within a
+    /// second.
     Probe(Arc<Peer>),
     Called(Caller, CallNumber, CallOutcome),
     /// The endpoint's process, or one of its replicas, serves again.
@@ -66,7 +72,7 @@ pub enum Output {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caller {
     Worker(WorkerIndex),
-    /// A task of the shell, such as one that serves a request.
+    /// A task of the host, such as the one that serves an HTTP request in `fogfun replica`.
     Shell,
 }
 
@@ -74,7 +80,7 @@ pub enum Caller {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessNumber(pub usize);
 
-/// Attempts are numbered in the order of their [`Output::Send`].
+/// Identifies one attempt to deliver a call. Attempts are numbered in the order of their [`Output::Send`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AttemptNumber(pub u64);
 
@@ -84,19 +90,20 @@ pub enum Place {
     Replica(Arc<Peer>),
 }
 
-/// The URLs of one replica.
+/// The URLs of one `fogfun replica` server, which runs functions for the node.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// The URL with one address of its host.
+    /// The URL to connect to, with the host name replaced by one of its IP addresses.
     pub url: Url,
-    /// The URL as the user has named it, which a proxy may need to know.
+    /// The URL as given in `--replicas`, whose host name a proxy may need.
     pub named: Url,
 }
 
 #[derive(Debug)]
 pub enum ProbeResult {
     Passed,
-    /// The replica or a proxy has answered that it does not serve.
+    /// The `fogfun replica` server, or a proxy in front of it, answered that it cannot handle calls, for this
+    /// reason.
     Refused(String),
     Unanswered(String),
 }

@@ -66,11 +66,12 @@ use self::life::Life;
 use self::process::SupervisedProcess;
 use self::replicas::Replicas;
 
+/// The state machine that starts programs, and routes each call to a process or a `fogfun replica` server.
 /// After each call of a method with `&mut self`, drain [`poll_output`](Self::poll_output).
 pub struct Supervisor {
     role: Role,
     endpoints: Vec<Arc<EndpointConfig>>,
-    /// The processes of one program are adjacent.
+    /// The processes of all programs. Those of one program are adjacent.
     processes: Vec<SupervisedProcess>,
     replicas: Option<Replicas>,
     outputs: Outputs,
@@ -155,7 +156,8 @@ impl Supervisor {
         self.processes.iter().map(|process| &process.life.process)
     }
 
-    /// Returns `None` after [`Input::Stop`]. The shell adds what it knows of the process's output and load.
+    /// Returns the status of one process, or `None` after [`Input::Stop`]. The host adds the process's output
+    /// and CPU load.
     pub fn process_status(&self, now: Instant, number: ProcessNumber) -> Option<ProgramStatus> {
         self.processes[number.0].status(now)
     }
@@ -164,7 +166,8 @@ impl Supervisor {
         self.replicas.as_ref().map(|replicas| replicas.status(now)).unwrap_or_default()
     }
 
-    /// Says why a replica fails a probe: one of its programs has no process that serves.
+    /// In `fogfun replica`: returns why the node's health probe must fail, which is that one of the programs
+    /// has no serving process.
     pub fn obstacle(&self) -> Option<String> {
         let mut programs = indices(&self.endpoints, EndpointConfig::is_program).into_iter();
         programs.find_map(|endpoint| self.least_busy(endpoint).err())

@@ -79,7 +79,8 @@ impl Life {
         self.state == State::Serving
     }
 
-    /// Returns how long the start has taken, unless the process is already being ended.
+    /// Marks the process as serving, and returns how long its start took. Returns `None`, and does nothing,
+    /// if the process is already being stopped.
     pub(crate) fn on_listening(&mut self, now: Instant) -> Option<Duration> {
         if self.state != State::Starting {
             return None;
@@ -106,7 +107,8 @@ impl Life {
         self.restarts_after_message = self.has_had_messages();
         let mut pause = self.restarts.on_end(served, &why);
         if served.is_none() && self.role == Role::Dev {
-            // The developer must fix a file first. Repeated tracebacks would only flood the terminal.
+            // Under `fogfun dev`, use the longest pause after a failed start. The developer must fix a file
+            // first, and repeated tracebacks would only flood the terminal.
             pause = PAUSE_MAX;
         }
         self.report(AlarmKind::ProgramEnded, &why, outputs);
@@ -162,7 +164,8 @@ impl Life {
         }
     }
 
-    /// Says why no call should wait for the process, if its next start is far off.
+    /// Returns the reason why calls should fail instead of waiting for the process: it was stopped, or its
+    /// next start is more than `SHORT_PAUSE` away.
     pub(crate) fn long_absence(&self, now: Instant) -> Option<&str> {
         match (self.state, &self.ended) {
             (State::Stopped, _) => Some("the program has been stopped"),
@@ -242,6 +245,6 @@ impl Life {
 
 /// A call waits for a restart that is due within this time. Otherwise it fails with the cause of the exit.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
-/// The least time that a program gets to begin to serve. It gets its endpoint's `call` if that is longer, and
-/// twice as much after each start that was too slow. Chosen: the default of `connect`.
+/// The least time that a program gets to begin to serve. It gets its endpoint's `call` timeout if that is
+/// longer, and twice as much after each start that was too slow. Chosen: the default `connect` timeout.
 const START_PATIENCE_MIN: Duration = Duration::from_secs(20);

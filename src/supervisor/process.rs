@@ -12,7 +12,7 @@ use crate::calls::{Attempt, Calls, PendingCall};
 use crate::io::{AttemptNumber, Output, Outputs, Place, Role};
 use crate::life::Life;
 
-/// Only a process that serves has attempts.
+/// One process of a program, with the calls for it. Calls are in flight only while the process serves.
 pub(crate) struct SupervisedProcess {
     pub(crate) life: Life,
     pub(crate) endpoints: Vec<EndpointIndex>,
@@ -20,15 +20,16 @@ pub(crate) struct SupervisedProcess {
     answered: Option<Instant>,
     /// When the current process first refused a connection since its last answer.
     refused: Option<Instant>,
-    /// No call is sent before this time, because one has just been refused.
+    /// No call is sent before this time, because the process has just refused a connection.
     resumes_at: Option<Instant>,
-    /// Whether the current process may still run a call that has no caller.
+    /// Whether the current process may still be running a call that timed out or was cancelled.
     has_abandoned: bool,
-    /// Whether a suspect crashed the last process that served.
+    /// Whether the last process that served was crashed by a suspect: a call that was already involved in an
+    /// earlier crash or timeout.
     was_ended_by_suspect: bool,
-    /// Whether the calls that waited for the current start have been given up.
+    /// Whether the current start has taken so long that the calls which waited for it have been failed.
     is_late: bool,
-    /// Replacements since the last answer.
+    /// How often the process was replaced because it hung, since it last answered a call.
     hangs_in_a_row: u32,
 }
 
@@ -208,7 +209,8 @@ impl SupervisedProcess {
         let was_alone = self.calls.isolates || self.calls.attempts().next().is_none();
         // If the process still answers other calls, no other call can have blocked this one.
         let is_cause = pending.call.kind == CallKind::Suspect && is_fair && (was_alone || !is_silent);
-        // The caller does not know that a failure of the process has made its ordinary call a suspect.
+        // The caller sent this as an ordinary call, but an earlier failure of the process made it a suspect.
+        // Its timeout therefore counts as a hang too.
         let was_interrupted = pending.call.kind == CallKind::Ordinary && pending.is_suspect;
         let shows_hang = pending.call.kind.timeout_replaces_process() || was_interrupted;
         let hangs_again = is_silent && self.calls.isolates;
@@ -233,7 +235,8 @@ impl SupervisedProcess {
         self.calls.repeat(now, pending);
     }
 
-    /// If the process had stopped answering altogether, any of its calls may have blocked it.
+    /// Replaces a hung process, and repeats its calls. If it had stopped answering altogether, any of them
+    /// may have blocked it, so they are repeated one at a time.
     fn replace_hung(&mut self, now: Instant, witness: &PendingCall, why: &str, outputs: &mut Outputs) {
         self.calls.isolates = self.is_silent(now, witness);
         self.hangs_in_a_row = self.hangs_in_a_row.saturating_add(1);

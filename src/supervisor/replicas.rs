@@ -1,4 +1,4 @@
-//! Probes the replicas, chooses one for each call, and decides whether a failure is the replica's own.
+//! Probes `fogfun replica` servers, picks one for each call, and decides whether a failure is the server's.
 //!
 //! A call goes to the replica with the fewest calls in flight, so a slow board gets fewer. Each replica has
 //! its own supervisor, which applies the endpoint's timeouts and finds the call that crashes a process.
@@ -22,9 +22,10 @@ pub(crate) struct Replicas {
     pub(crate) calls: Calls,
     all: Vec<Replica>,
     endpoints: Vec<EndpointIndex>,
-    /// Whether a call found a replica when the last input was handled.
+    /// Whether any replica was able to accept calls when the last input was handled.
     has_usable: bool,
-    /// Whether a caller may be waiting to hear that the program serves.
+    /// Whether to send `Output::Serving` when a replica next passes a probe, because a caller may be waiting
+    /// for that after a failure.
     owes_notice: bool,
 }
 
@@ -55,7 +56,8 @@ enum Probe {
     Began(Instant),
 }
 
-/// The calls that a replica has failed and another has handled, since it last handled one itself.
+/// Counts the calls that failed on one replica but then succeeded on another. It is reset when the first
+/// replica handles messages successfully.
 struct Strikes {
     count: u32,
     first: Instant,
@@ -111,7 +113,8 @@ impl Replicas {
         match result {
             ProbeResult::Passed => self.on_up(now, at, outputs),
             ProbeResult::Refused(why) => replica.take_down(now, why, outputs),
-            // The probe may only have waited behind large calls.
+            // Ignore an unanswered probe if the replica has answered a call since the probe began. The probe
+            // may only have waited behind large calls.
             ProbeResult::Unanswered(_) if replica.answered.is_some_and(|answered| answered >= began) => {}
             ProbeResult::Unanswered(why) => {
                 replica.take_down(now, why, outputs);
@@ -134,7 +137,8 @@ impl Replicas {
         match outcome {
             CallOutcome::Failed { failure: CallFailure::Unreachable, text } => {
                 replica.take_down(now, text, outputs);
-                // A broken call waits for this replica if there is no other.
+                // Exclude this replica for the call, unless the call's connection broke earlier. Such a call
+                // may wait for this replica to return if there is no other.
                 if attempt.pending.breaks == 0 {
                     attempt.pending.tried.push(Arc::clone(&replica.peer));
                 }
@@ -193,7 +197,8 @@ impl Replicas {
             replica.probe = Probe::Began(now);
             outputs.push(Output::Probe(Arc::clone(&replica.peer)));
         }
-        // These calls were lost between the node and a replica that still passes its probes.
+        // Time out the overdue calls. They were lost between the node and a replica that still passes its
+        // health probes.
         for attempt in self.calls.abandon(&|attempt| attempt.deadline <= now, outputs) {
             let text = format!("no answer within {}s", (attempt.deadline - attempt.began).as_secs());
             self.judge(now, attempt, CallOutcome::Failed { failure: CallFailure::TimedOut, text }, outputs);
@@ -223,7 +228,8 @@ impl Replicas {
 
     fn send(&mut self, now: Instant, pending: PendingCall, outputs: &mut Outputs) {
         let may_take = |replica: &&mut Replica| {
-            // A sick replica cannot confirm another replica's failure, because it also fails good calls.
+            // A replica that keeps failing calls which others handle cannot confirm another replica's
+            // failure, because it also fails good calls.
             let may_judge = pending.failure.is_none() || replica.sickness().is_none();
             replica.is_usable(now) && may_judge && !pending.tried.contains(&replica.peer)
         };
@@ -241,7 +247,8 @@ impl Replicas {
         replica.calls += 1;
     }
 
-    /// Ends the call, unless it has failed and a second replica might handle it.
+    /// Passes an attempt's outcome to the caller, unless it is the call's first failure. The call is then
+    /// repeated on another replica.
     fn judge(&mut self, now: Instant, attempt: Attempt, outcome: CallOutcome, outputs: &mut Outputs) {
         let replica = self.replica_of(&attempt);
         let Attempt { mut pending, began, .. } = attempt;
@@ -265,7 +272,8 @@ impl Replicas {
         self.calls.repeat(now, pending);
     }
 
-    /// Ends a call that no further replica can take.
+    /// Fails a call for which no replica is left to try: with its earlier failure or refusal, or else as
+    /// unreachable.
     fn give_up(&mut self, mut pending: PendingCall, outputs: &mut Outputs) {
         let outcome = match (self.believed_failure(&pending).cloned(), pending.refusal.take()) {
             (Some(outcome), _) => outcome,
@@ -285,7 +293,8 @@ impl Replicas {
         pending.end(outcome, outputs);
     }
 
-    /// The call's first failure, unless that replica is sick.
+    /// Returns the call's failure at its first replica, unless that replica is known to fail calls that
+    /// others handle.
     fn believed_failure<'p>(&self, pending: &'p PendingCall) -> Option<&'p CallOutcome> {
         let failure = pending.failure.as_ref()?;
         let is_sick = self.position(&failure.peer).is_some_and(|at| self.all[at].sickness().is_some());
@@ -371,7 +380,8 @@ impl Replica {
 
     fn strike(&mut self, FirstFailure { began, ended, error, .. }: FirstFailure) {
         match &mut self.strikes {
-            // One fault can fail many calls, so calls that overlap count as one.
+            // Do not count a failure against the replica if its call overlapped the last counted one, because
+            // one fault can fail many calls.
             Some(strikes) if began < strikes.latest => {}
             Some(strikes) => {
                 *strikes =
@@ -401,10 +411,12 @@ fn error_in(outcome: &CallOutcome, retry: &RetryPolicy) -> Option<String> {
 /// This interval, plus the second that a probe may take, bounds how long calls wait on a machine that lost
 /// power.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// How many timeouts a call may take at a replica: it waits for a suspect, is interrupted, and is repeated.
+/// The node waits this many times the `call` timeout for a replica's answer. Inside the replica, a call may
+/// wait for another call that runs alone, be interrupted, and be repeated.
 const TIMEOUTS_MAX: u32 = 3;
-/// Chosen: a function that fails by chance, or one crash, does not take a replica out.
+/// After failing this many calls in a row that another replica then handles, a replica is paused. Chosen: a
+/// function that fails by chance, or one crash, stays below this number.
 const STRIKES_MAX: u32 = 3;
-/// How long a sick replica gets no calls. Chosen: it then causes few repeated calls, and is back in use soon
-/// after it is repaired.
+/// How long a replica gets no calls after it has repeatedly failed calls that others handle. Chosen: it then
+/// causes few repeated calls, and is back in use soon after it is repaired.
 const REST: Duration = Duration::from_secs(30);

@@ -3,10 +3,10 @@
 use embassy_time::Duration;
 use fogfun_core::backoff::Backoff;
 
-/// Counts a program's exits since it last served for [`PAUSE_MAX`].
+/// Counts a program's exits since it last kept serving for longer than [`PAUSE_MAX`].
 #[derive(Default)]
 pub(crate) struct Restarts {
-    /// The exits that lengthen the pause.
+    /// The number of exits that determines the backoff before the next start.
     failures: u32,
     /// The exits of processes that had begun to serve.
     ends: u32,
@@ -66,8 +66,8 @@ impl Restarts {
 
 const PAUSES: Backoff = Backoff::millis(100, 30_000);
 pub(crate) const PAUSE_MAX: Duration = PAUSES.max;
-/// Limits the pause to 0.4 s if the process was sent messages. One of the messages may have crashed it, and
-/// all other ids wait for the restart.
+/// Caps the backoff before a restart at 0.4 s if the process had been sent messages. One message may have
+/// crashed it, and all other ids wait for the restart.
 const FAILURES_AFTER_MESSAGES_MAX: u32 = 3;
 /// After this many exits in a row, a program is reported as one that keeps exiting. Chosen: more than the
 /// default of `attempts`.

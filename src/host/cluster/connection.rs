@@ -25,7 +25,8 @@ pub(super) struct Connection {
     incoming: Vec<u8>,
     outgoing: VecDeque<Bytes>,
     outgoing_bytes: usize,
-    /// Whether the length of the first outgoing frame is encrypted, and only its rest is queued.
+    /// Whether the first outgoing frame is partly handed to TLS: its length prefix is encrypted already, and
+    /// the queue holds only its remaining bytes.
     is_amid_frame: bool,
 }
 
@@ -57,7 +58,7 @@ impl Connection {
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;
         sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
         sockopt::set_tcp_user_timeout(&socket, SILENCE_MS_MAX)?;
-        // `encrypt_some` bounds the buffer instead.
+        // Turn off the limit on rustls's send buffer. `encrypt_some` bounds that buffer instead.
         tls.set_buffer_limit(None);
         Ok(Self {
             socket,

@@ -1,4 +1,4 @@
-//! Copies a base to a board that needs entries which the other boards no longer have in their logs.
+//! Copies the LMDB base to a board that needs log entries which the other boards have already deleted.
 //!
 //! ```text
 //!  receiver                                             sender
@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug)]
 pub enum CopyJob {
-    /// Fetch the base of this board.
+    /// Start to copy the LMDB base of board `from` to this board.
     Begin { from: u64 },
     /// A frame from the [`Copier`] of board `from`.
     Frame { from: u64, frame: Bytes },
@@ -44,7 +44,7 @@ pub enum CopyJob {
 pub enum CopyOutput {
     /// Send these bytes to the copier of `board`.
     Send { board: u64, bytes: Vec<u8> },
-    /// The copy is complete. A restart installs it.
+    /// This board has received the complete copy of the LMDB base. The next restart installs it.
     Complete,
     /// The attempt failed, and will be retried.
     Failed { text: String },
@@ -63,15 +63,15 @@ enum CopyMessage {
         from_key: Vec<u8>,
     },
     Part {
-        /// Echoes the request.
+        /// The key at which this part begins, repeated from the `Ask` that it answers.
         from_key: Vec<u8>,
-        /// The base's mark when the part was read.
+        /// The encoded log position up to which the sender's LMDB base was current when the part was read.
         mark: Vec<u8>,
         part: Vec<u8>,
     },
 }
 
-/// A copy that is being received.
+/// A copy of another board's LMDB base that this board is receiving.
 struct Download {
     from: u64,
     /// `None` between a failed attempt and the next one.
@@ -98,7 +98,8 @@ impl Copier {
                 }
             };
             let done = match job {
-                // This closes an unfinished copy first: a base must not be opened twice.
+                // Replacing `download` closes an unfinished copy before `ask` opens a new one, because an
+                // LMDB base must not be opened twice.
                 Ok(CopyJob::Begin { from }) => {
                     self.ask(download.insert(Download { from, copy: None, due: Instant::now() }))
                 }
@@ -129,8 +130,8 @@ impl Copier {
                 let (Some(copy), Some(part)) = (&mut now.copy, Part::decode(&part)) else { return Ok(()) };
                 let is_first = copy.wanted().is_some_and(<[u8]>::is_empty);
                 if is_first && entry_of(&mark) < entry_of(&self.reader.encoded_mark()?) {
-                    // The local base is newer than the copy, so the log no longer has the entries that follow
-                    // the copy. Ask again later.
+                    // This board's LMDB base is newer than the offered copy, so its log no longer has the
+                    // entries that follow the copy. Ignore the part, and ask again after the timeout.
                     return Ok(());
                 }
                 if !copy.take(&from_key, decode_mark(&mark), part)? {
@@ -144,18 +145,19 @@ impl Copier {
                 self.finish().map_err(failed)?;
                 *download = None;
             }
-            // Ignore a message of a newer version.
+            // Ignore a message that cannot be decoded: it comes from a newer version of FogFun.
             Err(_) => {}
         }
         Ok(())
     }
 
-    /// Sends another board the requested part of the local base.
+    /// Sends `board` the part of this board's LMDB base that begins at `from_key`.
     fn answer(&self, board: u64, from_key: Vec<u8>) -> Result<(), BaseError> {
         let (mark, read) = loop {
             let mark = self.reader.encoded_mark()?;
             let part = Part::read(&self.reader, &from_key, PART_BYTES)?;
-            // If a fold finished during the read, the mark does not describe the values.
+            // If log entries were folded into the base during the read, `mark` (the base's log position) no
+            // longer matches the values, so read the part again.
             if self.reader.encoded_mark()? == mark {
                 break (mark, part);
             }
@@ -211,20 +213,23 @@ fn entry_of(mark: &[u8]) -> u64 {
     decode_mark(mark).map_or(0, |mark| mark.entry)
 }
 
-/// The last entry that the base in this directory includes; 0 if its mark cannot be read.
+/// Returns the index of the last log entry that the LMDB base in the directory `base` includes, or 0 if that
+/// cannot be read.
 pub fn folded(base: &Path, map_bytes: usize) -> u64 {
     let opened = LmdbBase::open_read_only(base, map_bytes);
     opened.and_then(|(_, reader)| reader.encoded_mark()).map_or(0, |mark| entry_of(&mark))
 }
 
-/// Replaces the base with a complete copy. Discards a copy that is incomplete, or older than the base, since
-/// the log does not reach back to it. The caller must hold the directory's lock.
+/// Replaces the LMDB base with the copy received from another board. Deletes the copy instead if it is
+/// incomplete, or older than the base, since the log does not reach back to it. The caller must hold the
+/// directory's lock.
 pub fn settle(data: &Path, map_bytes: usize) -> io::Result<()> {
     remove(&data.join(PART))?;
     if data.join(NEW).try_exists()? {
         let entry = |name: &str| folded(&data.join(name), map_bytes);
         if entry(NEW) < entry("base") {
-            // The repair did not happen, so another may start immediately.
+            // The copy is discarded, so no repair has happened. Delete the record of the repair, which would
+            // delay the next attempt.
             let _none_there = std::fs::remove_file(data.join(REPAIRED));
             return remove(&data.join(NEW));
         }
@@ -262,16 +267,17 @@ fn failed(error: io::Error) -> BaseError {
     BaseError::Failed(error.to_string())
 }
 
-/// The file that records when this board's base was last replaced because it was damaged.
+/// The file that records when this board's LMDB base was last replaced because it was damaged.
 pub const REPAIRED: &str = "log/healed";
 /// A marker file in the directory of a copy. It is removed once the store has cleared its record of the
 /// previous base's damage.
 const FRESH: &str = "fresh";
-/// The directory of a copy in progress.
+/// The directory into which another board's LMDB base is being copied.
 const PART: &str = "base.part";
-/// The directory of a complete copy.
+/// The directory of a completely copied LMDB base, which the next start installs.
 const NEW: &str = "base.new";
-/// A request is repeated after this long. Reading or writing one part takes less.
+/// An unanswered request for a part of the LMDB base is repeated after this long. Reading or writing one part
+/// takes less.
 const ANSWER_TIME_MAX: Limit<Duration> =
     Limit { real: Duration::from_secs(10), tiny: Duration::from_secs(1) };
 /// Delay after a failed attempt, so that a disk without room for a copy is not filled continually.

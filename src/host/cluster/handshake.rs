@@ -26,12 +26,14 @@ pub(super) struct Handshake {
     pub(super) board: u64,
     pub(super) start: u64,
     pub(super) port: u16,
-    /// For display only; it need not be unique.
+    /// The sender's host name. It is for display only, and need not be unique.
     pub(super) host: String,
-    /// The board is still checking for duplicates of its state, and gets no link yet.
+    /// The sender is still checking whether another board runs with a copy of its data directory. It gets no
+    /// link until that check is over.
     pub(super) checks: bool,
     pub(super) cluster: u64,
-    /// `None` if the sender's version ends its handshake before this field.
+    /// How long the sender's process has been running. `None` if its version of FogFun does not send this
+    /// field.
     pub(super) age_us: Option<u64>,
     pub(super) shut_out: Vec<u64>,
 }

@@ -115,7 +115,7 @@ pub enum ClusterKeyError {
     Misspelled,
 }
 
-/// Accepts a peer only if it has the same key.
+/// A TLS verifier that accepts a peer only if it has the same cluster key as this board.
 #[derive(Debug)]
 struct SameKey {
     public: CertificateDer<'static>,

@@ -47,11 +47,12 @@ use crate::sensors;
 /// The largest frame, which must hold a whole epoch with the largest effects of each worker. Memory is
 /// allocated only as the bytes arrive.
 pub const FRAME_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// The size of a link's send queue, or twice its largest frame. A full queue drops frames and counts them.
+/// The limit of a link's send queue. It rises to twice the largest queued frame if that is more. A full queue
+/// drops new frames and counts them.
 pub const QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Incoming connections that have not completed the handshake. One more evicts the oldest.
+/// The most incoming connections that may be in their handshake at once. One more evicts the oldest.
 pub const HANDSHAKES_MAX: Limit<usize> = Limit { real: 16, tiny: 4 };
-/// Time limit from the first packet to the handshake.
+/// A connection is closed if the other board's handshake has not arrived this long after it was opened.
 pub const HANDSHAKE_TIME_MAX: Limit<Duration> =
     Limit { real: Duration::from_secs(5), tiny: Duration::from_secs(1) };
 
@@ -59,10 +60,11 @@ pub const HANDSHAKE_TIME_MAX: Limit<Duration> =
 /// and then calls [`send`](Self::send).
 pub struct Links {
     own: OwnIdentity,
-    /// The address at which this board has reached itself.
+    /// This board's own address, learned when a connection that it dialled turned out to lead to itself.
     own_address: Option<SocketAddr>,
     twins: Twins,
-    /// The twins that were last refused, by address.
+    /// The twins (processes that duplicate another board's identity) that were recently refused a link, by
+    /// address.
     refused: BTreeMap<SocketAddr, clone_check::RefusedTwin>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
@@ -80,9 +82,10 @@ pub struct Links {
     /// The address and host name of each board's last link.
     met: BTreeMap<u64, (SocketAddr, String)>,
     events: VecDeque<LinkEvent>,
-    /// Counts incoming connections that did not have the key.
+    /// Counts incoming connections that did not have the cluster key.
     foreign_peers: u64,
-    /// Set during the startup check for duplicates of this board's state.
+    /// `Some` while this board checks, at startup, whether another board runs with a copy of its data
+    /// directory.
     clone_check: Option<clone_check::CloneCheck>,
     buffer: Vec<u8>,
 }
@@ -132,13 +135,14 @@ struct Contact {
     address: SocketAddr,
     origin: Origin,
     stage: Stage,
-    /// A time before this board sent the first byte.
+    /// When the connection was opened, which is before this board sent its first byte.
     opened: embassy_time::Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
-    /// Dialled for the peer with this index. `None` when dialling back, or dialling a board's last address.
+    /// This board opened the connection. Holds the index of the entry in `--peers`, or `None` if this board
+    /// dialled back a caller or dialled a board's last known address.
     Dialled(Option<usize>),
     Accepted,
 }
@@ -155,7 +159,7 @@ enum Stage {
 
 struct Link {
     connection: u64,
-    /// Identifies the peer's process.
+    /// The random number that the peer's process chose at its start. It changes when the peer restarts.
     start: u64,
     address: SocketAddr,
     /// When bytes last arrived.
@@ -236,7 +240,8 @@ impl Links {
         if let Some(name) = self.peer_name(*address) {
             return Some(name);
         }
-        // A board that was replaced may have had the same host name.
+        // Compare host names only among connected boards, because a board that was replaced may have had the
+        // same host name.
         let is_there = |other: &u64| *other == board || self.links.contains_key(other);
         let hosts = self.met.iter().filter(|(other, _)| is_there(other)).map(|(_, (_, host))| host);
         let hosts = hosts.chain([&self.own.host]);
@@ -251,12 +256,12 @@ impl Links {
     }
 
     fn peer_name(&self, address: SocketAddr) -> Option<String> {
-        // A single name in `--peers` stands for all boards, so it identifies none.
+        // If `--peers` has only one entry, that name resolves to all boards, so it cannot name one of them.
         let is_there = |peer: &&Peer| self.peers.len() > 1 && peer.addresses.contains(&address);
         self.peers.iter().find(is_there).map(Peer::short_name)
     }
 
-    /// The peers that the last attempt did not reach.
+    /// Describes the entries of `--peers` whose last connection attempt failed.
     pub fn not_reached(&self) -> Vec<String> {
         self.peers.iter().filter(|peer| peer.failure.is_some()).map(Peer::describe).collect()
     }
@@ -266,7 +271,8 @@ impl Links {
         self.peers.iter().filter(|peer| peer.is_not_found()).map(Peer::short_name).collect()
     }
 
-    /// A peer whose kernel accepted the last connection while its process did not answer.
+    /// Returns the name of a peer that seems hung: its kernel accepted the last connection, but its process
+    /// did not answer.
     pub fn stalled_peer(&self) -> Option<String> {
         self.peers.iter().find(|peer| peer.is_stalled && peer.failure.is_some()).map(Peer::short_name)
     }
@@ -444,7 +450,8 @@ impl Links {
         for Resolution { peer: index, addresses } in resolved {
             let is_new = |address: &SocketAddr| !self.is_reached(now, *address);
             let new: Vec<SocketAddr> = addresses.iter().flatten().copied().filter(is_new).collect();
-            // DNS may omit a live board: Docker Swarm's does for half a minute after a network outage.
+            // Also dial the last known address of each board whose link was lost, because DNS may omit a live
+            // board. Docker Swarm's DNS does for half a minute after a network outage.
             let is_lost = |(board, _): &(&u64, &(SocketAddr, String))| !self.links.contains_key(board);
             let lost = self.met.iter().filter(is_lost).map(|(_, (address, _))| *address);
             let lost: Vec<SocketAddr> =
@@ -678,7 +685,8 @@ const READ_BYTES: usize = 64 * 1024;
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// How long an address is assumed to belong to the same board.
 const KNOWN_TIME: Duration = Duration::from_secs(300);
-/// The number of remembered addresses. Further addresses are dialled repeatedly.
+/// The most addresses for which this board remembers the board behind them. Any further address is dialled
+/// again and again, even if its board is linked.
 const KNOWN_MAX: usize = 64;
 
 mod clone_check;

@@ -44,7 +44,7 @@ pub mod rescue;
 mod support;
 mod view;
 
-/// An input from another thread.
+/// An input that another thread sends to the member thread, which runs this board's cluster protocols.
 pub enum Order {
     Member(MemberInput),
     Copier(CopyOutput),
@@ -57,7 +57,8 @@ pub enum Order {
         question: AdminRequest,
         answer: Box<dyn FnOnce(AdminReply) + Send>,
     },
-    /// Checks for signs of life since `watch` began, or begins a watch. The error is the refusal to recover.
+    /// Before `cluster recover`, checks whether the other boards have shown signs of life since `watch`
+    /// began. Begins a watch if it is `None`. An error in `answer` says why recovery is refused.
     WatchForLife {
         watch: Option<LifeWatch>,
         answer: SyncSender<Result<LifeWatch, String>>,
@@ -77,12 +78,14 @@ impl MemberInbox for Inbox<Order> {
     }
 }
 
-/// An output for another thread.
+/// An output of the member thread, which runs this board's cluster protocols, for another thread.
 #[derive(Debug)]
 pub enum Report {
-    /// An output that needs no link. If it is a restart, the process restarts right after this report.
+    /// An output of the `Member` state machine that is not sent to another board. If it asks for a restart,
+    /// the process restarts right after this report.
     Member(MemberOutput),
-    /// The process should have restarted, but is stopping. The node must not send anything more.
+    /// This board has lost the leadership while the node is stopping, so the process does not restart as it
+    /// normally would. The node must not send anything more.
     Deposed,
     Copy(CopyJob),
     Compute(ComputeInput),
@@ -91,16 +94,17 @@ pub enum Report {
         kind: AlarmKind,
         text: String,
     },
-    /// A summary of which board serves and which are away, sent shortly after it changes.
+    /// One line that says which board is active and which are unreachable, sent shortly after that changes.
     Summary(String),
-    /// Sent whenever the routes change, if the module has the listener or an HTTP port.
+    /// The addresses to which a follower forwards clients. Sent whenever they change, if the module has the
+    /// listener or an HTTP port.
     Routes(Routes),
     /// The features and size limits that all members support. Sent when they change, and before this board
     /// becomes the leader.
     Support(Support),
 }
 
-/// The thread's connections to the rest of the process.
+/// The member thread's channels to the other threads, and the data that it needs from them.
 pub struct Wiring {
     pub inbox: Arc<Inbox<Order>>,
     pub emit: Box<dyn Fn(Report) + Send>,
@@ -108,7 +112,8 @@ pub struct Wiring {
     pub replace: Box<dyn Fn(&str) + Send>,
     /// The store's status after its last command.
     pub store: Arc<Mutex<Option<StoreStatus>>>,
-    /// Directories with data that was set aside.
+    /// Directories with this board's former data, which was moved away because it no longer belongs to the
+    /// cluster.
     pub set_aside: Vec<PathBuf>,
     pub names: Names,
     pub support: LastSupport,
@@ -119,10 +124,11 @@ pub struct MemberThread {
     links: Links,
     wiring: Wiring,
     is_stopping: bool,
-    /// The last summary of which board serves and which are away.
+    /// The last reported line that says which board is active and which are unreachable.
     summary: String,
     summary_due: Option<Instant>,
-    /// The routes that were last reported, and whether they may have changed since.
+    /// The routes for forwarding clients to the leader that were last reported, and whether they may have
+    /// changed since.
     routes: Routes,
     are_routes_stale: bool,
 }
@@ -141,7 +147,7 @@ impl MemberThread {
         }
     }
 
-    /// Returns when the process may exit.
+    /// Runs the member thread's event loop. Returns when the process may exit.
     pub fn run(mut self) {
         let mut orders = VecDeque::new();
         self.drain();
@@ -185,8 +191,9 @@ impl MemberThread {
         self.links.shut_down();
     }
 
-    /// Schedules an update of the summary. The delay keeps brief states, like an election, out of the log.
-    /// The routes depend on the same facts, and follow at the end of this turn.
+    /// Schedules an update of the line that says which board is active. The delay keeps brief states, like an
+    /// election, out of the log. The forwarding routes depend on the same facts, and are updated in this loop
+    /// iteration.
     fn summarise_soon(&mut self) {
         self.summary_due.get_or_insert_with(|| now() + SETTLING_TIME);
         self.are_routes_stale = self.member.about().has_ports();
@@ -200,7 +207,7 @@ impl MemberThread {
         }
     }
 
-    /// Returns whether the result has changed.
+    /// Recomputes the features and size limits that all members support. Returns whether they have changed.
     fn update_support(&mut self) -> bool {
         let Some(status) = self.member.membership().status() else { return false };
         let last = &mut self.wiring.support;
@@ -374,7 +381,8 @@ impl MemberThread {
     }
 }
 
-/// Long enough for all boards to know the leader.
+/// The delay between a change in the cluster and its summary in the log. It is long enough for all boards to
+/// learn who leads.
 const SETTLING_TIME: Ticks = Ticks::from_secs(1);
 
 #[cfg(test)]

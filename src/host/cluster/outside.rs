@@ -18,7 +18,7 @@ pub const TWIN: &str = "log/twin";
 /// Marks data that the next start must set aside. The file contains the reason.
 pub const GIVES_WAY: &str = "log/gives-way";
 
-/// Whether this directory has one of the markers.
+/// Whether the data directory is marked as no longer belonging to the cluster.
 pub fn is_outside(data: &Path) -> bool {
     [LEFT_BEHIND, GIVES_WAY].iter().any(|file| data.join(file).exists())
 }
@@ -29,14 +29,15 @@ pub fn note(file: &Path, text: &str) {
     }
 }
 
-/// Marks the directory of a twin that is shut out.
+/// Marks this data directory as never to be served again, because another board continues with its identity.
 pub fn note_twin(data: &Path, why: &str) {
     note(&data.join(LEFT_BEHIND), why);
     note(&data.join(TWIN), "");
 }
 
-/// Sets aside the data of a board that gives way. If interrupted, the next start completes the move. The
-/// caller must hold the directory's lock.
+/// If the data directory has the marker file `GIVES_WAY`, moves its base and log into a subdirectory, so that
+/// the board joins as a new one. If interrupted, the next start completes the move. The caller must hold the
+/// directory's lock.
 pub fn settle(data: &Path) -> io::Result<()> {
     let Ok(why) = std::fs::read_to_string(data.join(GIVES_WAY)) else { return Ok(()) };
     let begun = set_aside(data).into_iter().find(|aside| !aside.join("log").exists());
@@ -46,7 +47,8 @@ pub fn settle(data: &Path) -> io::Result<()> {
         std::fs::rename(data.join("base"), aside.join("base"))?;
         sync_directory(&aside)?;
     }
-    // Move the log last, because it contains the marker.
+    // Move the log last, because it contains the marker file that makes the next start complete an
+    // interrupted move.
     std::fs::rename(data.join("log"), aside.join("log"))?;
     sync_directory(&aside)?;
     sync_directory(data)?;

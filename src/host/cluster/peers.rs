@@ -20,7 +20,8 @@ pub(super) struct Peer {
     host: String,
     port: u16,
     due: Instant,
-    /// The attempts in a row that left an address unlinked.
+    /// The number of consecutive connection attempts that found an address of this peer without a link. It
+    /// determines the backoff.
     failures: u32,
     is_resolving: bool,
     /// The result of the last resolution.
@@ -81,7 +82,7 @@ impl Peer {
         if self.is_not_found() { format!("{name} (host name not found)") } else { name }
     }
 
-    /// Whether an attempt has ended, successfully or not.
+    /// Whether at least one attempt to resolve and dial this peer has ended, successfully or not.
     pub(super) fn was_tried(&self) -> bool {
         !self.addresses.is_empty() || self.failures > 0
     }
@@ -90,7 +91,8 @@ impl Peer {
         (!self.is_resolving).then_some(self.due)
     }
 
-    /// Starts an attempt. The addresses arrive in `resolved`.
+    /// Starts a connection attempt by resolving the peer's name on another thread. The addresses arrive in
+    /// `resolved`.
     pub(super) fn resolve(&mut self, peer: usize, resolved: &Arc<Inbox<Resolution>>) {
         self.is_resolving = true;
         if let Ok(address) = self.host.parse::<IpAddr>() {
@@ -125,7 +127,8 @@ impl Peer {
     }
 }
 
-/// `name`, `name:port`, `10.0.0.1`, `10.0.0.1:7077`, `fe80::1`, `[fe80::1]:7077`.
+/// Splits an entry of `--peers` into host and port. Accepts `name`, `name:port`, `10.0.0.1`, `10.0.0.1:7077`,
+/// `fe80::1` and `[fe80::1]:7077`.
 fn split(text: &str) -> Option<(String, u16)> {
     if let Ok(address) = text.parse::<IpAddr>() {
         return Some((address.to_string(), CLUSTER_PORT));

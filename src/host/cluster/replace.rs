@@ -22,7 +22,8 @@ static FAILURE: Mutex<String> = Mutex::new(String::new());
 /// The value that [`takeovers`] reads after the process is re-executed.
 static TAKEOVERS: Mutex<String> = Mutex::new(String::new());
 
-/// Saves the periods with a leader for the re-executed process, as start and end in milliseconds ago.
+/// Saves the periods in which the cluster had a leader, so that the process still knows them after it is
+/// re-executed. Each span is a start and an end, in milliseconds before now.
 pub fn keep_served(spans: &[(u64, u64)]) {
     let at = |ago_ms: u64| (monotonic_micros() / 1000).saturating_sub(ago_ms);
     let spans: Vec<String> =
@@ -37,7 +38,8 @@ pub fn served() -> Vec<(u64, u64)> {
     std::env::var(VARIABLE).unwrap_or_default().split(',').filter_map(span).collect()
 }
 
-/// Saves for the re-executed process how the functions failed. A restart by the operator forgets it.
+/// Saves the text of the functions' failure, so that the process still knows it after it re-executes itself.
+/// A restart by the operator forgets it.
 pub fn keep_failure(text: Option<&str>) {
     *FAILURE.lock().unwrap_or_else(PoisonError::into_inner) = text.unwrap_or_default().replace('\0', " ");
 }
@@ -65,7 +67,8 @@ pub fn reap_children() {
     }
 }
 
-/// The periods are passed in the environment, because the disk may be hanging.
+/// The environment variable that passes the periods with a leader to the re-executed process. A file is not
+/// used, because the disk may hang.
 const VARIABLE: &str = "FOGFUN_SERVED";
 const FAILURE_VARIABLE: &str = "FOGFUN_FAILURE";
 const TAKEOVERS_VARIABLE: &str = "FOGFUN_TAKEOVERS";

@@ -13,7 +13,7 @@ pub struct Routes {
 /// The addresses that the listener's relay needs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListenerRoutes {
-    /// `None` unless another board leads, and has the listener.
+    /// The route to the leader's MQTT listener. `None` unless another board leads, and has the listener.
     pub leader: Option<Route>,
     /// The addresses of the boards that have a link to this one.
     pub linked: Vec<IpAddr>,
@@ -41,10 +41,11 @@ pub enum HttpRoute {
 /// A board that has a link to this one.
 #[derive(Clone, Copy)]
 pub(super) struct LinkedBoard<'a> {
-    /// This board's end of the link.
+    /// The local IP address of the link: the address from which the linked board sees this board connect.
     pub(super) from: IpAddr,
     pub(super) host: IpAddr,
-    /// The names and addresses of the board's HTTP ports. `None` if it has none, or its version does not say.
+    /// The names and addresses of the board's HTTP ports. `None` if it has none, or its version of FogFun
+    /// does not report them.
     pub(super) http_ports: Option<&'a [(String, SocketAddr)]>,
 }
 
@@ -74,7 +75,8 @@ impl HttpRoute {
 }
 
 impl LinkedBoard<'_> {
-    /// Whether this board's socket at `own` could keep the other board from listening.
+    /// Whether the linked board runs on the same machine and may need the address `own` for one of its HTTP
+    /// ports, so that this board must not bind it.
     fn may_need(&self, own: SocketAddr) -> bool {
         let overlaps = |(_, other): &(String, SocketAddr)| {
             let is_everywhere = own.ip().is_unspecified() || other.ip().is_unspecified();

@@ -21,14 +21,16 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 
 /// The hidden command that runs this program as a helper.
 pub const HELPER_COMMAND: &str = "compute-helper";
-/// A call carries at most [`EFFECTS_BYTES_DEFAULT`], and a response may add the text of an error.
+/// The largest frame between the node and a helper process. A call carries at most [`EFFECTS_BYTES_DEFAULT`],
+/// and a response may add the text of an error.
 pub(super) const FRAME_BYTES_MAX: usize = 2 * EFFECTS_BYTES_DEFAULT;
-/// Makes the OOM killer kill a helper before the node.
+/// The helper process's `oom_score_adj`, which makes the OOM killer kill it before the node.
 const OOM_SCORE: &str = "500";
 
-/// Responds to requests until the node ends.
+/// The main loop of a helper process: invokes functions for the node until the node exits.
 pub fn serve(module: Module) -> io::Result<()> {
-    // A function that hangs would never see the socket close.
+    // Have the kernel kill this helper process when the node exits, because a function that hangs would never
+    // see the socket close.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     // Otherwise `top` shows `exe`, after /proc/self/exe.
     rustix::thread::set_name(c"fogfun-helper")?;
@@ -48,7 +50,7 @@ pub fn serve(module: Module) -> io::Result<()> {
     loop {
         let mut frame = Vec::new();
         put_frame(&response, &mut frame);
-        // Either fails only if the node has ended.
+        // The write or the read fails only if the node has exited, so this helper process exits too.
         let Ok(Some(request)) = (&socket).write_all(&frame).and_then(|()| read_frame(&mut reader)) else {
             return Ok(());
         };

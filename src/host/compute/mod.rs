@@ -35,11 +35,12 @@ use fogfun_process::{AbortOnPanic, spawn_thread};
 use process::Process;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// The option `--compute`, and what a helper needs to link the application.
+/// The option `--compute`, and what a helper process needs to load the application.
 #[derive(Default)]
 pub struct Options {
     pub mode: Mode,
-    /// The text of module.yaml. A helper must not read the file, which may have changed since the start.
+    /// The text of module.yaml. A helper process must not read the file, which may have changed since the
+    /// start.
     pub module_text: String,
 }
 
@@ -50,18 +51,20 @@ pub struct Compute {
     load: Arc<Mutex<ComputeInfo>>,
 }
 
-/// The answers of one turn: worker, number of the request, outcome.
+/// The outcomes of the function calls that finished in one loop iteration, each with the worker that asked
+/// and the number of its request.
 pub type Answers = Vec<(WorkerIndex, u64, Outcome)>;
 
 /// An output for the member thread.
 pub enum Report {
-    /// The messages of one turn, each for one board or for all.
+    /// Messages for the member thread to send, each to one board, or to all if the board is `None`.
     Send(Vec<(Option<BoardId>, Message)>),
     Load(ComputeInfo),
 }
 
 impl Compute {
-    /// Starts the thread, unless the leader's workers invoke all functions. `board` is `None` without peers.
+    /// Starts the compute thread. Returns `None` with `--compute leader`, where the leader's workers invoke
+    /// all functions themselves. `board` is `None` without peers.
     pub fn spawn(
         options: &Options,
         board: Option<BoardId>,
@@ -105,7 +108,7 @@ impl Compute {
         self.inbox.push(input);
     }
 
-    /// What this board's helpers did in the last second.
+    /// Returns the load of this board's helper processes, which invoke functions, during the last second.
     pub fn status(&self) -> ComputeStatus {
         status_of(&self.load.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -133,7 +136,7 @@ struct Thread {
     scheduler: Scheduler,
     handle: Compute,
     bell: Arc<Bell>,
-    /// A helper gets a process when it gets a request.
+    /// The helper processes, by index. An entry is `None` until a request for that helper starts its process.
     helpers: Vec<Option<Process>>,
     module_text: String,
     answers: Answers,
@@ -170,7 +173,8 @@ impl Thread {
         }
     }
 
-    /// Sleeps until an input arrives or a timeout is due. Returns the helpers whose sockets are ready.
+    /// Sleeps until an input arrives or a timeout is due. Returns the helper processes whose sockets are
+    /// ready.
     fn wait(&self, waker: &Waker) -> Vec<usize> {
         let due = if self.handle.inbox.is_ready(waker) {
             Some(Instant::MIN)
@@ -183,7 +187,8 @@ impl Thread {
             || self.helpers.iter().enumerate().filter_map(|(at, process)| Some((at, process.as_ref()?)));
         let sockets = running().map(|(_, process)| process.poll_fd());
         let mut files: Vec<_> = sockets.chain([PollFd::new(&*self.bell, PollFlags::IN)]).collect();
-        // After a signal no file is marked as ready.
+        // Ignore an interruption by a signal: no descriptor is then marked as ready, and the caller polls
+        // again.
         let _interrupted = poll(&mut files, timeout.as_ref());
         if files.last().is_some_and(|bell| !bell.revents().is_empty()) {
             self.bell.reset();
@@ -203,7 +208,8 @@ impl Thread {
         }
     }
 
-    /// Ends a helper's process, and answers its request with `why` or else with the exit status.
+    /// Kills a helper process. If it was handling a request, fails that request with `why`, or else with the
+    /// exit status.
     fn end(&mut self, helper: usize, why: Option<String>) {
         let Some(mut process) = self.helpers[helper].take() else { return };
         let status = process.end();
@@ -245,5 +251,6 @@ impl Thread {
     }
 }
 
-/// More cores could not be kept busy, because a worker has at most 256 calls in flight.
+/// The most CPU cores that a board uses for helper processes. More could not be kept busy, because a worker
+/// has at most 256 calls in flight.
 const CORES_MAX: u16 = 64;

@@ -15,8 +15,8 @@ pub(super) struct Process {
     socket: UnixStream,
     outgoing: Vec<u8>,
     incoming: Vec<u8>,
-    /// Whether the helper has linked the application. Before that, no message can be the cause if the helper
-    /// exits.
+    /// Whether the helper process has loaded the application. If it exits before that, no message is blamed
+    /// for the exit.
     pub(super) has_started: bool,
     /// Whether the helper has a request that it has not answered yet.
     pub(super) is_busy: bool,
@@ -49,7 +49,7 @@ impl Process {
     }
 
     /// Writes and reads what the socket allows. Returns the response once it is complete, and an error once
-    /// the helper has ended.
+    /// the helper process has exited.
     pub(super) fn exchange(&mut self) -> io::Result<Option<Vec<u8>>> {
         // Ignore a write error: a helper may have sent its handshake before it exited, and the read must see
         // it.
@@ -77,7 +77,7 @@ impl Process {
         Ok(None)
     }
 
-    /// Ends the process if it still runs, and returns its exit status as text.
+    /// Kills the process if it still runs, and returns its exit status as text.
     pub(super) fn end(&mut self) -> String {
         let _ended = self.child.kill();
         self.child.wait().map_or_else(|error| error.to_string(), |status| status.to_string())
@@ -92,5 +92,5 @@ impl Process {
     }
 }
 
-/// The bytes that one turn reads from a helper.
+/// The most bytes that one iteration of the compute thread's loop reads from a helper process.
 const READ_BYTES: usize = 16 * 1024;

@@ -16,7 +16,8 @@ pub(super) fn established_at(stream: &TcpStream, now: &dyn Fn() -> Instant) -> I
         let before = now();
         let age = Duration::from_millis(tcp_info(stream)[LAST_DATA_SENT].into());
         attempts += 1;
-        // If the process was suspended between the two readings, they do not fit together.
+        // If the process was suspended between reading the clock and reading the socket's age, the result
+        // would be wrong, so try again.
         if now() <= before + READING_TIME_MAX || attempts == ATTEMPTS_MAX {
             return before.checked_sub(age).unwrap_or(Instant::MIN);
         }
@@ -51,13 +52,15 @@ fn tcp_info(socket: &impl AsFd) -> [u32; INFO_WORDS] {
     info
 }
 
-/// The place of `tcpi_unacked`.
+/// The index of `tcpi_unacked` among the 32-bit words of `struct tcp_info`.
 const UNACKED: usize = 6;
-/// The places of `tcpi_last_data_sent` and `tcpi_last_data_recv`, which are in milliseconds.
+/// The indices of `tcpi_last_data_sent` and `tcpi_last_data_recv` (both in milliseconds) among the 32-bit
+/// words of `struct tcp_info`.
 const LAST_DATA_SENT: usize = 11;
 const LAST_DATA_RECEIVED: usize = 13;
-/// The last two of these words are `tcpi_bytes_acked`.
+/// How many 32-bit words of `struct tcp_info` are read. The last two are `tcpi_bytes_acked`.
 const INFO_WORDS: usize = 32;
-/// A reading takes microseconds, unless the process is suspended.
+/// A reading of the socket's age is repeated if it took longer than this. It takes microseconds, unless the
+/// process is suspended.
 const READING_TIME_MAX: Duration = Duration::from_millis(2);
 const ATTEMPTS_MAX: u32 = 4;

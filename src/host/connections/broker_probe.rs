@@ -16,7 +16,7 @@ use smol::Timer;
 
 use crate::connections::mqtt_client::{Client, ClientError, Dialer};
 
-/// `$SYS` topics are retained, so they arrive at once or not at all.
+/// How long to wait for the broker's `$SYS` topics. They are retained, so they arrive at once or not at all.
 const SYS_TIME_MAX: Duration = Duration::from_secs(2);
 /// If `doctor` is interrupted, the broker discards its session after this time.
 const SESSION_TIME_MAX: Duration = Duration::from_secs(60);

@@ -32,12 +32,14 @@ pub(crate) enum WatchResult {
     InUse {
         client_id: String,
     },
-    /// The watch is over. Brokers that did not answer are ignored.
+    /// The watch is over, and no other client has taken one of the client ids back. Brokers that did not
+    /// answer are ignored.
     Nothing,
 }
 
 impl BrokerWatch {
-    /// `cluster` is the identity in the cluster's client ids.
+    /// Starts to watch, until `until`, whether another board uses the cluster's client ids at the brokers.
+    /// `cluster` is the identity in those ids.
     pub(crate) fn begin(module: &Specification, cluster: u64, until: Instant) -> Self {
         let (sender, in_use) = smol::channel::bounded(1);
         for session in module.sessions() {
@@ -60,7 +62,8 @@ impl BrokerWatch {
     }
 }
 
-/// Tries to reach the broker for as long as the watch lasts, since the broker may be stalling too.
+/// Connects with one session's client id, and sends the id to `in_use` if another client takes it back.
+/// Retries a failed connection until `until`, since the broker may be stalling too.
 async fn watch_session(
     session: &Declared<SessionConfig>,
     cluster: u64,
@@ -106,7 +109,8 @@ async fn is_taken_back(
 const HOLD_MIN: Duration = Duration::from_secs(2);
 /// The pause after a failed attempt to reach a broker.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long the last attempt may outlast the watch. The operator waits for it.
+/// How long to wait after the end of the watch for a connection attempt that is still running. The operator's
+/// command waits as long.
 const OVERTIME_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The shell's side of a kind of ingress or egress: its sockets, on thread 0.
+//! The driver trait: the code on thread 0 that owns the sockets of one kind of ingress or egress.
 //!
 //! A driver and its [connectors](fogfun_core::connector) exchange parcels. The driver pushes
 //! [`Event::Parcel`] into the inbox, or returns a parcel from [`ConnectorDriver::receive`]. It gets those
@@ -32,39 +32,42 @@ pub struct DriverStart<'a> {
     /// Runs the driver's tasks.
     pub executor: &'a Rc<LocalExecutor<'static>>,
     pub inbox: &'a Arc<Inbox<Event>>,
-    /// The HTTP ports that this board has opened as a follower, by their addresses in the module.
+    /// The HTTP ports that this board already opened while it was a follower, each with its address from the
+    /// module.
     pub http_ports: &'a [(SocketAddr, TcpListener)],
 }
 
 /// The sockets of all connectors of one kind.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait ConnectorDriver {
-    /// Opens the sockets and spawns the tasks, also those of a client. An error aborts the node's start. An
-    /// offline command does not call this.
+    /// Opens the sockets and spawns the tasks, for outgoing connections too. An error aborts the node's
+    /// start. An offline command does not call this.
     fn start(&mut self) -> Result<(), String>;
 
-    /// Handles a parcel of `connector`. Each driver sees all parcels, and ignores those of other
-    /// types than its own.
+    /// Handles a parcel (a value that a connector sends to its driver) from `connector`. Each driver sees all
+    /// parcels, and ignores those of other types than its own.
     fn handle_parcel(&mut self, connector: ConnectorIndex, parcel: &Parcel);
 
     /// Handles a function's committed reply to the client that waits under the id `waiter`.
     fn handle_reply(&mut self, waiter: &str, value: &TypedValue) {}
 
-    /// For a driver without tasks: returns whether [`receive`](Self::receive) has work. If not, input wakes
-    /// the caller: through `reactor`, or else through smol's reactor.
+    /// For a driver without tasks: returns whether [`receive`](Self::receive) has work. If not, arranges for
+    /// the caller to be woken when input arrives: through `reactor`, or else through smol's reactor.
     fn poll_readable(&mut self, context: &mut Context<'_>, reactor: Option<&Reactor>) -> bool {
         false
     }
 
-    /// Reads the sockets once a turn. Returns a parcel for a connector on worker 0.
+    /// Reads the sockets, once per iteration of the event loop. Returns what was read as a parcel for a
+    /// connector on worker 0.
     fn receive(&mut self) -> Option<(ConnectorIndex, Parcel)> {
         None
     }
 
-    /// Writes to the sockets, at the end of a turn.
+    /// Writes to the sockets, at the end of each iteration of the event loop.
     fn flush(&mut self) {}
 
-    /// Stops accepting records. Parcels still arrive afterwards.
+    /// The node is stopping: the driver stops accepting records. Its connectors may still send it parcels
+    /// afterwards.
     fn handle_stop(&mut self) {}
 
     /// Whether a stopping node must still wait for the driver. [`Event::Served`] signals a change.

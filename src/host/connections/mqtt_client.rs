@@ -49,7 +49,7 @@ pub enum ClientError {
     /// CONNACK refuses the login.
     #[error("{}", describe_connack(*.0, .1.reason))]
     Refused(Protocol, ConnAck),
-    /// The reason code of a DISCONNECT, or of a negative acknowledgement.
+    /// The broker sent a DISCONNECT or a negative acknowledgement with this reason code.
     #[error("{}", describe_reason(*.0))]
     Reason(u8),
     #[error("expected CONNACK, got {0}")]
@@ -115,7 +115,7 @@ impl<'a> Dialer<'a> {
             packet_bytes_max: connect.packet_bytes_max.unwrap_or(PACKET_BYTES_MAX),
             answer_time_max: self.answer_time_max,
             keep_alive: KEEP_ALIVE,
-            // No PINGREQ precedes CONNACK.
+            // Delay the first PINGREQ beyond the timeout for CONNACK, so that none is sent before it.
             ping_due: Instant::now() + self.answer_time_max + KEEP_ALIVE,
             is_pinged: false,
             outgoing: VecDeque::new(),
@@ -136,8 +136,9 @@ impl<'a> Dialer<'a> {
         Ok((client, ack))
     }
 
-    /// Takes over the broker's session for the client id of `connect`. If there is none, returns `None` and
-    /// removes the empty session that this has created, because a node would later trust it.
+    /// Resumes the broker's session for the client id of `connect`. If there is none, returns `None` and
+    /// removes the empty session that the login has created, because a node would later mistake it for its
+    /// real session.
     pub(crate) async fn take_over(self, connect: Connect) -> Result<Option<Client>, ClientError> {
         let (client, ack) = self.connect(connect.clone()).await?;
         if ack.session_present {
@@ -164,10 +165,10 @@ pub struct Client {
     ping_due: Instant,
     /// Whether nothing has arrived since the last PINGREQ.
     is_pinged: bool,
-    /// The bytes that a cancelled write has left.
+    /// Encoded packets that are not written yet. They stay here if a send is cancelled.
     outgoing: VecDeque<Bytes>,
     received: BytesMut,
-    /// The remaining bytes of an oversized packet.
+    /// How many more bytes of an oversized packet must be read and discarded.
     skipping: usize,
 }
 

@@ -41,9 +41,10 @@ pub struct Network {
     /// The shared read buffer. It holds no data between calls.
     buffer: Vec<u8>,
     entries: BTreeMap<(ConnectorIndex, ConnectionNumber), Entry>,
-    /// Entries that [`receive`](Self::receive) reads next.
+    /// The connections that have input, which [`receive`](Self::receive) reads next.
     readable: VecDeque<(ConnectorIndex, ConnectionNumber)>,
-    /// Entries with bytes that [`flush`](Self::flush) has not yet written or acknowledged.
+    /// The connections for which [`flush`](Self::flush) must write queued bytes, or send a TCP ACK for
+    /// received ones.
     touched: Vec<(ConnectorIndex, ConnectionNumber)>,
     /// Connections closed because they exceeded [`OUTGOING_BYTES_MAX`].
     pub closed_for_not_reading: u64,
@@ -128,7 +129,8 @@ impl Network {
         }
     }
 
-    /// Notes that the worker has processed this many received bytes.
+    /// Notes that the worker has processed this many received bytes. Reading pauses while too many are
+    /// unprocessed.
     pub fn taken(&mut self, connector: ConnectorIndex, number: ConnectionNumber, bytes: usize) {
         if let Some(entry) = self.entries.get(&(connector, number)) {
             entry.connection.taken(bytes);

@@ -81,7 +81,8 @@ impl Reactor {
         }
     }
 
-    /// Limits the next sleep. The future of [`block_on`](Self::block_on) must call this at each poll.
+    /// Makes the thread's next sleep end after at most `timeout`. The future of [`block_on`](Self::block_on)
+    /// must call this at each poll.
     pub fn poll_again_within(&self, timeout: Duration) {
         self.timeout.set(Some(timeout));
     }

@@ -12,17 +12,17 @@ use smol::Timer;
 use super::relaying::{DIAL_TIME_MAX, dial};
 use crate::cluster::routes::Route;
 
-/// What the relays of a follower do at one moment.
+/// The current state of a follower's relays, which forward MQTT and HTTP clients to the leader.
 #[derive(PartialEq)]
 pub(crate) struct RelayActivity {
-    /// One route for each port whose clients they pass on.
+    /// The route to the leader for each port whose clients this follower forwards.
     pub(crate) routes: Vec<Route>,
-    /// The number of clients that they could not pass on.
+    /// The number of clients that this follower could not forward to the leader.
     pub(crate) not_passed: u64,
 }
 
-/// Probes until the future is dropped. After each round, `report` gets the reason why clients cannot be
-/// passed on, or `None`.
+/// Repeatedly tests whether this follower can connect to the leader's ports, until the future is dropped.
+/// After each round, `report` gets the reason why clients cannot be forwarded, or `None`.
 pub(crate) async fn probe(look: impl Fn() -> RelayActivity, report: impl Fn(Option<String>)) -> Infallible {
     let mut outage = Outage::default();
     loop {
@@ -32,7 +32,8 @@ pub(crate) async fn probe(look: impl Fn() -> RelayActivity, report: impl Fn(Opti
         let has_lasted = outage.note(failed, began, Instant::now());
         let is_reported = has_lasted && look().routes == relayed.routes;
         report(if is_reported { why } else { None });
-        // A new leader, or a client that was not passed on, ends the pause.
+        // Wait for the next round of probes. Probe early if the leader changes or a client could not be
+        // forwarded.
         let due = Instant::now() + if failed.is_some() { PROBE_AGAIN_AFTER } else { PROBE_EVERY };
         loop {
             Timer::after(PROBE_AGAIN_AFTER).await;
@@ -52,7 +53,8 @@ async fn first_failure(routes: &[Route]) -> Option<(Route, String)> {
     None
 }
 
-/// The route on which the latest probes have all failed, and when the first of them began.
+/// The route to the leader on which the latest test connections have all failed, and when the first of them
+/// began.
 #[derive(Default)]
 struct Outage(Option<(Route, Instant)>);
 
@@ -75,9 +77,10 @@ impl Outage {
     }
 }
 
-/// The interval between probes that succeed, as for brokers.
+/// The interval between test connections to the leader while they succeed. Brokers are probed as often.
 const PROBE_EVERY: Duration = Duration::from_secs(20);
-/// The interval between probes that fail, and between checks of the route.
+/// The interval between test connections to the leader while they fail, and between checks whether the route
+/// has changed.
 const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Probes must fail for this long before an outage is reported. Chosen: a leader that dies or stops is
 /// replaced sooner.

@@ -24,7 +24,8 @@ use crate::cluster::routes::Route;
 /// How long bytes may wait at the follower. `None` sets no limit.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Waits {
-    /// How long the client's bytes may lie unread while the leader has room, as in a frozen process.
+    /// The connection is aborted if the client's bytes lay unread at the follower for longer than this
+    /// although the leader could accept them, as when the follower's process was frozen.
     pub(crate) read_max: Option<Duration>,
     /// How long the relay waits for the client to accept a chunk from the leader.
     pub(crate) write_max: Option<Duration>,
@@ -52,7 +53,7 @@ pub(crate) async fn carry(
     or(up, down).await
 }
 
-/// Returns `None` once the stream has ended or broken.
+/// Waits for data, and reads one chunk. Returns `None` once the stream has ended or broken.
 pub(crate) async fn read(from: &Async<TcpStream>) -> Option<Vec<u8>> {
     let read_chunk = |mut stream: &TcpStream| {
         let mut chunk = [0; CHUNK_BYTES];
@@ -70,7 +71,8 @@ async fn connect(Route { from, to, .. }: Route) -> io::Result<Async<TcpStream>> 
     // With a linger time of zero, closing the socket resets the connection. `copy` clears the option once the
     // client has closed its side.
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
-    // If this fails, the kernel chooses the address, which is mostly the same.
+    // Connect from the local address that the leader trusts. If binding fails, the kernel chooses the
+    // address, which is usually the same.
     let _unbound = rustix::net::bind(&socket, &SocketAddr::new(from, 0));
     match rustix::net::connect(&socket, &to) {
         Err(rustix::io::Errno::INPROGRESS) => {}
@@ -128,9 +130,10 @@ async fn write(mut to: &Async<TcpStream>, chunk: Vec<u8>, time_max: Option<Durat
 /// How long forwarded connections stay open while this board knows no leader: the time of several elections
 /// (chosen).
 pub(crate) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
-/// The kernel's buffer for each socket of the listener and of a relay. Containers count it as memory.
+/// The size of the kernel's send buffer for each socket of the listener and of a relay. It counts towards a
+/// container's memory limit.
 pub(crate) const SEND_BUFFER_BYTES: usize = 64 * 1024;
-/// The bytes of one read. A thousand clients that stall in both directions hold 8 MiB.
+/// The most bytes in one read. A thousand clients that stall in both directions hold 8 MiB.
 pub(crate) const CHUNK_BYTES: usize = 4 * 1024;
-/// How long one direction of a connection outlasts the other (chosen).
+/// After one direction of a forwarded connection has ended, the other stays open for this long (chosen).
 const LINGER: Duration = Duration::from_secs(5);

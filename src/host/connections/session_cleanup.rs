@@ -31,8 +31,8 @@ use super::listener::relay::Relay;
 use super::mqtt_client::{ClientError, Dialer};
 use crate::event::Event;
 
-/// The environment variable for a host whose broker was removed, together with its sessions. `fogfun deploy`
-/// sets it when it removes Mosquitto from a stack.
+/// The environment variable that names a host whose broker was removed, so that the node does not try to
+/// delete its sessions there. `fogfun deploy` sets it when it removes Mosquitto from a stack.
 const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
 /// The timeout from opening the socket to CONNACK.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -42,16 +42,17 @@ const TAKEN_BACK_WITHIN: Limit<Duration> =
 /// The waits between attempts (chosen to suit a restarting broker and a removed one).
 const RETRY: Limit<Backoff> =
     Limit { real: Backoff::millis(1_000, 600_000), tiny: Backoff::millis(1, 600_000) };
-/// The attempts end after failing for this long (chosen).
+/// The node stops trying to delete a former session after failing for this long (chosen).
 const TIME_MAX: Limit<Duration> =
     Limit { real: Duration::from_secs(24 * 3_600), tiny: Duration::from_secs(1) };
 
 #[derive(Debug, PartialEq)]
 enum Outcome {
     Ended,
-    /// The address belongs to a broker that the module names under another address, so the session is kept.
+    /// The session is not deleted, because the module still uses the same broker and client id under another
+    /// address.
     InUse,
-    /// The broker is gone, or the listener has taken its place.
+    /// There is no session left to delete: the broker was removed, or FogFun's listener now has its address.
     Replaced,
     /// All attempts failed for too long.
     GivenUp,
@@ -61,7 +62,7 @@ enum Outcome {
 pub(crate) struct SessionCleanup {
     /// Knows the other boards' addresses, in a cluster.
     relay: Option<Arc<Relay>>,
-    /// Why the last attempt failed, by name and broker.
+    /// For each session that could not be deleted yet, by its name and broker: why the last attempt failed.
     failing: Rc<RefCell<BTreeMap<(String, String), String>>>,
     /// Owned here so that the tasks end with the node. In a cluster the executor outlives the node.
     tasks: Vec<Task<()>>,
@@ -72,7 +73,7 @@ impl SessionCleanup {
         Self { relay, ..Self::default() }
     }
 
-    /// Ends the sessions in `leaving` one by one, then posts [`WorkerInput::Left`].
+    /// Deletes the MQTT sessions in `leaving` one by one, then posts [`WorkerInput::Left`].
     pub(crate) fn begin(
         &mut self,
         worker: WorkerIndex,
@@ -118,7 +119,7 @@ impl SessionCleanup {
         self.tasks.push(executor.spawn(task));
     }
 
-    /// Lists the sessions that could not be ended yet.
+    /// Lists the former MQTT sessions that could not be deleted at their brokers yet.
     pub(crate) fn status(&self) -> Vec<FormerSessionStatus> {
         let failing = self.failing.borrow().clone();
         let entry = |((name, broker), last_error)| FormerSessionStatus { name, broker, last_error };
@@ -135,14 +136,16 @@ async fn end(
     if std::env::var(REMOVED_BROKER).is_ok_and(|host| host == former.broker.host) {
         return Outcome::Replaced;
     }
-    // The login is that of the module's first session at this broker.
+    // Log in with the password file of the module's first current session at the same broker, if there is
+    // one.
     let neighbour = module.at_brokers.iter().find(|session| session.broker.place() == former.broker.place());
     let password_file = neighbour.and_then(|session| session.password_file());
     let dialer = Dialer { broker: &former.broker, password_file, answer_time_max: ANSWER_TIME_MAX };
     let begin = Instant::now();
     let mut failures = 0;
     if former.is_shared {
-        // Give the session with the same client id time to connect first.
+        // A current session has the same client id at another address, which may be the same broker. Give
+        // that session time to connect first.
         Timer::after(TAKEN_BACK_WITHIN.get()).await;
     }
     loop {

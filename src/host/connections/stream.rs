@@ -21,14 +21,15 @@ use smol::Async;
 use super::tls::TlsError;
 use super::web_socket::{WebSocket, random};
 
-/// Slices given to one `writev`.
+/// The most buffers passed to one `writev`.
 const SLICES_MAX: usize = 64;
-/// Enough for the usual answer to a request for WebSocket.
+/// The size of one read of the server's response to the WebSocket upgrade request. The usual response fits.
 const ANSWER_READ_BYTES: usize = 1_024;
 /// TCP keepalive stays enabled only if the MQTT keep-alive is at most this long, which is the default of
 /// `keepAlive`.
 const PROBED_KEEP_ALIVE_MAX: Duration = Duration::from_secs(30);
-/// An unanswered probe is repeated this soon, so that one lost packet does not end the connection.
+/// An unanswered TCP keepalive probe is repeated this soon, so that one lost packet does not end the
+/// connection.
 const PROBE_REPEAT: Duration = Duration::from_secs(2);
 
 /// A connected socket; dropping it closes it.
@@ -231,7 +232,8 @@ impl Stream {
         self.socket.writable().await
     }
 
-    /// Returns whether a short read may have left data, or the end of the stream, in user space.
+    /// Whether TLS or WebSocket buffers input in user space. If so, a short read may have left data, or the
+    /// end of the stream, that polling the socket does not show.
     pub(crate) fn buffers_input(&self) -> bool {
         self.tls.is_some() || self.web_socket.is_some()
     }
@@ -257,7 +259,7 @@ impl Stream {
     /// in less than half the time.
     pub(crate) fn follow_keep_alive(&self, keep_alive: Duration) {
         let socket = self.socket.get_ref();
-        // After a failure, the probes stay as they are.
+        // If setting the option fails, the TCP keepalive settings simply stay as they are.
         let _unchanged = if keep_alive > PROBED_KEEP_ALIVE_MAX {
             rustix::net::sockopt::set_socket_keepalive(socket, false)
         } else {

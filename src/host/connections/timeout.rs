@@ -19,8 +19,8 @@ pub async fn timeout<T>(time_max: Duration, future: impl Future<Output = T>) -> 
     smol::future::or(async { Some(future.await) }, late).await
 }
 
-/// The timer in smol's reactor, and its deadline. It is kept if it fires too early, because resetting it
-/// costs more than a spurious wake-up.
+/// A timer in smol's reactor, with its deadline. If a later deadline is wanted, the timer is not reset and
+/// fires early, because resetting it costs more than a spurious wake-up.
 #[derive(Default)]
 pub(crate) struct KeptTimer(Option<(Instant, Timer)>);
 

@@ -69,8 +69,8 @@ pub fn cause(error: &io::Error) -> String {
     format!("invalid peer certificate: {why}")
 }
 
-/// Under TLS 1.3 a server refuses the client's certificate only after the handshake. This turns such an error
-/// into one of the handshake, and returns any other as it is.
+/// Converts a server's TLS alert about the client certificate into a handshake error, because under TLS 1.3
+/// that alert arrives only after the handshake. Returns any other error unchanged.
 pub(crate) fn with_late_refusal(error: io::Error) -> io::Error {
     let Some(rustls::Error::AlertReceived(alert)) = of_rustls(&error) else { return error };
     let why = match alert {
@@ -243,7 +243,8 @@ pub(crate) fn fresh_certificates() -> Option<tempfile::TempDir> {
     run_openssl(script)
 }
 
-/// Runs a script in a new directory, and returns that. Reports a skip if OpenSSL is not installed.
+/// Runs an OpenSSL script in a new temporary directory, and returns the directory. Reports the test as
+/// skipped if OpenSSL is not installed.
 #[cfg(test)]
 fn run_openssl(script: &str) -> Option<tempfile::TempDir> {
     use std::process::Command;

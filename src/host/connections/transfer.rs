@@ -11,16 +11,18 @@ use std::time::Duration;
 
 use super::age::{acknowledged_bytes, has_nothing_in_flight};
 
-/// A sample of the bytes that a connection has carried since its beginning.
+/// A sample of how many bytes a connection has queued since its beginning, and how many the peer has
+/// acknowledged.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Transfer {
     acknowledged: u64,
-    /// Includes the bytes that still wait, in the process or in the kernel.
+    /// All bytes ever queued: those acknowledged, and those that still wait in the process or in the kernel.
     queued: u64,
 }
 
 impl Transfer {
-    /// `unwritten` bytes wait for room in the socket.
+    /// Samples the socket's byte counts. `unwritten` is the number of bytes that the process has not written
+    /// to it yet.
     pub(super) fn of(socket: &impl AsFd, unwritten: usize) -> Self {
         let acknowledged = acknowledged_bytes(socket);
         Self { acknowledged, queued: acknowledged + unacknowledged_bytes(socket) + unwritten as u64 }

@@ -73,7 +73,8 @@ impl WebSocket {
     }
 }
 
-/// Bytes that the sender of a record cannot predict, as RFC 6455 demands of a mask.
+/// Returns cryptographically random bytes. RFC 6455 demands that the author of a payload cannot predict a
+/// frame's mask.
 pub(super) fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random numbers"))?;
@@ -97,5 +98,6 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("the broker sent {what}"))
 }
 
-/// The most bytes in one frame, each of which is copied for its mask (chosen: a record of TLS).
+/// The most payload bytes in one WebSocket frame. The payload is copied to be masked (chosen: the size of a
+/// TLS record).
 const FRAME_BYTES_MAX: usize = 16 * 1024;

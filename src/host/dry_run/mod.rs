@@ -33,7 +33,8 @@ use self::subscriber::Subscriber;
 use crate::connections::driver::{ConnectorDriver, DriverStart};
 use crate::connections::mqtt_client::as_client_of;
 
-/// Changes `application` as the table above says.
+/// Changes `application` for a dry run, so that it receives real records but prints its results instead of
+/// sending them.
 pub fn prepare(application: &mut Application) -> Result<(), NoFreePort> {
     let listener = application.listener.clone();
     application.make_dry(
@@ -75,7 +76,8 @@ pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
     Box::new(Server { subscribers })
 }
 
-/// Runs the subscribers of the stand-ins, and prints their lines.
+/// The driver of a dry run. It runs the MQTT clients that receive real records, and prints what the egresses
+/// would send.
 struct Server {
     subscribers: Vec<Subscriber>,
 }
@@ -100,7 +102,7 @@ fn print(line: &str) {
     let _terminal_closed = writeln!(std::io::stdout(), "{}", printable(line, &[]));
 }
 
-/// An HTTP ingress or egress gets no port for the dry run.
+/// The error when a dry run cannot find a free port for an HTTP ingress or egress.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot find a free port for `{name}`: {source}")]
 pub struct NoFreePort {

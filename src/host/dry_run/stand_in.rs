@@ -26,24 +26,26 @@ use fogfun_mqtt::publish::ReceivedPublish;
 #[derive(Debug)]
 pub(super) enum StandInConfig {
     Mqtt(Declared<SessionConfig>),
-    /// An egress of another kind.
+    /// Replaces an egress that is not MQTT, and prints its records.
     Printer(Arc<dyn ConnectorConfig>),
 }
 
-/// A parcel from the subscriber of an ingress. Its other parcels are each a [`Publish`].
+/// The state of the MQTT client that receives real records for an ingress of a dry run. The client sends it
+/// as a parcel; all its other parcels are a [`Publish`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Connection {
-    /// The first attempt has not ended.
+    /// The first attempt to connect and subscribe is still in progress.
     Connecting,
     Subscribed,
     Failed,
 }
 
-/// A parcel for the server, which prints it.
+/// A line of text that a connector of a dry run sends to its driver to be printed.
 #[derive(Debug)]
 pub(super) struct Line(pub(super) String);
 
-/// Returns the name of the trigger that passes a record to the stand-in of an ingress.
+/// Encodes a record that the user has typed in a dry run as the name of a trigger, which carries it to the
+/// ingress.
 pub fn typed_record(topic: &str, payload: &str) -> String {
     format!("{topic}{END_OF_TOPIC}{payload}")
 }
@@ -89,10 +91,10 @@ impl ConnectorConfig for StandInConfig {
 
 struct StandIn {
     config: Arc<StandInConfig>,
-    /// `None` for an egress.
+    /// The state of an ingress's connection to its broker. `None` for an egress.
     connection: Option<Connection>,
     intake: Intake,
-    /// The records that wait for the next flush, or for the intake.
+    /// The received records that wait for the next flush, or until the worker accepts records again.
     held: VecDeque<Publish>,
 }
 
@@ -197,7 +199,8 @@ fn show(label: &str, topic: &str, payload: &[u8], worker: &mut dyn WorkerApi) {
     worker.send_now(Parcel::new(Line(format!("{label:<4} {topic} {payload}"))));
 }
 
-/// The records that may wait for the intake (chosen: at most 20 MiB). Beyond that, the oldest is dropped.
+/// The most records that may wait while the worker accepts none (chosen: at most 20 MiB). Beyond that, the
+/// oldest is dropped.
 const HELD_MAX: usize = 64;
-/// MQTT allows this character in no topic.
+/// Separates topic and payload of a typed record. MQTT does not allow this character in a topic.
 const END_OF_TOPIC: char = '\0';

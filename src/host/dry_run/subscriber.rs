@@ -70,9 +70,10 @@ impl Subscriber {
         let requests: Vec<_> = filters.iter().zip(1..).map(|(it, id)| subscribe(it, id, &ack)).collect();
         client.send(&requests).await?;
         let mut unanswered = filters.len();
-        // The real ingress gets retained records only for a new subscription.
+        // Pass retained records on only at the first connection. The real ingress keeps its subscription, so
+        // it does not get them again after a reconnect.
         let takes_retained = !self.has_subscribed;
-        // The ingress of a broker with one session may have no topics.
+        // An ingress that only holds a broker's shared session may have no topics, so no SUBACK will arrive.
         if filters.is_empty() {
             self.on_subscribed();
         }
@@ -101,7 +102,7 @@ impl Subscriber {
         self.post(Parcel::new(Connection::Subscribed));
     }
 
-    /// Waits while the inbox is full, which bounds the records in memory.
+    /// Sends a parcel to the ingress. Blocks while the inbox is full, which bounds the records in memory.
     fn post(&self, parcel: Parcel) {
         let group = KeyGroup::of(self.session.name.as_str());
         self.inbox.push_waiting(Event::Parcel { connector: self.index, group, parcel });

@@ -84,7 +84,7 @@ struct Egresses {
     inbox: Arc<Inbox<Event>>,
     /// The requests by connector and number. Dropping one ends it.
     running: BTreeMap<(usize, u64), Task<()>>,
-    /// An offline command never starts its servers, and sends nothing.
+    /// Whether `start` was called. An offline command never calls it, so the egresses then send nothing.
     is_started: bool,
 }
 
@@ -127,11 +127,12 @@ struct Egress {
     secrets_due: Cell<Instant>,
     /// Whether each request is printed, for `fogfun dev`.
     is_shown: bool,
-    /// Whether each request is only printed. A result then counts as taken, and a question is rejected.
+    /// Whether this is a dry run, in which each request is printed instead of sent. A result then counts as
+    /// delivered, and a question (a request whose response a function awaits) is rejected.
     is_dry: bool,
 }
 
-/// The contents of the secret files, and a mask for them and for the secrets in `module.yaml`.
+/// The contents of the secret files, and a mask that hides them and the secrets of `module.yaml` in messages.
 struct Secrets {
     files: Vec<Secret>,
     mask: Mask,
@@ -209,11 +210,13 @@ impl Egress {
         if let Some(line) = line {
             show(&line, &response.as_ref().map_or("no answer".to_owned(), |it| it.status().to_string()));
         }
-        // The operator may be correcting a secret file.
+        // After a failure, read the secret files again for the next request, because the operator may be
+        // correcting one.
         if outcome != Outcome::Taken {
             self.secrets_due.set(Instant::now());
         }
-        // The name may have moved to another address, while a server at the old one still answers.
+        // Close idle connections, so that the retry resolves the host name again. The name may have moved to
+        // another address, while a server at the old one still answers.
         if matches!(&outcome, Outcome::Failed(it) if !it.cause.is_refusal() && it.cause != Cause::SeeOther) {
             self.client.close_idle();
         }
@@ -250,8 +253,9 @@ impl Egress {
         loop {
             has_left.set(false);
             let make = || {
-                // The client would repeat a request whose idle connection has broken, but the egress must
-                // learn that the server may have carried that question out.
+                // The client repeats a request whose idle connection has broken. Fail a question (a request
+                // whose response a function awaits) instead, because the server may already have carried it
+                // out.
                 if has_left.replace(true) && request.is_question() {
                     return Err(Failure::new(CallFailure::Broken, "the server closed the connection"));
                 }
@@ -291,8 +295,8 @@ fn show(line: &str, status: &str) {
     let _terminal_closed = writeln!(std::io::stdout(), "{line} -> {status}");
 }
 
-/// Drops `work` at the timeout of a question, and does not poll it afterwards. A request that is not a
-/// question has no such timeout.
+/// Runs `work`. If the request is a question (a function awaits its response), drops `work` at the question's
+/// timeout and returns `None`. Other requests have no such timeout.
 async fn before_timeout<T>(request: &Request, work: impl Future<Output = T>) -> Option<T> {
     let Some(ends) = request.question_ends else { return Some(work.await) };
     let left = ends.saturating_duration_since(embassy_time::Instant::now());
@@ -335,7 +339,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// Only this much of a longer response is read, and its connection is then closed.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
-/// How long a request waits for a body that only explains the status.
+/// How long to wait for the response's body if it is needed only to explain the status code.
 const BODY_TIME_MAX: Duration = Duration::from_secs(2);
 const BEYOND_ANY_QUESTION: Duration = Duration::from_millis(2 * DELAY_MS_MAX);
 const REDIRECTS_MAX: usize = 5;

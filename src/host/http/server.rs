@@ -71,15 +71,18 @@ pub struct HttpServer {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RequestsPerConnection {
-    /// The client may close its sending side after the request.
+    /// One request per connection. It is answered even if the client closes its sending side after the
+    /// request.
     One,
-    /// A client that closes its sending side has left, which cancels its request.
+    /// Several requests per connection. If the client closes its sending side, its request is cancelled.
     Many,
-    /// A complete request is handled even if its client closes, as a sensor does before it sleeps.
+    /// Several requests per connection. A complete request is handled even if its client closes, as a sensor
+    /// does before it sleeps.
     ManyUncancelled,
 }
 
-/// Boxed, so that the binary has hyper's server only once.
+/// A request handler. Its future is boxed, so that hyper's generic server is compiled into the binary only
+/// once.
 type Handler = dyn Fn(Request<Incoming>) -> smol::future::BoxedLocal<Response<ResponseBody>>;
 
 /// Receives the name of a port, and why a client was refused there.
@@ -213,7 +216,8 @@ impl HttpServer {
         }
     }
 
-    /// Answers a client beyond the bound with 503, without waiting, and closes its connection.
+    /// Answers a client that exceeds the connection limit with 503, without waiting, and closes its
+    /// connection.
     fn refuse(&self, port: &str, mut stream: &TcpStream) {
         Counters::add(&self.refused, 1);
         self.report(port, &format!("a client got 503: all {} connections are in use", self.connections_max));
@@ -283,7 +287,8 @@ impl HttpServer {
             self.until_stop().await;
             is_answering.get()
         };
-        // hyper has already reported a client's error to it, as far as HTTP allows.
+        // hyper has already sent the client an error response, as far as HTTP allows. Only report a malformed
+        // request to the operator.
         let ended = async {
             if let Err(error) = connection.as_mut().await
                 && error.is_parse()
@@ -301,7 +306,7 @@ impl HttpServer {
 
 pub enum ResponseBody {
     Whole(FullBody),
-    /// The next chunk is requested only after the socket has accepted the previous one.
+    /// A streamed body. The next chunk is requested only after the socket has accepted the previous one.
     Chunks(smol::stream::BoxedLocal<Bytes>),
 }
 

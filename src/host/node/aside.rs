@@ -22,8 +22,9 @@ use fogfun_store::Disk;
 
 use crate::cluster::outside::LEFT_BEHIND;
 
-/// Tells the next start to give up at least this many committed entries. If the marker cannot be written, the
-/// member finds the contradiction again.
+/// Writes a marker file that makes the next start move this board's data aside, because it has at least
+/// `entries` committed entries that the leader lacks. If the write fails, the member detects the conflict
+/// again.
 pub(super) fn mark(data: &Path, entries: u64) {
     let marker = data.join(GIVES_UP);
     if let Err(error) = replace_file(&marker, &format!("{entries} {}", unused_name(data, "given-up"))) {
@@ -31,13 +32,15 @@ pub(super) fn mark(data: &Path, entries: u64) {
     }
 }
 
-/// Does what the marker says, if there is one. `log` is the locked directory of the log.
+/// If the marker file `GIVES_UP` exists, moves the base and the log segments to the directory that it names,
+/// and records the loss. `log` is the locked directory of the log.
 pub(super) fn settle(data: &Path, log: &mut FileDisk) -> io::Result<()> {
     let Ok(marker) = fs::read_to_string(data.join(GIVES_UP)) else { return Ok(()) };
     let parsed =
         marker.split_once(' ').and_then(|(entries, name)| Some((entries.parse::<u64>().ok()?, name)));
     if let Some((entries, name)) = parsed {
-        // An earlier process may have left the marker's name unsynced.
+        // Make the marker file durable before moving anything, because the process that wrote it may not have
+        // synced the directory.
         log.sync_directory()?;
         move_state(data, &data.join(name), log)?;
         let text = format!(
@@ -78,7 +81,8 @@ fn move_state(data: &Path, aside: &Path, log: &mut FileDisk) -> io::Result<()> {
 pub(super) fn begin_anew(data: &Path) -> io::Result<()> {
     let aside = data.join(unused_name(data, "damaged"));
     create_directory(&aside)?;
-    // The base moves last: while it is here, a start knows that the board was a member.
+    // Move the LMDB base last. If the move is interrupted, the next start sees from the base that the board
+    // was a member.
     for name in ["log", "base"] {
         unless_missing(fs::rename(data.join(name), aside.join(name)))?;
         sync_directory(&aside)?;
@@ -99,7 +103,8 @@ fn unused_name(data: &Path, prefix: &str) -> String {
     std::iter::once(name.clone()).chain(numbered).find(|name| !data.join(name).exists()).unwrap_or_default()
 }
 
-/// The marker: the number of entries, a blank, and the name of the directory for the data.
+/// The marker file that makes the next start move the data aside. It contains the number of log entries that
+/// are given up, a space, and the name of the target directory.
 const GIVES_UP: &str = "log/gives-up";
 
 #[cfg(test)]

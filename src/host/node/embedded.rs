@@ -18,7 +18,7 @@ pub struct Embedded {
 }
 
 impl Embedded {
-    /// Returns once the node has recovered its state and opened its ports.
+    /// Starts a node on a new thread. Returns once the node has recovered its state and opened its ports.
     pub fn start(start: Start) -> Result<Self, RunError> {
         let (started, outcome) = mpsc::sync_channel(1);
         let body = move || {
@@ -58,7 +58,8 @@ impl Embedded {
     }
 }
 
-/// The usual stack of a main thread, on which thread 0 runs otherwise.
+/// The stack size of the embedded node's thread 0. It equals the usual size of a main thread, where thread 0
+/// normally runs.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 fn join(thread: JoinHandle<Result<(), RunError>>) -> Result<(), RunError> {

@@ -86,7 +86,7 @@ pub enum RunError {
 
 const _: () = assert!(size_of::<RunError>() < 128);
 
-/// Why a directory offers no node's data.
+/// Why a command finds no node's data in the given data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum NoData {
     #[error("{0}: permission denied: {remedy}", remedy = platform().remedy_to_ask())]

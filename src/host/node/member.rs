@@ -74,18 +74,20 @@ pub struct ClusterOptions {
     pub module: u64,
     /// A new board may replace a member that has been away for this long.
     pub replace_after: Duration,
-    /// Interval between checkpoints.
+    /// The interval between checkpoints, at which the boards compare their data.
     pub compare_every: Duration,
     /// Closes all sockets and then re-executes or exits the process when this board loses the leadership,
     /// unless the process is already stopping.
     pub replace: fn(why: &str),
-    /// Whether a data directory that does not open belongs to a member, and has a damaged base.
+    /// Tests whether a data directory that failed to open belongs to a cluster member with a damaged LMDB
+    /// base, which must then be copied from another board.
     pub needs_copy: fn(data: &Path) -> bool,
 }
 
 /// Runs a node until it is asked to stop.
 pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
-    // All threads inherit the signal mask. Only the member thread lifts it.
+    // Block the stop signals before any thread starts, so that all threads inherit the mask. Only the member
+    // thread unblocks them.
     replace::hold_signals();
     let supervisor = Supervisor::from_environment();
     let _progress = StartProgress::new(&supervisor);
@@ -95,7 +97,8 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
         open::open(&start, &others, &supervisor)?;
 
     let reload = start.reload.clone();
-    // A board on the same machine needs the page's port when it is active.
+    // If other boards may run on this machine, a follower leaves the live page's port closed, because the
+    // active board needs it.
     let page = if others.shares_machine { None } else { start.page };
     let about = start::about(&recovered, &start.board);
     let store_path = StorePath::default();
@@ -314,7 +317,7 @@ impl Board {
         }
     }
 
-    /// Passes the listener's clients on to the active board. Returns only if that fails for good.
+    /// Forwards the listener's MQTT clients to the active board. Returns only after a permanent failure.
     async fn pass_clients_on(&self, ports: Option<&Ports>) -> Result<Option<Lead>, String> {
         let Some((ports, listener)) = ports.zip(self.application.listener.as_deref()) else {
             return std::future::pending().await;
@@ -322,7 +325,8 @@ impl Board {
         Err(self.relay.run(ports, listener.connections_max).await)
     }
 
-    /// Tests the ports of the active board to which this board passes clients on. Never returns.
+    /// Repeatedly tests whether the active board's ports, to which this board forwards clients, are
+    /// reachable. Never returns.
     async fn probe_relays(&self) -> Result<Option<Lead>, String> {
         if self.application.listener.is_none() && self.application.http_ports().is_empty() {
             return std::future::pending().await;
@@ -339,7 +343,7 @@ impl Board {
         match probe(look, report).await {}
     }
 
-    /// Passes HTTP clients on to the active board, and serves a notice with that board's name at the page's
+    /// Forwards HTTP clients to the active board, and serves a notice with that board's name at the page's
     /// address. Never returns.
     #[cfg_attr(not(feature = "page"), expect(unused_variables, reason = "only the page needs them"))]
     async fn serve_http(

@@ -1,4 +1,4 @@
-//! Tells the workers whether the programs have the new names of the module's renames.
+//! Checks that the programs' code declares the new name of each rename in module.yaml, and tells the workers.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::event::Event;
 use crate::programs::Programs;
 use crate::programs::declaration::check_name;
 
-/// The handle of the task that asks the programs. Dropping it stops the task.
+/// The handle of the task that checks whether the programs declare the new names of renames. Dropping it
+/// stops the task.
 pub(super) struct NameChecks {
     wake: Sender<()>,
     _task: Task<()>,
@@ -71,5 +72,6 @@ async fn repeat(
     }
 }
 
-/// The pause before a program is asked again, because its error may be temporary (chosen).
+/// The delay before a rename whose check has not passed is checked again, because the program's error may be
+/// temporary (chosen).
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

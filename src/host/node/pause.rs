@@ -17,11 +17,14 @@ use crate::cluster::replace;
 /// What a running node with a damaged base answers to `doctor --accept`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DamagedBaseReply {
-    /// The node begins to pause.
+    /// The node stops and releases its data directory, so that the command can rebuild the base. It restarts
+    /// afterwards.
     Pauses,
-    /// The node runs inside another program.
+    /// The node runs inside another program, so it cannot stop and restart itself. The operator must stop
+    /// that program first.
     CannotPause,
-    /// The board belongs to a cluster. A rebuilt base would lack what the other boards still have.
+    /// The board belongs to a cluster, so it copies another board's base instead. A rebuilt base would lack
+    /// data that the other boards still have.
     GetsCopy,
 }
 
@@ -30,7 +33,8 @@ impl DamagedBaseReply {
         AdminReply::Error { text: self.text().to_owned() }
     }
 
-    /// Released nodes and commands exchange this reply as the text of an error, so the text is its format.
+    /// Recognises this reply in an error by its exact text. Released versions exchange the same texts, so
+    /// they must not change.
     pub fn decode(reply: &AdminReply) -> Option<Self> {
         [Self::Pauses, Self::CannotPause, Self::GetsCopy].into_iter().find(|known| known.encode() == *reply)
     }
@@ -53,7 +57,8 @@ impl DamagedBaseReply {
     }
 }
 
-/// Whether a node that owns its process is to start again after its stop.
+/// A shared flag that makes a stopping node restart afterwards, once `doctor --accept` has rebuilt its
+/// damaged base.
 #[derive(Clone, Default, Debug)]
 pub struct Pause(Arc<AtomicBool>);
 

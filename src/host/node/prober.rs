@@ -27,7 +27,8 @@ use crate::connections::{dial, network, probe};
 /// The brokers and endpoints that a board probes.
 pub(super) struct Prober {
     logins: Vec<Login>,
-    /// The connectors that have a login and probes of their own.
+    /// The connectors other than MQTT sessions that log in to a server, such as Kafka's. Each brings its own
+    /// probes.
     others: Vec<Arc<dyn ConnectorConfig>>,
     servers: BTreeSet<Server>,
 }
@@ -60,8 +61,8 @@ impl Prober {
         })
     }
 
-    /// Probes all brokers in the background, then calls `report` with the number of sessions that this board
-    /// could serve.
+    /// Probes all brokers in the background, then calls `report` with the number of sessions whose broker
+    /// this board can log in to.
     pub(super) fn count_sessions(self: &Arc<Self>, report: impl FnOnce(usize) + Send + 'static) {
         let prober = Arc::clone(self);
         let count = move || {
@@ -71,8 +72,8 @@ impl Prober {
         detach(count);
     }
 
-    /// Probes the login at `index`, or one of the other connectors if `index` is past the logins. Returns its
-    /// number of sessions, or `None` if the probe fails.
+    /// Probes `logins[index]`, or an entry of `others` if `index` is past the logins. Returns how many
+    /// sessions use it, or `None` if the probe fails.
     fn served(&self, index: usize) -> Option<usize> {
         match self.logins.get(index) {
             Some(login) => smol::block_on(login.probe("trial")).ok().map(|()| login.sessions),
@@ -96,8 +97,8 @@ impl Prober {
         detach(find);
     }
 
-    /// Probes like [`served`](Self::served), but if several of the other connectors share a login, probes
-    /// only the first of them.
+    /// Probes `logins[index]`, or an entry of `others` if `index` is past the logins, and returns the fault
+    /// if this board cannot use that broker. Entries of `others` that share a login are probed only once.
     fn broker_obstacle(&self, index: usize) -> Option<Fault> {
         let Some(index) = index.checked_sub(self.logins.len()) else { return self.logins[index].obstacle() };
         let config = &self.others[index];
@@ -123,7 +124,8 @@ impl Login {
         Some(obstacle(FaultKind::NoBroker, &what, &error))
     }
 
-    /// Logs in with the session's client id, `name` and a random number, and leaves no session behind.
+    /// Tests the login at the broker, and leaves no session behind. The client id is the session's, with
+    /// `name` and a random number appended.
     async fn probe(&self, name: &str) -> Result<(), ClientError> {
         let session = &self.first;
         if self.replaces_id.load(Ordering::Relaxed) {
@@ -150,8 +152,9 @@ impl Login {
         Ok(())
     }
 
-    /// Whether the broker could use this login as the client id. It does not if sessions share the login,
-    /// since they would disconnect each other. The name in a certificate may serve as the user name.
+    /// Whether the broker might replace the client id with this login's user name, or with the name in its
+    /// certificate. That is ruled out if several sessions share the login, since they would disconnect each
+    /// other.
     fn may_be_client_id(&self) -> bool {
         let has_certificate = self.first.broker.tls.as_ref().is_some_and(|tls| tls.client.is_some());
         self.sessions == 1 && (self.first.user.is_some() || has_certificate)
@@ -181,8 +184,8 @@ fn obstacle(kind: FaultKind, what: &str, error: &dyn std::error::Error) -> Fault
     Fault::new(kind, &format!("{what}: {cause}"))
 }
 
-/// Shorter than the time that a leader waits before it hands over. So if an outage affects both boards, the
-/// standby has detected it by then.
+/// The timeout of a test connection to an endpoint. It is shorter than the time that a leader waits before it
+/// hands over, so a standby that has the same outage has detected it by then.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(4);
 
 #[cfg(test)]

@@ -30,7 +30,8 @@ use crate::event::Event;
 use crate::operator::admin;
 use crate::programs::fingerprint::{of_binary, of_programs};
 
-/// Starts a task that outlasts this board's time as a standby.
+/// Starts a task that reports this board's code fingerprints, users files and function faults to the member
+/// thread. It keeps running when the board becomes active.
 pub(super) fn watch(
     module: &Arc<Application>,
     executor: &LocalExecutor<'static>,
@@ -64,7 +65,8 @@ pub(super) fn watch(
             {
                 let seen = obstacles::seen(&status).into_iter().map(|it| Fault::new(it.kind, &it.text));
                 orders.input(MemberInput::Seen(seen.collect()));
-                // A program runs the files that it found at its start.
+                // Fingerprint the code again whenever a program has restarted, because it then runs the files
+                // that are on disk now.
                 let now: u64 = status.node.programs.iter().map(|program| program.starts).sum();
                 if starts.replace(now).is_some_and(|before| before != now) {
                     report_code(&binary).await;
@@ -76,7 +78,8 @@ pub(super) fn watch(
     executor.spawn(task).detach();
 }
 
-/// Names the members that may not understand what the leader's listener or gateway stores.
+/// Starts a task that tells the listener and the Flink gateway which members run an older version, and so may
+/// not understand what they store.
 pub(super) fn watch_versions(
     module: &Application,
     executor: &LocalExecutor<'static>,
@@ -90,7 +93,7 @@ pub(super) fn watch_versions(
     let orders = Arc::clone(orders);
     let task = async move {
         // The listener needs this report only until it has started. The gateway always needs it, because a
-        // move may begin at any time.
+        // move to Flink may begin at any time.
         let is_done = Arc::new(AtomicBool::new(listener.is_none()));
         while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
@@ -115,7 +118,8 @@ pub(super) fn watch_versions(
     executor.spawn(task).detach();
 }
 
-/// Tells the workers once that every member has this module, if it has renames.
+/// If the module has renames, starts a task that notifies the workers as soon as all members run this same
+/// module.
 pub(super) fn watch_modules(
     module: &Application,
     executor: &LocalExecutor<'static>,

@@ -36,6 +36,7 @@ struct Recovery {
 }
 
 impl Recovery {
+    /// Watches for other running boards, and then either starts the recovery or answers with a refusal.
     /// `cluster` is the identity in the cluster's client ids.
     fn run(self, cluster: Option<u64>) {
         let watched = self.watch(cluster);
@@ -46,7 +47,8 @@ impl Recovery {
         }
     }
 
-    /// Returns the refusal at the first sign of life.
+    /// Watches the links and the brokers for signs that another board is running. Fails at the first sign,
+    /// with the reason for refusing `cluster recover`.
     fn watch(&self, cluster: Option<u64>) -> Result<(), String> {
         let boards = self.check_boards(None)?;
         let until = Instant::now() + watch_time();
@@ -79,11 +81,13 @@ impl Recovery {
     }
 }
 
-/// Tests shorten the watch in builds that have failpoints. Other builds ignore the variable.
+/// Returns how long `cluster recover` watches for other running boards. Tests shorten it with an environment
+/// variable, which only builds with failpoints read.
 fn watch_time() -> Duration {
     let shortened = if failpoint::IS_BUILT_IN { std::env::var("FOGFUN_RECOVER_WATCH_MS").ok() } else { None };
     shortened.and_then(|ms| ms.parse().ok()).map_or(LifeWatch::TIME.into(), Duration::from_millis)
 }
 
-/// Shorter than a round of gossip, so that no report of another board is missed.
+/// How often `cluster recover` checks for signs that another board is running. It is shorter than a round of
+/// gossip, so that no report is missed.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

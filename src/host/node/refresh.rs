@@ -34,7 +34,8 @@ use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
 use crate::event::Event;
 use crate::operator::{admin, declarations};
 
-/// The shell's handle of the task. Dropping it stops the task.
+/// The handle of the task that republishes the retained values that a broker has lost. Dropping it stops the
+/// task.
 pub(super) struct Refresh {
     application: Arc<Application>,
     wake: Sender<()>,
@@ -51,7 +52,8 @@ struct Comparison {
 type RetainedHashes = HashMap<u64, u64>;
 
 impl Refresh {
-    /// Returns `None` if the application has no field to repeat.
+    /// Starts the task that republishes lost retained values. Returns `None` in a dry run, or if no egress
+    /// has Home Assistant entities to refresh.
     pub(super) fn start(
         application: &Arc<Application>,
         executor: &LocalExecutor<'static>,
@@ -89,7 +91,8 @@ impl Comparison {
     async fn repeat(self, woken: Receiver<()>) {
         while woken.recv().await.is_ok() {
             for attempt in 1..=ATTEMPTS_MAX {
-                // The other sessions connect at about the same time, and send their waiting results.
+                // Wait before comparing, because the other sessions connect at about the same time and still
+                // have results to publish.
                 Timer::after(SETTLE).await;
                 let _is_covered = woken.try_recv();
                 let Err(why) = self.run().await else { break };
@@ -161,7 +164,8 @@ impl Comparison {
             .then(|| ObjectAsk { id: row.id.clone(), request: ObjectRequest::Refresh { states } })
     }
 
-    /// Pauses after the reply, so that live work comes first.
+    /// Sends an admin request, and then sleeps four times as long as it took, so that this background task
+    /// does not slow down messages.
     async fn ask(&self, request: AdminRequest) -> Result<AdminReply, String> {
         let begin = Instant::now();
         let answer = admin::request(&self.inbox, request).await;
@@ -175,7 +179,8 @@ impl Comparison {
     }
 }
 
-/// MQTT does not say when the retained values end, so this reads until none has come for a moment.
+/// Reads the broker's retained values of `fields`, on a separate connection. MQTT does not signal the last
+/// retained value, so this stops when none has arrived for a moment.
 async fn read_retained(
     session: &Declared<SessionConfig>,
     fields: &[&Field],
@@ -218,7 +223,8 @@ async fn read_retained(
     Ok(retained)
 }
 
-/// A stored value and its payload may spell the same number or JSON differently.
+/// Hashes a value after normalising its JSON, because a stored value and its published payload may spell the
+/// same number or JSON differently.
 fn hash_of(text: &[u8]) -> u64 {
     match serde_json::from_slice::<Value>(text) {
         Ok(Value::Number(number)) => number.as_f64().unwrap_or_default().to_bits(),
@@ -230,11 +236,13 @@ fn hash_of(text: &[u8]) -> u64 {
 
 const SETTLE: Duration = Duration::from_secs(1);
 const QUIET: Duration = Duration::from_secs(1);
-/// Chosen: Python has started after these attempts, even on a small board.
+/// How often the comparison with the broker's retained values is attempted. Chosen: a Python program has
+/// started by the last attempt, even on a small board.
 const ATTEMPTS_MAX: u32 = 4;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const ASKS_MAX: usize = 50;
-/// These take about 9 MB. Further topics count as missing.
+/// The most retained topics whose hashes are kept, in about 9 MB. Further topics count as missing at the
+/// broker.
 const TOPICS_MAX: usize = 400_000;
 
 #[cfg(test)]

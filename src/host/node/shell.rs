@@ -94,7 +94,8 @@ pub struct ShellConfig {
     /// Whether the node runs inside another program, which handles the signals.
     pub is_embedded: bool,
     pub reload: Option<Reload>,
-    /// `None` in a cluster, where the port outlasts the node.
+    /// The port for metrics and health probes. `None` in a cluster, where the caller owns it, because it is
+    /// open on a standby too.
     pub metrics: Option<MetricsPort>,
     /// The address of the live page.
     pub page: Option<std::net::SocketAddr>,
@@ -117,9 +118,10 @@ pub struct FollowerHandover {
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
     pub orders: Arc<Inbox<Order>>,
-    /// The invocations during which other boards crashed.
+    /// The messages that other boards were handling when they crashed, and that may have caused those
+    /// crashes.
     pub suspects: Vec<Suspect>,
-    /// What all members support.
+    /// The features and size limits that all members of the cluster support.
     pub support: Support,
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
@@ -135,7 +137,8 @@ pub struct Shell {
     watchdog: Arc<Watchdog>,
     paths: Paths,
     store: StorePath,
-    /// `None` if this thread always waits in smol's reactor, because it has drivers or calls URLs.
+    /// This thread's own `ppoll` loop, which needs fewer system calls. `None` unless the application uses
+    /// only MQTT; the thread then always waits in smol's reactor.
     reactor: Option<Rc<Reactor>>,
     network: Network,
     /// For each connector, whether its login takes over a session at its peer.
@@ -155,9 +158,10 @@ pub struct Shell {
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
     attempts: Option<Vec<Attempt>>,
     started: std::time::Instant,
-    /// When to read the wall clock again.
+    /// When to check again whether the wall clock is synchronised, and pass its time to the coordinator.
     clock_proof_due: Instant,
-    /// `None` unless a connector follows the clock.
+    /// Reads the wall clock for connectors that depend on the time of day, such as schedules. `None` if there
+    /// are none.
     wall_clock: Option<WallClockReader>,
     leadership_check: LeadershipCheck<PendingAction>,
     /// Whether the board lost leadership while stopping. Another board has all data, so this one exits at
@@ -176,11 +180,12 @@ struct Question {
     answer: Sender<AdminAnswer>,
     /// The cluster's part of `status`.
     cluster: Option<ClusterStatus>,
-    /// Why commits fail. Set once the workers have been told to answer without waiting for a commit.
+    /// Why commits are failing. It is set when the workers are told to answer this request without waiting
+    /// for a commit.
     commit_failure: Option<String>,
 }
 
-/// An action that waits for the leadership check.
+/// An action that is deferred until a majority of the boards has confirmed that this board still leads.
 enum PendingAction {
     Connect { connector: ConnectorIndex, connection: ConnectionNumber },
     Input { connector: ConnectorIndex, input: ConnectorInput },
@@ -274,7 +279,8 @@ impl Shell {
             on_listening();
             self.run_until_stopped(&executor);
         }
-        // In a cluster, another board makes the next calls.
+        // Tell the journal whether it has the last calls made on this state. In a cluster it has not, because
+        // another board continues.
         let is_last = self.config.member.is_none() && self.engine.coordinator.is_stopped();
         self.config.journal.close(is_last, || self.programs.end(&executor));
         if let Some(data) = &self.config.data {
@@ -322,7 +328,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Returns the way to notify the page of a commit.
+    /// Starts the live page's server. Returns the channel on which to notify it of each commit.
     #[cfg(feature = "page")]
     fn serve_page(&self, address: std::net::SocketAddr, data: &Path) -> Sender<()> {
         use crate::operator::page::{self, PageStart};
@@ -341,8 +347,8 @@ impl Shell {
         committed
     }
 
-    /// Logs at level `info` and not as a warning, because every start requests the page unless it has
-    /// `--page off`.
+    /// Logs that this build has no live page. The level is `info` and not a warning, because every start
+    /// requests the page unless it has `--page off`.
     #[cfg(not(feature = "page"))]
     fn serve_page(&self, _: std::net::SocketAddr, _: &Path) -> Sender<()> {
         log::info!("cannot serve the live page: {}", fogfun_core::admin::wording::lacks_feature("page"));
@@ -368,12 +374,13 @@ impl Shell {
         }
     }
 
-    /// A program that does not support frames is called over HTTP, which is cheaper in smol's reactor.
+    /// Returns this thread's own reactor, unless a program is called over HTTP because it does not support
+    /// the framed protocol. HTTP is cheaper in smol's reactor.
     fn usable_reactor(&self) -> Option<&Rc<Reactor>> {
         if self.programs.all_take_frames() { self.reactor.as_ref() } else { None }
     }
 
-    /// Takes turns until the node has stopped, or must continue in the other reactor.
+    /// Runs the event loop until the node has stopped, or must switch between its own reactor and smol's.
     async fn turn_in(&mut self, reactor: Option<&Reactor>) -> ControlFlow<()> {
         let mut events = VecDeque::new();
         let mut timer = KeptTimer::default();
@@ -433,8 +440,9 @@ impl Shell {
         }
         if let Some(reader) = self.wall_clock.as_mut().filter(|reader| reader.due <= now) {
             let reading = reader.read(&self.clock);
-            // Timers and ticks that came due during a downtime stay in order only if both get the new time at
-            // once.
+            // When the clock first becomes synchronised, tell the coordinator at the same moment as the
+            // schedules. Otherwise timers and schedule ticks that came due during a downtime would fire out
+            // of order.
             if reading.source == ClockSource::Synchronised && !self.config.is_clock_synchronised {
                 self.prove_clock(now);
             }
@@ -448,7 +456,8 @@ impl Shell {
         self.clock_proof_due = now + ticks(clock::CLOCK_PROOF_INTERVAL);
         if let Some(wall_ms) = clock::proven_wall_ms() {
             self.config.is_clock_synchronised = true;
-            // The coordinator needs the wall time at `now`, which is the start of the turn.
+            // Subtract the time that has passed since `now`, because the coordinator pairs the wall time with
+            // that instant.
             let wall_ms = wall_ms.saturating_sub((self.clock.now() - now).as_millis());
             self.deliver(now, Delivery::Coordinator(CoordinatorInput::ClockProven { wall_ms }));
             self.drain(now);
@@ -654,7 +663,8 @@ impl Shell {
                 if is_reached && let Some(refresh) = &self.refresh {
                     refresh.on_connected(connector);
                 }
-                // A session in a damaged key group reports this too, and makes no attempt to connect.
+                // Record the outcome of the first connection attempt, for the `ready` line. A session in a
+                // damaged key group never connects, but reports an outcome too.
                 if let Some(attempt) = self.attempts.as_mut().and_then(|all| all.get_mut(connector.0)) {
                     *attempt = if is_reached { Attempt::Reached } else { Attempt::Failed };
                 }

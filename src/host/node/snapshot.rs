@@ -59,16 +59,17 @@ pub struct Header {
     pub lacks: Option<String>,
 }
 
-/// The block of a snapshot whose entries do not add up to the head's sums, because the base was damaged.
+/// An extra block, written only if a damaged base left the snapshot incomplete, so that its entries do not
+/// match the checksums in its header.
 #[derive(minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
 struct Gaps {
-    /// The sums of the entries that the snapshot has.
+    /// For each key group, the checksum of the entries that the snapshot really contains.
     #[cbor(n(0), with = "minicbor::bytes")]
     sums: Vec<u8>,
 }
 
-/// The sums of the entries that were written or read so far.
+/// For each key group, the checksum of the entries that were written or read so far.
 struct Sums([u64; KEY_GROUPS as usize]);
 
 impl Sums {
@@ -92,7 +93,8 @@ impl Sums {
         self.0.map(u64::to_le_bytes).concat()
     }
 
-    /// Names the key groups whose sums differ from the committed ones.
+    /// Describes the key groups whose checksums differ from the `committed` ones, and which are therefore
+    /// incomplete. `None` if all match.
     fn lacks(&self, committed: &[u8]) -> Option<String> {
         let pairs = (0..).zip(self.0.iter().zip(committed.as_chunks().0));
         let differ = pairs.filter(|(_, (sum, committed))| sum.to_le_bytes() != **committed);
@@ -108,7 +110,8 @@ pub struct Source {
     pub reader: LmdbReader,
     pub identity: u64,
     pub kept: SnapshotStatus,
-    /// Serialises snapshots, because the base allows one held view at a time.
+    /// A lock that lets only one snapshot run at a time, because the LMDB base can hold only one consistent
+    /// view open.
     pub turn: Arc<Mutex<()>>,
 }
 
@@ -121,7 +124,8 @@ impl Source {
         let source = self.clone();
         let write = move |to: &mut UnixStream| {
             let _turn = source.wait_for_turn();
-            // The store must know of any damage before it folds.
+            // Check the whole LMDB base for damage first, because the store must not fold the log into a
+            // damaged base.
             source.reader.check_all();
             let (answer, held) = std::sync::mpsc::sync_channel(1);
             source.store.jobs.push(StoreJob::Hold { reader: source.reader.clone(), answer });
@@ -135,7 +139,8 @@ impl Source {
         }
     }
 
-    /// Waits for the previous snapshot. Returns `None` on timeout; the base then refuses a second view.
+    /// Waits until the previous snapshot has finished, and takes the lock. Returns `None` on timeout; this
+    /// snapshot then fails, because the LMDB base refuses a second view.
     fn wait_for_turn(&self) -> Option<MutexGuard<'_, ()>> {
         let begin = Instant::now();
         loop {
@@ -169,7 +174,8 @@ pub fn refuse(mut to: &UnixStream, text: String) {
     let _gone = to.write_all(format!("{}\n", admin::to_line(&AdminReply::Error { text })).as_bytes());
 }
 
-/// Writes a snapshot. `lacks` describes the losses that its store has on record.
+/// Writes a snapshot. `lacks` describes the data that the store is known to have lost, and goes into the
+/// header.
 pub fn write(held: &View, identity: u64, lacks: Option<String>, to: &mut dyn Write) -> Result<(), String> {
     let failed = |error: BaseError| error.to_string();
     let mark = held.encoded_mark().map_err(failed)?;
@@ -285,7 +291,8 @@ fn read_block(input: &mut dyn Read, magics: &[[u8; 8]], block: &mut Vec<u8>) -> 
 const MAGIC: [u8; 8] = *b"FOGFUNSN";
 const GAPS_MAGIC: [u8; 8] = *b"FOGFUNGP";
 const FORMAT: u32 = 1;
-/// The timeout between two parts. It is long because the node folds first, and disk or network may stall.
+/// How long a reader waits for the next part of a snapshot. It is long because the node first folds its log
+/// into the base, and disk or network may stall.
 pub const WAIT_MAX: Duration = Duration::from_secs(300);
 /// How long a snapshot waits for the previous one, whose destination may hang. Most finish sooner.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -293,7 +300,7 @@ const REFUSAL_BYTES_MAX: u64 = 4096;
 /// The longest block that a reader accepts: a full part, and a last record far larger than any stored value.
 const BLOCK_BYTES_MAX: u64 = (PART_BYTES + 2 * SizeLimits::HIGHEST.value_bytes) as u64;
 
-/// Why a snapshot is not read to its end.
+/// Why reading a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("the file is not a snapshot, or is damaged")]
@@ -318,7 +325,7 @@ pub enum ReadError {
     Refused(String),
     #[error(transparent)]
     Input(std::io::Error),
-    /// The receiver of the blocks has failed.
+    /// The callback that receives the snapshot's blocks returned this error.
     #[error(transparent)]
     NotTaken(std::io::Error),
 }

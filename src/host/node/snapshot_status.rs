@@ -13,7 +13,7 @@ pub struct SnapshotStatus(Arc<Mutex<Shared>>);
 struct Shared {
     /// `None` if periodic snapshots are off.
     schedule: Option<Schedule>,
-    /// `None` outside a cluster.
+    /// The callback that tells the other boards the outcome of each snapshot. `None` outside a cluster.
     gossip: Option<Box<dyn Fn(SnapshotsInfo) + Send>>,
 }
 

@@ -96,7 +96,8 @@ impl Start {
         }
     }
 
-    /// Call this before the data is read, so that the probes answer meanwhile.
+    /// Opens the port for metrics and health probes. Call this before the data is read, so that the probes
+    /// are answered during recovery.
     pub(super) fn open_metrics(&self) -> Option<MetricsPort> {
         self.metrics.map(|address| MetricsPort::new(address, self.board.invocation_max()))
     }
@@ -109,7 +110,8 @@ pub(crate) enum Purpose {
     Change,
     /// Answer an offline request without writing anything.
     Read,
-    /// Like `Read`, for the status, which reports the losses itself.
+    /// Answer an offline `status` request. Like `Read`, but logs no warning about lost data, because the
+    /// status reports that itself.
     Status,
 }
 
@@ -205,7 +207,8 @@ pub(crate) fn assemble(
     } else {
         Supervisor::default()
     };
-    // The previous process may still have the port. The shell then tries again, and reports the error.
+    // Ignore a failure to bind, because the previous process may still hold the port. The listener tries
+    // again when it starts, and reports the error then.
     let listener = if is_served { start.application.listener.as_ref() } else { None };
     let ports = listener.and_then(|listener| Ports::bind(listener).ok());
     let metrics = start.open_metrics();
@@ -435,15 +438,15 @@ pub fn open_shared(
     copy::settle(data, map_bytes(board)).map_err(failed)?;
     drop(locked);
     open_to_write(board, data, LOCK_WAIT_MAX, |disk, base, limits, entropy| {
-        // A standby must replay the log before it can take over.
+        // Keep a replicated log short, because a standby must replay it before it can take over.
         let shared_bytes_max = SHARED_LOG_BYTES_MAX.max(board.sizes().body_bytes as u64);
         let log_bytes_max = limits.log_bytes_max.min(shared_bytes_max);
         Store::open_shared(disk, base, StoreLimits { log_bytes_max, ..limits }, entropy)
     })
 }
 
-/// The bound on the unfolded part of a replicated log, unless one reply may be larger. More slows a failover;
-/// less causes more folds.
+/// The most bytes of a replicated log that are not yet folded into the LMDB base, unless one reply may be
+/// larger. More slows a failover; less causes more folds.
 const SHARED_LOG_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 fn open_store(
@@ -467,7 +470,7 @@ fn open_store(
         }
         return Ok((store, recovered, reader));
     }
-    // The log's lock also protects the base, so it is taken first.
+    // Open the log first, because its lock also protects the LMDB base.
     let disk = FileDisk::open_read_only(&data.join("log"))?;
     let opened = LmdbBase::open_read_only(&data.join("base"), map_bytes(board));
     let (base, reader) = opened.map_err(|source| RunError::Base { data: data.to_owned(), source })?;
@@ -543,7 +546,7 @@ pub(crate) fn snapshot_at_rest(data: &Path, to: &mut dyn std::io::Write) -> Resu
     threads::close(&mut store);
     let held = reader.hold()?;
     let lacks = store.status().lost();
-    // A node may start while the snapshot is written.
+    // Release the directory's lock now, so that a node can start while the snapshot is written.
     drop(store);
     Ok(snapshot::write(&held.into(), recovered.identity, lacks, to)?)
 }

@@ -34,8 +34,8 @@ use crate::notes::WorkerNotes;
 /// The maximum number of invocations between two polls of the inbox. More starves the sockets; fewer wastes
 /// polls.
 pub const INVOCATIONS_PER_TURN: usize = 256;
-/// A turn starts no new batch of invocations after this time. The last batch makes the turn at most four
-/// times as long, unless a single invocation is slower.
+/// An iteration of a worker's loop starts no new batch of invocations after this time. The last batch makes
+/// the iteration at most four times as long, unless a single invocation is slower.
 const TURN_MIN: Ticks = Ticks::from_micros(500);
 
 pub type NodeWorker = Worker<LmdbReader, WorkerNotes>;
@@ -74,7 +74,7 @@ struct WorkerThread {
     paths: Paths,
     clock: Arc<Clock>,
     watchdog: Arc<Watchdog>,
-    /// The outputs of this turn.
+    /// The worker's outputs in the current iteration of its loop.
     deliveries: Vec<Delivery>,
     /// The bytes that the connectors have consumed in this turn, per connection.
     taken: Vec<(ConnectorIndex, ConnectionNumber, usize)>,
@@ -163,7 +163,8 @@ pub(crate) fn invoke_for_a_turn(
         if !more || invoked >= INVOCATIONS_PER_TURN || clock() >= begin + TURN_MIN {
             return more;
         }
-        // If invocations take similar times, this batch at most quadruples the length of the turn.
+        // Make the next batch three times as large as all earlier ones together. If invocations take similar
+        // times, that at most quadruples the time until the inbox is polled.
         slice = (3 * invoked).min(INVOCATIONS_PER_TURN - invoked);
     }
 }
@@ -175,9 +176,11 @@ pub struct StorePath {
     pub jobs: Arc<Inbox<StoreJob>>,
     /// The store's status after its last command.
     pub summary: Arc<Mutex<Option<StoreStatus>>>,
-    /// Set on a single board whose node owns the process.
+    /// Lets the node stop and restart itself, so that `doctor --accept` can rebuild a damaged base. Set only
+    /// on a single board whose node owns the process.
     pub pause: Option<Pause>,
-    /// The node runs inside another program, so it cannot pause.
+    /// Whether the node runs inside another program, and so cannot restart itself for the rebuild of a
+    /// damaged base.
     pub is_embedded: bool,
     pub opened: std::time::Instant,
 }
@@ -208,15 +211,17 @@ pub enum StoreJob {
     AcceptDegraded {
         answer: smol::channel::Sender<AdminAnswer>,
     },
-    /// A reader or the audit's thread has found damage in the base.
+    /// A read or the background checksum audit has found damage in the LMDB base.
     Damaged,
     /// The entries of the shared log up to `last` are committed.
     Committed {
         last: u64,
     },
-    /// A leader has replaced the entries that the shared log had lost.
+    /// The leader has sent the entries that were lost from this board's replicated log, so the store can
+    /// forget that loss.
     LogRepaired,
-    /// The cluster has lost data that left no trace in this store.
+    /// Records that the cluster has lost data, as this text describes. The store could not detect that loss
+    /// itself.
     Lacks(&'static str),
     End,
 }
@@ -251,9 +256,9 @@ struct StoreThread<D: Disk, B: Base> {
     path: StorePath,
     main: Arc<Inbox<Event>>,
     holds: Holds,
-    /// The damage that the last published status had.
+    /// The description of the base's damage in the last published status. An alarm is raised when it changes.
     damaged: Option<String>,
-    /// Whether the last published status was that of a write-blocked store.
+    /// Whether the last published status said that the store cannot write to its disk.
     was_blocked: bool,
 }
 
@@ -302,7 +307,8 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
         }
     }
 
-    /// Answers with a view of the base, once the base has all that the log has now.
+    /// Answers with a consistent view of the LMDB base, for a snapshot, once the current log has been folded
+    /// into it. If the base is damaged, answers at once, with the log's changes beside it.
     fn hold_base(
         &mut self,
         reader: LmdbReader,
@@ -381,8 +387,8 @@ pub fn close<D: Disk, B: Base>(store: &mut Store<D, B>) {
 
 type Holds = VecDeque<(u64, LmdbReader, std::sync::mpsc::SyncSender<Result<View, BaseError>>)>;
 
-/// Answers the waiting requests for a view of the base whose log entry has been folded. Requests another fold
-/// if any requests remain.
+/// Answers each waiting snapshot request with a view of the LMDB base, if the base now includes the log entry
+/// that the request waits for. Requests another fold if any requests remain.
 fn hold<D: Disk, B: Base>(store: &Store<D, B>, holds: &mut Holds, main: &Inbox<Event>) {
     while let Some((_, reader, answer)) = holds.pop_front_if(|(entry, ..)| store.is_folded(*entry)) {
         // The requester may have ended.
@@ -405,7 +411,8 @@ fn accept_degraded<D: Disk, B: Base>(store: &mut Store<D, B>) -> AdminReply {
     }
 }
 
-/// The steps that end the threads of a node whose process outlives it.
+/// The cleanup steps that end the threads of an embedded node, whose process keeps running after the node
+/// stops.
 #[derive(Clone, Default)]
 pub struct Teardown(Arc<Mutex<Vec<Step>>>);
 

@@ -38,12 +38,12 @@ use crate::operator::admin;
 use crate::programs::Programs;
 use crate::programs::declaration::declaration_call;
 
-/// The shell's handle of the task. Dropping it stops the task.
+/// The handle of the task that finds stored states which no function uses. Dropping it stops the task.
 pub(super) struct Usage {
     result: Rc<SurveyResult>,
     wake: Sender<()>,
     _task: Task<()>,
-    /// Covers the states that the module renames, which the task leaves out.
+    /// Checks the states that module.yaml renames. The search for unused states skips those.
     name_checks: NameChecks,
 }
 
@@ -86,7 +86,8 @@ impl Usage {
         Self { result, wake, _task: executor.spawn(survey.repeat(woken)), name_checks }
     }
 
-    /// The operator may be about to rename or delete states that are unused.
+    /// If an admin request renames or deletes states, drops the findings about unused states of that function
+    /// type, and checks again.
     pub(super) fn on_request(&self, request: &AdminRequest) {
         let function_type = match request {
             AdminRequest::Migrate { migration } if !request.only_reads() => &migration.function_type,
@@ -106,7 +107,7 @@ impl Usage {
         !self.result.is_current.get() || unused.iter().any(|unused| unused.function_type == function_type)
     }
 
-    /// Handles a program that starts serving, because its code may have changed.
+    /// Checks again when a program starts serving, because its code may have changed.
     pub(super) fn on_broadcast(&self, broadcast: Broadcast) {
         self.name_checks.on_broadcast(broadcast);
         let is_outdated = match broadcast {
@@ -124,7 +125,8 @@ impl Usage {
         status.is_surveying_states = !self.result.is_current.get();
     }
 
-    /// Withdraws the entries that may have become wrong, and makes the task check again.
+    /// Removes the findings about unused states that `is_doubtful` selects, and wakes the task to check
+    /// again.
     fn outdate(&self, is_doubtful: impl Fn(&UnusedStates) -> bool) {
         self.result.unused.borrow_mut().retain(|unused| !is_doubtful(unused));
         self.result.is_current.set(false);
@@ -159,8 +161,8 @@ impl Survey {
         }
     }
 
-    /// Leaves out what cannot be read, and what the module renames. An application that has moved to Flink
-    /// has no states here.
+    /// Counts the stored ids by function type and state name. Skips states that cannot be read or that the
+    /// module renames. An application that has moved to Flink has no states here.
     async fn list_stored(&self) -> StoredIdCounts {
         let mut stored = StoredIdCounts::new();
         let mut after = None;
@@ -241,7 +243,7 @@ impl Survey {
     }
 }
 
-/// The stored states of the function type of `whole` that are not among the declared ones.
+/// Returns the stored states of `whole.function_type` whose names are not in `declared`.
 fn undeclared(stored: &StoredIdCounts, whole: &UnusedStates, declared: &[String]) -> Vec<UnusedStates> {
     let mut unused = Vec::new();
     for ((function_type, name), &ids) in stored {
@@ -253,10 +255,11 @@ fn undeclared(stored: &StoredIdCounts, whole: &UnusedStates, declared: &[String]
     unused
 }
 
-/// The function types and state names that are compared. An application has a few dozen.
+/// The most pairs of function type and state name that are checked for being unused. An application has a few
+/// dozen.
 const KINDS_MAX: usize = 1_024;
 /// The pause after each page of results. Listing one page takes a Raspberry Pi about as long.
 const PAGE_PAUSE: Duration = Duration::from_millis(10);
 const MIGRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Unused states may expire, so the result is renewed after this time.
+/// The search for unused states is repeated after this time, because they may have expired.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);

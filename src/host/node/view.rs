@@ -18,7 +18,7 @@ use fogfun_store::part::{PART_BYTES, Part};
 
 #[derive(Debug)]
 pub struct View {
-    /// Must not change while the view is read.
+    /// The LMDB base. It must not change while this view is read.
     pub base: LmdbReader,
     pub pending: Option<PendingFold>,
 }
@@ -36,7 +36,8 @@ impl View {
             .map_or_else(|| self.base.encoded_mark(), |pending| Ok(encode_mark(&pending.mark)))
     }
 
-    /// The committed sums. That of a damaged group still includes the entries that cannot be read.
+    /// Returns the checksum of each key group, with the log's changes applied. The checksum of a damaged
+    /// group still includes the entries that cannot be read.
     pub(super) fn sums(&self) -> Result<Vec<u8>, BaseError> {
         let mut sums = self.base.sums()?;
         let Some(mut audit) = Audit::decode(&sums) else { return Ok(sums) };
@@ -58,8 +59,8 @@ impl View {
         Ok(sums)
     }
 
-    /// Reads a part, group by group. Leaves out what it has read from the base of a group that turns out to
-    /// be damaged.
+    /// Reads the next part of a snapshot, from `from_key` on. If a key group turns out to be damaged,
+    /// discards what was read of it from the base, and keeps only its changes in the log.
     pub(super) fn read_part(&self, mut from_key: Vec<u8>) -> Result<Part, BaseError> {
         let mut part = Part { records: Vec::new(), next_key: Vec::new() };
         for group in group_number(&from_key)..KEY_GROUPS {
@@ -70,7 +71,8 @@ impl View {
                 })
             };
             if self.fill(&mut part, &from_key, &of_base).is_err() {
-                // The mark is readable, unless the held view has ended.
+                // Distinguish damage from a read transaction that has ended: only in the second case does
+                // reading the base's log position fail too.
                 self.base.encoded_mark()?;
                 part.records.truncate(before);
                 part.next_key.clear();
@@ -84,7 +86,8 @@ impl View {
         Ok(part)
     }
 
-    /// Adds the entries that `of_base` visits, with their group's changes applied, until the part is full.
+    /// Adds the base's entries that `of_base` visits to `part`, merged with the log's changes to their key
+    /// group, until the part is full.
     fn fill(
         &self,
         part: &mut Part,

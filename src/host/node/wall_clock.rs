@@ -31,9 +31,10 @@ pub(super) struct WallClockReader {
 /// A *boot time* is the Unix time minus the boot clock, in milliseconds. It changes only if the clock is set.
 #[derive(Default, Clone, Copy)]
 struct Evidence {
-    /// The boot time by the synchronised clock, if there was one in this boot.
+    /// The Unix time of this boot according to the synchronised clock, if the clock has been synchronised
+    /// since the boot.
     synchronised_ms: Option<u64>,
-    /// The boot time by the hardware clock.
+    /// The Unix time of this boot according to the hardware clock.
     hardware_ms: Option<u64>,
     expects_synchronisation: bool,
 }
@@ -61,15 +62,16 @@ impl WallClockReader {
     }
 
     pub(super) fn read(&mut self, clock: &Clock) -> WallClock {
-        // Read the wall clock first. If the thread is suspended between the two readings, a tick then fires
-        // late instead of early.
+        // Read the wall clock first. If the thread is suspended between the two readings, a schedule tick
+        // then fires late instead of early.
         let (source, unix_ms) = self.judge();
         let at = clock.now();
         self.due = at + INTERVAL;
         WallClock { at, unix_ms, source }
     }
 
-    /// Returns the source and the Unix time, and remembers a synchronisation.
+    /// Returns how far the wall clock can be trusted, and its Unix time in milliseconds. If the clock is
+    /// synchronised, records that in the data directory.
     pub(super) fn judge(&mut self) -> (ClockSource, u64) {
         let is_synchronised = proven_wall_ms().is_some();
         let unix_ms = wall_ms();
@@ -90,7 +92,8 @@ impl WallClockReader {
 }
 
 impl Evidence {
-    /// Judges a clock that the kernel does not report as synchronised.
+    /// Decides how far to trust a wall clock that the kernel does not report as synchronised. `boot_ms` is
+    /// the Unix time of the boot according to that clock.
     fn source(self, boot_ms: u64) -> ClockSource {
         let agrees = |other: Option<u64>| other.is_some_and(|other| other.abs_diff(boot_ms) <= AGREES_MS);
         match self {
@@ -107,9 +110,10 @@ fn boot_time(unix_ms: u64) -> u64 {
 }
 
 const NAME: &str = "clock-set";
-/// How soon a clock that was set takes effect.
+/// How often the wall clock is read, and so how soon a change of the clock takes effect.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How far two clocks that agree may be apart. Chosen: two quartz clocks drift this far apart in some months.
+/// Two clocks count as agreeing if they differ by at most this much. Chosen: two quartz clocks drift this far
+/// apart in some months.
 const AGREES_MS: u64 = 5 * 60_000;
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts the thread. `wake_up` makes every worker turn once, even if there is nothing to do.
+    /// Starts the watchdog thread. `wake_up` must make every worker run its loop once, even if it has nothing
+    /// to do.
     pub fn start(
         notes: Arc<NotesFile>,
         workers: usize,
@@ -71,7 +72,8 @@ impl Watchdog {
         }
     }
 
-    /// Counts a turn of `worker`, and marks it as busy until the guard is dropped.
+    /// Counts an iteration of `worker`'s loop as a sign of life, and marks the worker as busy until the guard
+    /// is dropped.
     pub fn busy(&self, worker: usize) -> Busy<'_> {
         if let Some(turns) = self.turns.get(worker) {
             turns.fetch_add(1, Ordering::Relaxed);
@@ -144,7 +146,8 @@ impl Watchdog {
 struct WatchedTime {
     passed: u64,
     checked_at: u64,
-    /// The most time that counts between two checks: twice their normal interval.
+    /// The most time that is counted between two checks: twice their normal interval. A longer gap means that
+    /// the watchdog could not run.
     gap_max: u64,
 }
 
@@ -178,7 +181,7 @@ struct Feeder {
     supervisor: Supervisor,
     interval: Duration,
     due: u64,
-    /// Each worker's number of turns at the last check.
+    /// Each worker's number of loop iterations at the last check.
     seen: Vec<u64>,
 }
 
@@ -205,7 +208,8 @@ impl Feeder {
         let mut all = true;
         for (worker, seen) in self.seen.iter_mut().enumerate() {
             let Mark { turns, is_invoking } = mark(worker);
-            // A worker without a turn is still starting, which the service manager's start timeout covers.
+            // A worker that has not run its loop yet counts as alive: it is still starting, which the service
+            // manager's start timeout covers.
             let is_alive = turns == 0 || is_invoking || turns != *seen;
             if !is_alive {
                 log::error!(

@@ -24,7 +24,8 @@ use crate::event::Event;
 pub const QUESTION_BYTES_MAX: u64 = 1024 * 1024;
 /// How long a command waits before it repeats a request that a busy node refused.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// The field of a reply that says why it has not waited for its commit.
+/// The JSON field that marks a reply as sent without waiting for a commit. It holds the reason why commits
+/// fail.
 const UNCOMMITTED: &str = "uncommitted";
 /// How long a command waits for a reply. A change is answered once it is durable, and a disk may stall.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
@@ -126,7 +127,7 @@ fn busy_line() -> String {
     error_line(BUSY) + "\n"
 }
 
-/// Returns why a reply has not waited for its commit, if it has not.
+/// If the JSON reply in `line` was sent without waiting for a commit, returns the reason why commits fail.
 pub fn commit_failure(line: &str) -> Option<String> {
     let (_, rest) = line.rsplit_once(&format!(r#","{UNCOMMITTED}":"#))?;
     serde_json::from_str(rest.trim_end().strip_suffix('}')?).ok()

@@ -146,10 +146,11 @@ const OF_FAILED_FUNCTION: [AlarmKind; 8] = [
 ];
 /// A problem is logged at most once per interval.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Distinct problems per kind. Each costs about 200 bytes, and at most one log line a minute.
+/// The most distinct problems that are tracked per kind of alarm. Each costs about 200 bytes, and at most one
+/// log line a minute.
 const TROUBLES_MAX: usize = 32;
-/// Distinct reasons per function type or session, so that one that keeps producing new reasons cannot hide
-/// the others.
+/// The most distinct reasons that are tracked per function type or session, so that one that keeps producing
+/// new reasons cannot hide the others.
 const REASONS_MAX: usize = 4;
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ impl Attempt {
 /// How long the `ready` line waits for a broker that accepted the connection but does not answer (chosen).
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
+/// Returns the log's `ready` line, which lists the functions and the brokers that are or are not connected.
 /// `attempts` has one entry per session of the application, in order.
 pub(crate) fn words(application: &Application, attempts: &[Attempt]) -> String {
     let mut brokers = BTreeMap::new();

@@ -37,7 +37,8 @@ pub(crate) fn start(
         let mut version = String::new();
         let mut starts = None;
         while let Some(AdminAnswer::Status(status)) = admin::request(&inbox, AdminRequest::Status).await {
-            // A program runs the files that it found at its start.
+            // Compute the application's version again whenever a program has restarted, because it then runs
+            // the files that are on disk now.
             let now: u64 = status.node.programs.iter().map(|program| program.starts).sum();
             if starts.replace(now) != Some(now) {
                 let application = Arc::clone(&application);
@@ -52,8 +53,8 @@ pub(crate) fn start(
     executor.spawn(task).detach();
 }
 
-/// Returns `None` while the node starts or stops without an alarm, because most of the status rules apply
-/// only to a node that is serving.
+/// Builds a site's status report for its hub. Returns `None` while the node starts or stops without an alarm,
+/// because most of the status rules apply only to a node that is serving.
 fn report_of(status: &Status, application_version: &str, data: &Path) -> Option<SiteReport> {
     let judgement = judge(status, wall_ms());
     if !status.node.serving && judgement.problems.is_empty() {

@@ -31,7 +31,8 @@ use crate::connections::timeout::timeout;
 
 /// The interval at which the socket of a starting program is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long output is read after an exit. A process that the shim cannot kill may keep the pipe open.
+/// How long output is read after an exit. The limit is needed because a descendant process that cannot be
+/// killed may keep the pipe open.
 const LAST_WORDS_TIME_MAX: Duration = Duration::from_millis(200);
 /// Linux's limit on the path of a UNIX socket.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -42,10 +43,11 @@ pub(super) struct Child {
     pub(super) link: RefCell<Option<Link>>,
     /// Whether this version of the program has ever [served](super::proven_programs) on the data directory.
     pub(super) is_proven: Cell<bool>,
-    /// How often a process has begun to listen.
+    /// The number of times that a started process has begun to listen on its socket.
     pub(super) listens: Cell<u64>,
     socket: PathBuf,
-    /// The socket to the shim, until the process has ended. Closing it stops the program.
+    /// The socket to the shim (the wrapper process around the program), until the program has exited. Closing
+    /// it stops the program.
     shim: RefCell<Option<UnixStream>>,
     has_listened: Cell<bool>,
     load: RefCell<Load>,
@@ -70,8 +72,8 @@ impl Child {
         }
     }
 
-    /// Returns the two ends of the socket for [`run`](Self::run). From now on, a call of [`end`](Self::end)
-    /// stops that run.
+    /// Prepares a start, and returns the socket pair between node and wrapper process for [`run`](Self::run).
+    /// From now on, a call of [`end`](Self::end) stops that run.
     pub(super) fn prepare(&self) -> io::Result<(UnixStream, UnixStream)> {
         self.output.borrow_mut().begin();
         self.has_listened.set(false);
@@ -80,7 +82,7 @@ impl Child {
         Ok((own, of_shim))
     }
 
-    /// Runs the program once, and returns why it has ended.
+    /// Runs the program once, and returns why it exited.
     pub(super) async fn run(
         &self,
         pair: io::Result<(UnixStream, UnixStream)>,
@@ -109,7 +111,8 @@ impl Child {
         Url { tls: false, server: Server::Unix { path: self.socket.clone() }, path: "/".to_owned() }
     }
 
-    /// Reports what has arrived on the link. Without a `reactor`, further input wakes `context`.
+    /// Reads the replies that have arrived from the process, and passes them to `report`. Without a
+    /// `reactor`, further input wakes `context`.
     pub(super) fn read_replies(
         &self,
         context: &mut Context<'_>,
@@ -141,7 +144,8 @@ impl Child {
         self.load.borrow_mut().sample(now);
     }
 
-    /// Completes the supervisor's part of the status.
+    /// Adds what the supervisor does not know to `status`: the CPU load, the output, the advice, and whether
+    /// this version has ever served.
     pub(super) fn status(&self, status: ProgramStatus) -> ProgramStatus {
         let is_serving = status.state == ProgramState::Serving;
         ProgramStatus {
@@ -153,7 +157,8 @@ impl Child {
         }
     }
 
-    /// Starts the shim, and returns its report of the exit.
+    /// Starts the program under its wrapper process (the shim), calls `on_listening` once it listens, and
+    /// returns the shim's description of its exit.
     async fn watch(
         &self,
         pair: io::Result<(UnixStream, UnixStream)>,
@@ -192,8 +197,8 @@ impl Child {
         Ok(end)
     }
 
-    /// Returns whether the program listens, and opens the link if so. A program that supports frames opens
-    /// that socket before its HTTP socket.
+    /// Returns whether the program listens, and if so connects to its socket for framed calls, if it has one.
+    /// A program opens that socket before its HTTP socket.
     async fn try_connect(&self) -> bool {
         let Ok(socket) = Async::<UnixStream>::connect(&self.socket).await else { return false };
         self.load.replace(Load::of_peer(socket.get_ref()));
@@ -205,7 +210,8 @@ impl Child {
         true
     }
 
-    /// Describes an exit. The cause that the output names comes first.
+    /// Describes why the program exited: the cause found in its output, if any, and then the exit status
+    /// `end`.
     fn describe_exit(&self, end: &str) -> String {
         if !self.has_listened.get() && end == std::process::ExitStatus::default().to_string() {
             let last_words = self.output.borrow().cause().map(|words| format!("; its last words: {words}"));

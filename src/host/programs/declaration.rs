@@ -10,7 +10,8 @@ use fogfun_module::Application;
 
 use super::Programs;
 
-/// Asks whether the code has the new name. Only a program that the node starts can fail this check.
+/// Asks the program whether its code declares the new name of `rename`. The check always passes for a
+/// function that is not in a program which the node starts.
 pub async fn check_name(application: &Application, programs: &Programs, rename: &Rename) -> NameCheck {
     if let Some(function_type) = rename.present_type()
         && application.is_in_program(&function_type)

@@ -13,9 +13,10 @@ use fogfun_disk::files::hash;
 use fogfun_module::{Application, Specification};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Covers what a rollout changes: FogFun, the program's command, and the sources and settings in its folder.
+/// Hashes what a rollout changes: the FogFun binary, the program's command, and the sources and settings in
+/// its folder.
 pub(super) fn of_application(program: &Program) -> u64 {
-    // The size tells builds of FogFun apart, and costs no read.
+    // The binary's size tells builds of FogFun apart without reading the file.
     let build = Path::new("/proc/self/exe").metadata().map_or(0, |binary| binary.len());
     let mut sum = xxh3_64_with_seed(program.to_string().as_bytes(), build);
     for (_, hash) in of_program(program) {
@@ -30,10 +31,10 @@ pub(super) fn of_application(program: &Program) -> u64 {
     sum
 }
 
-/// Covers the programs' commands, their time zone and all code in their folder except tests, but no settings
+/// Hashes the programs' commands, their time zone and all code in their folder except tests, but no settings
 /// and no data.
 pub fn of_code(module: &Specification) -> u64 {
-    // One zone has several names, so its offsets stand for it.
+    // Hash the time zone's summer and winter offsets instead of its name, because one zone has several names.
     let offsets = SOLSTICES_MS.map(|unix_ms| module.time.zone.offset_hours(unix_ms));
     xxh3_64_with_seed(format!("{offsets:?}{}", listing_of_code(module)).as_bytes(), 0)
 }
@@ -109,7 +110,8 @@ pub(crate) fn of_binary() -> Option<(String, u64)> {
     Some((format!("binary for {}", platform()), hash(Path::new("/proc/self/exe"), 0).ok()?))
 }
 
-/// Machine code for another platform differs although its source is the same.
+/// Returns the CPU architecture, and `-musl` if it applies. It labels a binary's fingerprint, because the
+/// same source gives different machine code on each platform.
 fn platform() -> String {
     format!("{}{}", std::env::consts::ARCH, if cfg!(target_env = "musl") { "-musl" } else { "" })
 }
@@ -120,13 +122,14 @@ pub(crate) fn of_programs(module: &Application) -> BTreeMap<String, u64> {
     programs.flat_map(|program| of_each(program)).take(FILES_MAX).collect()
 }
 
-/// Fingerprints the version that `fogfun deploy` has noted. It covers the whole folder, and the variables.
+/// Hashes the file `.deployed`, in which `fogfun deploy` has noted the version. That version covers the whole
+/// folder and the environment variables.
 fn of_deployment(program: &Program) -> Option<(String, u64)> {
     Some(("deployment".to_owned(), hash(&program.directory.join(".deployed"), 0).ok()?))
 }
 
-/// Fingerprints the files that a program's arguments name. If they name none, the command is the program and
-/// not its interpreter.
+/// Hashes each file that the program's arguments name, with the files that it imports. If they name none,
+/// hashes the command itself, unless that is Python.
 fn of_program(program: &Program) -> Vec<(String, u64)> {
     let is_file = |word: &&String| program.directory.join(word).is_file();
     let mut names: Vec<&String> = program.words.iter().skip(1).filter(is_file).collect();
@@ -176,14 +179,16 @@ fn head(path: &Path) -> Vec<u8> {
 
 const CODE_EXTENSIONS: [&str; 6] = ["py", "js", "mjs", "cjs", "ts", "sh"];
 const SETTINGS_EXTENSIONS: [&str; 5] = ["json", "yaml", "yml", "toml", "txt"];
-/// The entries of a folder that are looked at, from its top down. Chosen: far more than an application has,
-/// and few enough for a module that lies in a home directory.
+/// The most directory entries that are examined for a fingerprint, from the top down. Chosen: far more than
+/// an application has, and few enough for a module that lies in a home directory.
 const ENTRIES_MAX: usize = 1024;
-/// The entries that the version of a replica looks at. Its folder may have many files of data.
+/// The most directory entries that are examined for the fingerprint that a node and a `fogfun replica`
+/// compare. The folder may have many data files.
 const CODE_ENTRIES_MAX: usize = 100_000;
-/// June and December 2025, on which all versions of the zones' rules since then agree.
+/// Two dates, in June and December 2025, at which a time zone's offsets are sampled. All later versions of
+/// the time zone database agree on them.
 const SOLSTICES_MS: [u64; 2] = [1_750_464_000_000, 1_766_275_200_000];
-/// Fingerprints in a board's gossip, and files in one fingerprint.
+/// The most code fingerprints that a board gossips, and the most files that one fingerprint covers.
 const FILES_MAX: usize = 32;
 const CHUNK_BYTES: u64 = 64 * 1024;
 

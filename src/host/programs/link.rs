@@ -26,9 +26,11 @@ pub(super) struct Link {
     unwritten: Bytes,
     buffer: Vec<u8>,
     reader: ReplyReader,
-    /// In the order of their numbers, so those that are in no frame yet come last.
+    /// The calls that have no reply yet, in the order of their numbers. So those that are not yet sent in a
+    /// frame come last.
     calls: VecDeque<UnansweredCall>,
-    /// The calls that were sent and then given up, until the next frame.
+    /// The numbers of the calls that were sent and then abandoned. The next frame tells the process about
+    /// them.
     abandoned: Vec<u64>,
 }
 
@@ -36,7 +38,8 @@ struct UnansweredCall {
     number: u64,
     request: Bytes,
     reply_bytes_max: usize,
-    /// The wall clock in the call's frame; `None` until it is in one.
+    /// The wall time that was sent with the call, in Unix microseconds. `None` until the call is put into a
+    /// frame.
     unix_us: Option<u64>,
 }
 
@@ -87,7 +90,8 @@ impl Link {
         }
     }
 
-    /// Reads once, and reports the attempts that have ended. After an error the link is of no further use.
+    /// Reads once, and reports the outcome of each call whose reply is complete. After an error the
+    /// connection is of no further use.
     pub(super) fn read(&mut self, report: &mut dyn FnMut(Input)) -> io::Result<()> {
         let count = match self.socket.get_ref().read(&mut self.buffer) {
             Ok(0) => return Err(io::Error::other("the program has closed it")),
@@ -108,7 +112,7 @@ impl Link {
         }
     }
 
-    /// Reports the end of each attempt that has no reply.
+    /// Fails each call that has no reply: as broken if it was already sent, and otherwise as unreachable.
     pub(super) fn close(self, why: &io::Error, report: &mut dyn FnMut(Input)) {
         for call in self.calls {
             let number = AttemptNumber(call.number);

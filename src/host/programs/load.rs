@@ -11,7 +11,7 @@ use rustix::net::sockopt::socket_peercred;
 #[derive(Default)]
 pub(super) struct Load(Option<Samples>);
 
-/// Under load, `earlier` is one to two periods old.
+/// Two samples of a process's CPU time. Under load, `earlier` is one to two times `SPAN_MIN` old.
 struct Samples {
     pid: i32,
     earlier: Sample,
@@ -25,7 +25,8 @@ struct Sample {
 }
 
 impl Load {
-    /// Watches the process that listens at the other end, which a script may have started.
+    /// Starts to measure the process that listens at the other end of `socket`. That may be a child of the
+    /// started program, if the program is a script.
     pub(super) fn of_peer(socket: &UnixStream) -> Self {
         let samples = socket_peercred(socket).ok().and_then(|peer| {
             let pid = peer.pid.as_raw_pid();
@@ -62,5 +63,6 @@ impl Sample {
 }
 
 const PERIOD: Duration = Duration::from_secs(3);
-/// A shorter span has too few ticks.
+/// The shortest time over which the CPU load is averaged. The kernel counts CPU time too coarsely for a
+/// shorter one.
 const SPAN_MIN: Duration = Duration::from_secs(1);

@@ -57,10 +57,11 @@ use crate::dev::is_under_dev;
 use crate::event::Event;
 use crate::http::client::{HttpClient, by_address};
 
-/// The interval at which the hosts of replicas are looked up. Chosen: shorter than the start of a replica.
+/// How often the host names in `--replicas` are resolved again. Chosen: less than a `fogfun replica` needs to
+/// start.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the role of a process that calls the functions of `application` itself.
+/// Returns the supervisor's role in a node or command: with `--replicas`, under `fogfun dev`, or ordinary.
 pub fn role_of(application: &Application) -> Role {
     match &application.replicas {
         Some(_) => Role::NodeWithReplicas,
@@ -76,7 +77,8 @@ pub struct Programs {
     children: Vec<Child>,
     /// The attempts that travel over HTTP. Dropping a task closes its connection.
     requests: RefCell<BTreeMap<AttemptNumber, Task<()>>>,
-    /// The callers of [`perform`](Self::perform).
+    /// For each call made through [`perform`](Self::perform), the channel on which its caller awaits the
+    /// outcome.
     askers: RefCell<BTreeMap<CallNumber, Sender<CallOutcome>>>,
     asked: Cell<u64>,
     is_stopped: Cell<bool>,
@@ -146,7 +148,8 @@ impl Programs {
         programs
     }
 
-    /// Begins a worker's call. One for a program leaves at the next [`flush`](Self::flush).
+    /// Starts a worker's call. A call to a program is only queued, and is sent at the next
+    /// [`flush`](Self::flush).
     pub(crate) fn call(&self, worker: WorkerIndex, call: Call) {
         if !matches!(call.url.server, Server::Program(_)) {
             return self.client.call(worker, call);
@@ -192,14 +195,15 @@ impl Programs {
         }
     }
 
-    /// With a reactor, the caller must call [`read_replies`](Self::read_replies) whenever the reactor polls
-    /// the caller.
+    /// Sets the reactor in which this thread waits; `None` means smol's. With a reactor, the caller must call
+    /// [`read_replies`](Self::read_replies) whenever the reactor polls the caller.
     pub(crate) fn wait_in(&self, reactor: Option<&Rc<Reactor>>) {
         self.reactor.replace(reactor.cloned());
         self.waker.borrow().wake_by_ref();
     }
 
-    /// Reads what the thread's own reactor has found, and has it watch the links again.
+    /// If the thread waits in its own reactor, reads the programs' replies that have arrived, and registers
+    /// their sockets with that reactor again.
     pub(crate) fn read_replies(self: &Rc<Self>, context: &mut Context<'_>) {
         if let Some(reactor) = &*self.reactor.borrow()
             && self.read_links(context, Some(reactor))
@@ -212,22 +216,24 @@ impl Programs {
         self.is_stopped.get() || self.children.iter().all(|child| child.link.borrow().is_some())
     }
 
-    /// Whether a call in a frame is under way.
+    /// Whether any program has yet to reply to a call on its socket for framed calls.
     pub(crate) fn owe_replies(&self) -> bool {
         self.children.iter().any(|child| child.link.borrow().as_ref().is_some_and(Link::has_calls))
     }
 
-    /// Sets the time that the following frames carry, in place of the wall clock.
+    /// For a replay: sets the time that later calls pass to the programs, in place of the wall clock.
     pub fn set_clock(&self, unix_us: u64) {
         self.replayed_unix_us.set(Some(unix_us));
     }
 
-    /// Says why a replica fails a probe.
+    /// In `fogfun replica`: returns why the node's health probe must fail, which is that one of the programs
+    /// has no serving process.
     pub fn obstacle(&self) -> Option<String> {
         self.supervisor.borrow().obstacle()
     }
 
-    /// How often a process has begun to listen, and so has read the program's files.
+    /// The total number of times that a process has begun to listen. Each time, it has loaded the program's
+    /// files again.
     pub fn listens(&self) -> u64 {
         self.children.iter().map(|child| child.listens.get()).sum()
     }
@@ -249,7 +255,7 @@ impl Programs {
         self.statuses().find(|(_, it)| it.state != ProgramState::Serving).map(|(_, it)| it.program)
     }
 
-    /// Stops all programs for good. `status` no longer lists them.
+    /// Stops all programs permanently. `status` no longer lists them.
     pub fn stop(&self) {
         self.is_stopped.set(true);
         self.report(Input::Stop);
@@ -286,7 +292,8 @@ impl Programs {
         self.supervisor.borrow_mut().handle_input(clock::now(), input);
     }
 
-    /// Handles an input from outside a turn of the shell.
+    /// Passes an input from a background task to the supervisor, and wakes the task that carries out its
+    /// outputs.
     fn report(&self, input: Input) {
         self.handle(input);
         self.waker.borrow().wake_by_ref();
@@ -304,7 +311,8 @@ impl Programs {
         .await
     }
 
-    /// Returns whether an attempt has ended.
+    /// Reads the replies of all processes, and passes them to the supervisor. Returns whether any call has
+    /// finished or failed.
     fn read_links(&self, context: &mut Context<'_>, reactor: Option<&Reactor>) -> bool {
         let mut now = None;
         let mut handle = |input| {
@@ -318,7 +326,8 @@ impl Programs {
         match output {
             Output::Start(number) => self.start_child(number),
             Output::End(number) => {
-                // A program may wait for its open connections before it ends.
+                // Close the idle HTTP connections first, because a program may wait for its open connections
+                // before it exits.
                 self.client.close_idle();
                 self.children[number.0].end();
             }
@@ -364,7 +373,8 @@ impl Programs {
     }
 
     fn send(self: &Rc<Self>, number: AttemptNumber, place: Place, call: Call) {
-        // A request without messages may ask for a declaration, which frames do not carry.
+        // Send the call in a frame if the process supports that. A probe (a request without messages) goes
+        // over HTTP, because it may ask for a declaration, which frames do not carry.
         if let Place::Process(process) = place
             && call.kind != CallKind::Probe
             && let Some(link) = &mut *self.children[process.0].link.borrow_mut()
@@ -435,7 +445,7 @@ impl Drop for Asker<'_> {
     }
 }
 
-/// A program has ended before all programs served.
+/// The error when a program exits before all programs have begun to serve.
 #[derive(Debug, thiserror::Error)]
 #[error("`{program}` does not start: {why}")]
 pub struct NotStarted {

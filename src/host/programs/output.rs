@@ -1,6 +1,7 @@
 //! A program's output: lines are logged at a limited rate, and the last ones are kept for `status`.
 //!
-//! A start that writes the same as the failed start before it is not logged again.
+//! If a starting process writes the same lines as the previous start, which failed, they are not logged
+//! again.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -12,7 +13,8 @@ use smol::io::AsyncReadExt;
 const LINE_BYTES_MAX: usize = 1_000;
 /// The number of lines kept: enough for a short Python traceback.
 const LINES_KEPT: usize = 30;
-/// The lines of a failed start that the next one is compared with: enough for a long traceback.
+/// The most lines of a failed start that are kept, so that the next start's identical lines need not be
+/// logged. Enough for a long traceback.
 const START_LINES_MAX: usize = 100;
 /// The burst size of the log's rate limit, which protects SD cards from wear.
 const LOGGED_AT_ONCE: f64 = 200.0;
@@ -35,9 +37,9 @@ pub(super) struct Output {
     written_at: Instant,
     /// The incomplete last line.
     begun: Vec<u8>,
-    /// What the last start wrote, if it ended before it served.
+    /// The output of the previous process, if it exited before it began to serve.
     failed_start: Vec<String>,
-    /// What the current process has written, while it starts.
+    /// The output of the current process so far. `None` once it serves.
     start: Option<Vec<String>>,
     /// The number of lines of `start` that are not logged, because they repeat `failed_start`.
     repeated: usize,
@@ -63,7 +65,8 @@ impl Output {
         }
     }
 
-    /// Lines that would be neither logged nor kept are only counted, so that a flood costs little.
+    /// Splits the program's output into lines, logs them, and keeps the last ones. Lines that would be
+    /// neither logged nor kept are only counted, so that a flood costs little.
     pub(super) fn take(&mut self, bytes: &[u8]) {
         self.written_at = Instant::now();
         self.refill();
@@ -88,7 +91,8 @@ impl Output {
         self.own = 0;
     }
 
-    /// Marks that the process serves.
+    /// Called when the process begins to serve. Logs the lines that were held back as repeats of a failed
+    /// start.
     pub(super) fn end_start(&mut self) {
         self.log_repeated();
         self.forget_start();
@@ -158,7 +162,8 @@ impl Output {
         self.kept.iter().rev().take(self.own).map(|line| line.trim())
     }
 
-    /// Takes bytes that have at most one newline, at their end.
+    /// Appends `piece` to the current line, and completes the line if `piece` ends with a newline. It
+    /// contains no other newline.
     fn take_piece(&mut self, piece: &[u8]) {
         let room = LINE_BYTES_MAX.saturating_sub(self.begun.len());
         let text = piece.strip_suffix(b"\n").unwrap_or(piece);
@@ -187,7 +192,8 @@ impl Output {
         self.own = (self.own + 1).min(LINES_KEPT);
     }
 
-    /// Logs the lines that were held back, because this start differs from the failed one after all.
+    /// Logs the lines that were held back as repeats of the previous, failed start, because this start turns
+    /// out to differ from it.
     fn log_repeated(&mut self) {
         for line in std::mem::take(&mut self.failed_start).iter().take(std::mem::take(&mut self.repeated)) {
             self.log(line);

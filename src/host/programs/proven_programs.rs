@@ -26,7 +26,8 @@ use super::fingerprint::of_application;
 use super::{Programs, role_of};
 use crate::event::Event;
 
-/// Chosen: the programs of many versions, in one sector.
+/// The most fingerprints in the file. Chosen: enough for the programs of many versions, and they fit in one
+/// disk sector.
 const FINGERPRINTS_MAX: usize = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -53,7 +54,8 @@ async fn prove_all(programs: Rc<Programs>, file: PathBuf) {
 }
 
 async fn prove(processes: &[Child], file: &Path) {
-    // The files may be corrected while the node waits, so each step takes its own fingerprint.
+    // Compute the fingerprint separately for the lookup and for the write, because the program's files may be
+    // corrected while the node waits for it to serve.
     let with_fingerprint = |step: fn(&Path, &str) -> bool| {
         let program = Arc::clone(&processes[0].process.program);
         let file = PathBuf::from(file);
@@ -74,7 +76,8 @@ fn contains(file: &Path, fingerprint: &str) -> bool {
     read_small_text(file).is_ok_and(|text| text.contains(fingerprint))
 }
 
-/// Returns whether the file was written.
+/// Adds `fingerprint` to the file, and drops the oldest one if the file is full. Returns whether the write
+/// succeeded.
 fn add(file: &Path, fingerprint: &str) -> bool {
     let earlier = read_small_text(file).unwrap_or_default();
     let earlier: String = earlier.split_inclusive('\n').take(FINGERPRINTS_MAX - 1).collect();

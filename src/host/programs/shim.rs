@@ -31,7 +31,7 @@ use crate::cluster::replace::take_signals;
 /// The hidden command that runs this binary as a shim: `program-shim WORD …`, with the node's socket as
 /// standard input.
 pub const SHIM_COMMAND: &str = "program-shim";
-/// How long a program may take to end after SIGTERM.
+/// How long a program may take to exit after SIGTERM.
 pub(super) const STOP_PATIENCE: Duration = Duration::from_secs(2);
 /// Makes the OOM killer prefer programs to the node. Their messages wait until the node has restarted them.
 const OOM_SCORE: &str = "300";
@@ -58,7 +58,8 @@ pub fn shim(words: &[&str]) -> io::Result<()> {
         let _end = from_node.read(&mut [0]);
         let _ended = kill_process_group(group, Signal::TERM);
         std::thread::sleep(STOP_PATIENCE);
-        // The program may have left its group. Once it has ended, the main thread kills the rest.
+        // Kill the program by its process id, because it may have left its process group. Once it has exited,
+        // the main thread kills the remaining processes.
         let _ended = kill_process(group, Signal::KILL);
     };
     std::thread::Builder::new().spawn(stop)?;

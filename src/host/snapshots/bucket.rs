@@ -31,7 +31,8 @@ pub struct Bucket {
     tls: TlsFiles,
 }
 
-/// Where requests go, and the region that their signatures name. The store may correct both.
+/// The S3 endpoint for requests, and the region in their signatures. Both change if the store answers that
+/// the bucket is in another region.
 #[derive(Clone)]
 struct Site {
     endpoint: Url,
@@ -44,7 +45,8 @@ impl Site {
         format!("https://s3.{region}.amazonaws.com")
     }
 
-    /// The site to ask instead if the answer says that the bucket is in another region.
+    /// Returns the endpoint and region to use instead, if the answer says that the bucket is in another
+    /// region.
     fn corrected(&self, answer: &Response<Bytes>) -> Option<Self> {
         let region = region_in(answer).filter(|region| *region != self.region)?;
         let is_aws = self.endpoint.host_header().ends_with(".amazonaws.com");
@@ -133,7 +135,7 @@ impl Bucket {
             let answer = ask_once(&site.endpoint, &self.tls, request, ANSWER_BYTES_MAX, ANSWER_TIME_MAX);
             let (error, is_worth_a_retry) = match answer {
                 Ok(answer) if answer.status().is_success() => return Ok(answer),
-                // The range starts after the end of the object.
+                // The requested range starts after the end of the object, so return an empty body.
                 Ok(answer) if answer.status() == StatusCode::RANGE_NOT_SATISFIABLE => {
                     return Ok(Response::default());
                 }
@@ -323,7 +325,8 @@ fn region_in(answer: &Response<Bytes>) -> Option<String> {
     }
     let text = String::from_utf8_lossy(answer.body());
     let header = answer.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-    // `attic.s3.eu-central-1.amazonaws.com`, or the legacy form `s3-eu-west-1.amazonaws.com`
+    // Take the region from the endpoint's host name, such as `attic.s3.eu-central-1.amazonaws.com`, or the
+    // legacy form `s3-eu-west-1.amazonaws.com`.
     let host = element(&text, "Endpoint").strip_suffix(".amazonaws.com").unwrap_or_default();
     let of_host = host.rsplit_once("s3").map_or("", |(_, region)| region.trim_start_matches(['.', '-']));
     let named = [header.unwrap_or_default(), element(&text, "Region"), of_host];

@@ -56,7 +56,8 @@ fn ask(data: &Path) -> Result<Option<UnixStream>, PathError> {
 fn ask_at_rest(data: &Path) -> io::Result<UnixStream> {
     let (ours, theirs) = UnixStream::pair()?;
     let data = data.to_owned();
-    // Only that thread acts as the directory's owner.
+    // Read the data directory on a separate thread. Only that thread switches to the directory's owner, so
+    // this one still writes the snapshot with the caller's permissions.
     spawn(theirs, move |to| start::snapshot_at_rest(&data, to).map_err(|error| error.to_string()))?;
     Ok(ours)
 }
@@ -70,10 +71,10 @@ pub struct SnapshotTask {
     pub keep: usize,
 }
 
-/// What a [`SnapshotTask`] keeps from one turn to the next.
+/// What a [`SnapshotTask`] remembers from one attempt to the next.
 #[derive(Default)]
 struct Progress {
-    /// When this board first knew its place among the writers.
+    /// When this board first knew its position in the order in which the boards write snapshots.
     start: Option<Instant>,
     newest: Option<StoredSnapshot>,
 }
@@ -95,7 +96,8 @@ impl SnapshotTask {
         spawn_thread("snapshots", body).map(drop)
     }
 
-    /// Makes a snapshot if that is this board's duty, and waits until the next one may be.
+    /// Makes a snapshot if one is due and no other board has written it, reports the outcome, and sleeps
+    /// until the next one may be due.
     fn take_turn(&self, progress: &mut Progress, kept: &SnapshotStatus) -> Result<(), String> {
         let Some(late) = self.waits_for_others()? else {
             kept.note(Ok(()));
@@ -111,8 +113,8 @@ impl SnapshotTask {
         Ok(())
     }
 
-    /// Sleeps for `pause`. Its last part, `late`, gives the boards before this one time to write. Returns
-    /// early if one of those boards drops out of the order.
+    /// Sleeps for `pause`. Its last part, `late`, is the time that other boards get to write the snapshot
+    /// before this one does. Returns early if one of those boards drops out.
     fn wait(&self, pause: Duration, late: Duration) {
         let begin = Instant::now();
         std::thread::sleep(pause.saturating_sub(late));
@@ -150,8 +152,8 @@ impl SnapshotTask {
             made_ms: head.made_ms,
             writer: head.board.map(BoardId),
         });
-        // If there is no snapshot, the first board makes one now, and the others count their delay from the
-        // start.
+        // If there is no snapshot yet, the first board in the order of writers makes one now. The others wait
+        // their delay `late`, counted from their start.
         let rest = match &newest {
             Some((head, _)) => rest(made_ms, head.made_ms, self.every, late),
             None => late.checked_sub(since_start),
@@ -197,11 +199,13 @@ impl SnapshotTask {
     }
 }
 
-/// The time until the newest snapshot is too old; `None` if it already is. The boards' clocks may differ.
+/// Returns the time until the newest snapshot is older than `every + late`; `None` if it already is.
+/// `made_ms` may be slightly in the future, because the boards' clocks differ.
 fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Duration> {
     let ahead = Duration::from_millis(made_ms.saturating_sub(now_ms));
     let age = Duration::from_millis(now_ms.saturating_sub(made_ms));
-    // A time far in the future comes from a wrong clock that has since been corrected.
+    // A snapshot dated far in the future was made with a wrong clock that has since been corrected, so treat
+    // it as too old.
     if ahead <= every { (every + late).checked_sub(age) } else { None }
 }
 
@@ -221,11 +225,12 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
     create_directory(data).map_err(PathError::at(data))?;
     files::become_owner(data)?;
     let identity = incoming.head.identity;
-    // The restored directory starts as that of a single board.
+    // Clear the Raft term and the member list, so that the restored node starts as a single board.
     let mark = Mark { term: 0, members: Default::default(), ..incoming.mark.clone() };
     let mut disk = FileDisk::open(&log)?;
     let failed = |error| RestoreError::Directory(PathError::at(data)(error));
-    // Another process may have used the directory before this one had the lock.
+    // Check again that the directory has no state: another process may have used it before this one got the
+    // lock.
     require_no_state(data, Some(&mut disk))?;
     unless_missing(std::fs::remove_dir_all(&base)).map_err(failed)?;
     let is_set_aside = matches!(fogfun_store::identity(&mut disk), Err(OpenError::RestoreUnfinished));
@@ -250,7 +255,8 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
 fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), RestoreError> {
     let has_none = log.is_some_and(|log| match fogfun_store::identity(log) {
         Err(OpenError::RestoreUnfinished) => true,
-        // The restore has ended before its first manifest.
+        // Accept a directory without manifest, base and log segments: a restore was interrupted before it
+        // wrote the manifest.
         Err(OpenError::ManifestLost) => {
             !data.join("base").exists()
                 && log.list().is_ok_and(|names| names.iter().all(|name| !name.starts_with("log-")))
@@ -268,7 +274,7 @@ fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), Resto
 }
 
 pub struct Restored {
-    /// What the snapshot lacks.
+    /// Describes the data that is missing from the snapshot because its node's storage was damaged, if any.
     pub lacks: Option<String>,
     /// Whether its application had moved to Flink.
     pub has_moved: bool,
@@ -295,12 +301,14 @@ fn fill(incoming: Incoming<'_>, file: &str, directory: &Path, mark: &Mark) -> Re
     reader.get(&PHASE_KEY.to_vec(), &mut phase).map_err(failed)?;
     let sum = |sums: &Option<Audit>, group| sums.as_ref().map(|sums| sums.of(group));
     base.withhold(KeyGroup::all().filter(|group| sum(&committed, *group) != sum(&restored, *group)));
-    // A repair may fall back on the commit before the last, so that one must be complete too.
+    // Commit twice, because a repair may fall back on LMDB's second-to-last commit, which must therefore be
+    // complete too.
     (0..2).try_for_each(|_| base.apply(&mut std::iter::empty(), Some(mark))).map_err(failed)?;
     Ok(Restored { lacks, has_moved: Phase::decode(&phase).has_left(), setback })
 }
 
-/// How often a board checks the order of the writers while it waits for the boards before it.
+/// While a board waits for other boards to write a snapshot first, it checks this often whether its turn has
+/// come earlier.
 const ORDER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the next attempt while the node is starting.
 const START_POLL_INTERVAL: Duration = Duration::from_secs(1);

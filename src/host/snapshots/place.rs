@@ -89,7 +89,8 @@ impl Destination {
         self.with_path(name, removed)
     }
 
-    /// Returns what a snapshot lacks. Reads all of it, unless its head already names a loss.
+    /// Describes the data that is missing from a saved snapshot; `None` if it is complete. Reads the whole
+    /// snapshot, unless its header already records a loss.
     pub(super) fn lacks(&self, name: &str) -> Result<Option<String>, Box<dyn Error>> {
         let mut input = self.open(name)?;
         let incoming = Incoming::open(&mut *input)?;
@@ -156,7 +157,7 @@ fn open_unfinished(path: &Path) -> io::Result<File> {
         let identity = |file: &Metadata| (file.dev(), file.ino());
         let ours = file.metadata()?;
         if std::fs::metadata(path).is_ok_and(|named| identity(&named) == identity(&ours)) {
-            // Discard the remains of an interrupted snapshot.
+            // Empty the file if it has the remains of an interrupted snapshot.
             if ours.len() > 0 {
                 file.set_len(0)?;
             }

@@ -19,11 +19,12 @@ use fogfun_advice::judgement::{THIS_BOARD, has_vote};
 use fogfun_core::admin::backups;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus};
 
-/// The time that each earlier board gets to write the next snapshot.
+/// Each board waits this much longer than the board before it in the order of writers, before it writes a due
+/// snapshot itself.
 const BOARD_STAGGER: Duration = Duration::from_secs(60);
 
-/// This board's extra delay in a cluster. The order of the writers depends on which board is active, so a
-/// board that knows no active board writes nothing.
+/// Returns how long this board waits for other boards to write a due snapshot first; `None` while it starts
+/// or joins. Fails if no board is known to be active, because the order of the writers depends on that.
 pub(super) fn delay_in(cluster: &ClusterStatus) -> Result<Option<Duration>, String> {
     match (&cluster.serves, &cluster.outside) {
         (Some(_), None) if !has_vote(cluster) => Ok(None),
@@ -34,8 +35,8 @@ pub(super) fn delay_in(cluster: &ClusterStatus) -> Result<Option<Duration>, Stri
     }
 }
 
-/// This board's position in the order. The board keeps its position after its own write fails, so that it
-/// retries.
+/// Returns how many boards come before this one in the order of snapshot writers. The board keeps its
+/// position after its own write fails, so that it retries.
 fn boards_before(cluster: &ClusterStatus) -> u32 {
     let report = |board: &BoardStatus| cluster.backups.iter().find(|it| it.board == board.name);
     let is_gone =

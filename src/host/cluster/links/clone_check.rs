@@ -21,40 +21,43 @@ use fogfun_process::clock;
 use super::{Contact, HANDSHAKE_TIME_MAX, KNOWN_MAX, LinkEvent, Links, Origin, Stage};
 use crate::cluster::handshake::Handshake;
 
-/// Why a board must not run with its state.
+/// Why a board must not run with its data directory: another board or cluster uses a copy of the same data.
 #[derive(Debug, PartialEq, Eq)]
 pub enum StateConflict {
     /// Another board runs with the same identity.
     Twin { why: String },
-    /// A cluster runs with the state that this board brings.
+    /// This board would found a cluster with its data, but a cluster with a copy of that data is already
+    /// running.
     Cluster { why: String },
 }
 
-/// The state of the check.
+/// The state of the startup check for another board that runs with a copy of this board's data directory.
 pub(super) struct CloneCheck {
-    /// If this board ran alone and now brings its state into a cluster: the identity that it used at the
-    /// brokers.
+    /// Set if this board has run alone so far and now brings its data into a cluster. Holds the identity that
+    /// it used at the brokers, which a cluster founded from a copy of the data has as its id.
     brings: Option<u64>,
     conflict: Option<StateConflict>,
     undecided: Option<UndecidedTwin>,
 }
 
-/// A twin that is running the same check, and is expected to yield. It may not have noticed this board, so
-/// this board contacts it again.
+/// A twin (a board with the same identity) that is also still in its startup check, and is expected to stay
+/// out of the cluster. It may not have noticed this board, so this board contacts it again.
 struct UndecidedTwin {
     address: SocketAddr,
     until: Instant,
 }
 
-/// A twin that is shut out, and still connects under its board's id.
+/// A twin (a process that duplicates the identity of `board`) that is barred from the cluster, but keeps
+/// connecting under that identity.
 pub(super) struct RefusedTwin {
     board: u64,
     at: Instant,
 }
 
 impl Links {
-    /// Returns the reason if this board must not run with its state. `brings` is its identity at the brokers
-    /// if it has run alone so far. Blocks until all peers have been tried, or for `wait_max`.
+    /// Checks whether another board runs with a copy of this board's data, and returns the conflict if so.
+    /// `brings` is this board's identity at the brokers if it has run alone so far. Blocks until all peers
+    /// have been tried, or for `wait_max`.
     pub fn check_for_clones(&mut self, brings: Option<u64>, wait_max: Duration) -> Option<StateConflict> {
         let until = Instant::now() + wait_max;
         self.twins.begin_check();
@@ -74,8 +77,9 @@ impl Links {
         self.clone_check.take()?.conflict
     }
 
-    /// Returns the id and the name of each twin that this board keeps refusing. These twins run an older
-    /// version, which cannot detect by itself that it is shut out.
+    /// Returns the id and the name of each twin (a duplicate of another board) that this board keeps
+    /// refusing. These twins run an older version, which cannot detect by itself that it is barred from the
+    /// cluster.
     pub fn refused_twins(&self) -> impl Iterator<Item = (u64, String)> {
         let recent = self.refused.iter().filter(|(_, refused)| refused.at.elapsed() < REFUSED_TIME);
         recent.map(|(address, refused)| (refused.board, self.name_at(*address)))
@@ -121,14 +125,16 @@ impl Links {
         peers.any(|peer| peer.failure.is_some() && !peer.is_stalled)
     }
 
-    /// Notes what the handshake of a board with another id means for the check.
+    /// During the startup check for clones, examines the handshake of a board with another id. Records a
+    /// conflict if that board's cluster was founded with a copy of this board's data.
     fn note_in_check(&mut self, at: SocketAddr, other: &Handshake) {
         if self.clone_check.is_none() || other.board == self.own.board {
             return;
         }
         let name = self.name_at(at);
         let Some(check) = &mut self.clone_check else { return };
-        // A twin that has yielded connects under a random id.
+        // A twin that has given up the shared identity connects under a random id. So if the undecided twin
+        // had this address, stop waiting for it.
         check.undecided.take_if(|undecided| undecided.address == at);
         if check.brings == Some(other.cluster) {
             let why = format!("{name} is still running with the state from which this one was copied");
@@ -145,7 +151,8 @@ impl Links {
         }
     }
 
-    /// Refuses a link to a twin that is shut out, and informs the twin if its version supports that.
+    /// Refuses a link to a twin (a duplicate of another board) that is barred from the cluster, and informs
+    /// the twin if its version supports that.
     fn refuse(&mut self, now: Instant, number: u64, at: SocketAddr, other: &Handshake) {
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
@@ -197,9 +204,9 @@ impl Links {
     }
 }
 
-/// How long the check waits for a twin that stalls before it has decided. If that twin resumes later, a later
-/// handshake shuts one of the two out (chosen).
+/// How long the startup check waits for a twin (a board with the same identity) that stalls in its own check
+/// (chosen). If that twin resumes later, a later handshake bars one of the two from the cluster.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long `status` lists a refused twin after its last connection attempt. A running twin tries twice in
-/// this time.
+/// How long `status` lists a refused twin (a duplicate of another board) after its last connection attempt. A
+/// running twin tries twice in this time.
 const REFUSED_TIME: Duration = Duration::from_secs(15);

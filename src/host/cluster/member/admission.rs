@@ -8,7 +8,8 @@ use super::now;
 use super::view::View;
 
 impl View<'_> {
-    /// `None` unless this board leads, and another one asks to join.
+    /// Returns the leader's plan for boards that ask to join: whether the cluster is full, and which lost
+    /// board is replaced next. `None` unless this board leads and another one asks to join.
     pub(super) fn own_admission(&self) -> Option<Admission> {
         let membership = self.member.membership();
         let voters = &self.member.members_to_change().ok()?.voters;

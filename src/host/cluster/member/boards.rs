@@ -13,7 +13,8 @@ use super::view::View;
 use super::{Names, now};
 use crate::cluster::links::Links;
 
-/// Answers with the number of boards affected.
+/// Carries out an admin request to add boards, remove boards or recover the cluster. Replies with the number
+/// of boards affected.
 pub(super) fn change(
     member: &mut Member,
     links: &Links,
@@ -42,7 +43,8 @@ pub(super) fn change(
     }
 }
 
-/// Returns why the board must not recover, if there was a sign of life since `watch` began.
+/// Fails with the reason why `cluster recover` is refused, if another board has shown a sign of life since
+/// `watch` began, or seems hung.
 pub(super) fn check_for_life(
     member: &Member,
     links: &Links,

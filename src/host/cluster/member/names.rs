@@ -14,7 +14,8 @@ pub struct Names {
     known: BTreeMap<BoardId, String>,
     file: PathBuf,
     texts: Sender<String>,
-    /// Locked during a write, so that the newest text is written last.
+    /// The versions of the names file that wait to be written. A writer thread holds the lock while it
+    /// writes, so that the newest version is written last.
     unwritten: Arc<Mutex<Receiver<String>>>,
 }
 

@@ -1,4 +1,4 @@
-//! Fetches another board's base before a member starts, if the member's own base cannot be opened.
+//! Fetches another board's LMDB base before a member starts, if the member's own base cannot be opened.
 //!
 //! The board connects under a random id and runs no Raft, so it neither votes nor counts as a copy. It keeps
 //! its log and its vote. The other boards report it as unreachable during the copy.
@@ -22,9 +22,9 @@ use super::now;
 use crate::cluster::copy::{Copier, CopyJob, CopyOutput};
 use crate::cluster::links::{LinkEvent, Links};
 
-/// Copies the base of a board that has `own` as a voter. The next opening of the directory installs the copy.
-/// Calls `on_part` for each part. The caller must hold the directory's lock. `about.folded` is the entry that
-/// the copy must include.
+/// Copies the LMDB base from a board whose cluster has `own` as a voter. The next opening of the directory
+/// installs the copy. Calls `on_part` for each part. The caller must hold the directory's lock.
+/// `about.folded` is the log entry that the copy must include.
 pub fn fetch_base(
     mut links: Links,
     own: BoardId,
@@ -35,7 +35,8 @@ pub fn fetch_base(
 ) -> Result<(), String> {
     let from = find_source(&mut links, own, about)?;
     log::warn!("copying the state from {}", links.name_of(from).unwrap_or_default());
-    // A copier compares the copy with the local base.
+    // A `Copier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so give it
+    // an empty one.
     let empty = data.join("base.empty");
     let (_, reader) = LmdbBase::open(&empty, map_bytes).map_err(|error| error.to_string())?;
     let _stays_open = std::fs::remove_dir_all(empty);
@@ -72,7 +73,8 @@ pub fn fetch_base(
     Err("the other board stopped sending its copy".to_owned())
 }
 
-/// Listens to member lists and gossip until a board with intact data has folded far enough.
+/// Returns a member from which the LMDB base can be copied. Listens to member lists and gossip until there is
+/// one whose base is intact and includes log entry `about.folded`.
 pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> Result<u64, String> {
     let needed = about.folded;
     let row =
@@ -118,9 +120,12 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
     }
 }
 
-/// Time for all boards to connect, also without a name server.
+/// How long to wait before choosing a board to copy from, so that all boards can connect, even if DNS is
+/// down.
 const LISTEN_TIME: Duration = Duration::from_secs(3);
-/// The copier repeats an unanswered request twice in this time.
+/// The copy fails if the other board sends nothing for this long. The copier repeats an unanswered request
+/// twice in this time.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Time for another board to fold its log (chosen).
+/// How long to wait for another board to write enough of its log into its LMDB base, so that the base can be
+/// copied (chosen).
 const FOLD_TIME_MAX: Duration = Duration::from_secs(30);

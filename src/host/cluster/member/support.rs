@@ -22,7 +22,8 @@ impl LastSupport {
     pub fn read(data: &Path) -> Self {
         let read = |name| std::fs::read_to_string(data.join(name)).unwrap_or_default();
         let features = match read(FEATURES_FILE).as_str() {
-            // An earlier version wrote `false` to record that all members support questions.
+            // An earlier version wrote `false` to this file to record that all members support the feature
+            // "questions".
             "false" => Features::before(Feature::Parameters),
             count => count.parse().map_or(Features::NONE, Features),
         };

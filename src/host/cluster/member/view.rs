@@ -20,7 +20,8 @@ use crate::cluster::links::Links;
 use crate::cluster::routes::{HttpRoute, LinkedBoard, ListenerRoutes, Route, Routes};
 use crate::compute::status_of;
 
-/// Describes a member to the operator, with the names that its links know.
+/// A read-only view of this board's cluster state, which builds the texts for `status` and the log, with
+/// board names in place of ids.
 pub(super) struct View<'m> {
     pub(super) member: &'m Member,
     membership: &'m Membership,
@@ -34,12 +35,12 @@ impl<'m> View<'m> {
         Self { member, membership: member.membership(), table: member.table(), links, names }
     }
 
-    /// One line for the log and the service manager.
+    /// Returns one line for the log and the service manager that says which board is active, or why none is.
     pub(super) fn summary(&self) -> String {
         self.of_other_number().map_or_else(|| self.state(), |why| format!("no board is active: {why}"))
     }
 
-    /// Which board is active, and which are away.
+    /// Says which board is active, or why none is, and which boards are unreachable.
     pub(super) fn state(&self) -> String {
         let member = match self.membership.stage() {
             Stage::Founding(Newcomer { founding, .. }) => {
@@ -234,21 +235,23 @@ impl<'m> View<'m> {
         ports.map(|(name, own)| HttpRoute::choose(name, *own, leader, &linked)).collect()
     }
 
-    /// The twins that are shut out and connect to this board: the id that each has copied, and its name.
+    /// Returns the twins (duplicates of another board, barred from the cluster) that connect to this board:
+    /// the id that each has copied, and its name.
     pub(super) fn twins_in_reach(&self) -> Vec<(BoardId, String)> {
         let linked = self.connected().filter_map(|(board, row)| Some((row.twin_of?, self.name_of(board))));
         let refused = self.links.refused_twins().map(|(board, name)| (BoardId(board), name));
         linked.chain(refused).take(MEMBERS_MAX).collect()
     }
 
-    /// The twins that are shut out, as seen by this board or by a connected board. Empty if this board is
-    /// outside the cluster.
+    /// Returns the twins (duplicates of another board) that are barred from the cluster, as seen by this
+    /// board or by a connected board. Empty if this board is outside the cluster.
     fn twins(&self) -> Vec<TwinStatus> {
         if matches!(self.membership.stage(), Stage::Waiting(_) | Stage::LeftBehind { .. }) {
             return Vec::new();
         }
         let mut twins = self.twins_in_reach();
-        // Boards may have different names for one twin, so each member's twins come from one board.
+        // Boards may report the same twin under different names. To list it only once, take each member's
+        // twins from the first board that reports any.
         for (_, row) in self.connected().filter(|(_, row)| row.twin_of.is_none()) {
             let is_new = |(of, _): &&(BoardId, String)| twins.iter().all(|(known, _)| known != of);
             let reported: Vec<_> = row.twins.iter().flatten().filter(is_new).cloned().collect();
@@ -272,7 +275,8 @@ impl<'m> View<'m> {
         }
     }
 
-    /// The last comparison, unless it found no difference and a member or a base has been replaced since.
+    /// Returns the result of the last comparison of the boards' data. A result without a difference is
+    /// outdated, and not returned, if a member or an LMDB base has been replaced since.
     fn compared(&self, member: &MemberStatus, now_ms: u64) -> Option<Comparison> {
         let AgreedCheckpoint { checkpoint, same, other } = self.table.checkpoints().whole(&member.members)?;
         let age_ms = now_ms.saturating_sub(checkpoint.runtime_ms);
@@ -327,8 +331,8 @@ impl<'m> View<'m> {
         })
     }
 
-    /// For a board that has had no link to this one since the start, an earlier process or gossip may
-    /// supply the name.
+    /// Returns a board's name, if known: from a link, or else as saved by an earlier process, or else its
+    /// host name from gossip if that is unique.
     fn known_name(&self, board: BoardId) -> Option<String> {
         let host = || {
             let host = &self.table.of(board)?.host;
@@ -371,7 +375,8 @@ impl<'m> View<'m> {
         peers
     }
 
-    /// The faults or obstacles that `board` last reported. Empty if it is away, since they may be outdated.
+    /// Returns the list of problems (`which` selects faults or obstacles) that `board` last reported. Empty
+    /// if the board is unreachable, since the list may be outdated.
     fn faults_of(&self, board: BoardId, which: fn(&PeerInfo) -> &Option<Vec<Fault>>) -> Vec<FaultStatus> {
         let peer_info = if self.is_here(board) { self.table.of(board) } else { None };
         let faults = peer_info.and_then(|peer_info| which(peer_info).as_deref()).unwrap_or_default();
@@ -383,8 +388,8 @@ impl<'m> View<'m> {
         self.table.others().filter(|(board, _)| self.is_here(*board))
     }
 
-    /// During founding, describes the peers whose `--boards` differs from this board's. The numbers may
-    /// differ while boards join a cluster that exists.
+    /// While a new cluster is being founded, describes the peers whose `--boards` differs from this board's.
+    /// Returns `None` if the cluster exists already, because the numbers may differ while boards join it.
     fn of_other_number(&self) -> Option<String> {
         let Stage::Founding(Newcomer { founding, .. }) = self.membership.stage() else { return None };
         if founding.may_join() {
@@ -415,7 +420,7 @@ impl<'m> View<'m> {
         members.all().filter(is_lower).map(|board| self.name_of(board)).collect()
     }
 
-    /// The code in which a connected board differs from this one.
+    /// Names the parts of the application's code that differ between the connected `board` and this board.
     fn other_code(&self, board: BoardId) -> Vec<String> {
         let other = self.connected().find(|(other, _)| *other == board);
         other.map(|(_, other)| self.member.about().other_code(other)).unwrap_or_default()

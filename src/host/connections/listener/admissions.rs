@@ -21,9 +21,10 @@ use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_mqtt::listener::io::{Input, Output};
 
 pub(super) struct Admissions {
-    /// `None` once the listener accepts connections.
+    /// Since when the listener has been waiting to accept its first connection. `None` once it accepts
+    /// connections.
     closed_since: Option<Instant>,
-    /// The open connections that have had no answer. `connectionsMax` bounds them.
+    /// The open connections whose CONNECT has not been answered yet. `connectionsMax` bounds their number.
     unanswered: BTreeMap<ConnectionNumber, Stage>,
     /// When a CONNECT was last answered.
     answered_at: Instant,
@@ -32,13 +33,13 @@ pub(super) struct Admissions {
 
 enum Stage {
     Opened,
-    /// The CONNECT has been complete since then.
+    /// The client's complete CONNECT arrived at `since`, and waits for an answer.
     Waits {
         since: Instant,
     },
 }
 
-/// The connections that have ended without an answer since the last one that got an answer.
+/// A run of connections that ended without an answer to their CONNECT. Any answered CONNECT ends the run.
 struct Failures {
     first: Instant,
     last: Instant,
@@ -141,7 +142,8 @@ fn milliseconds(time: Duration) -> u64 {
 /// A CONNECT that waits longer counts as unanswered. Chosen: more than the listener's own delays of up to
 /// 2 s, and less than the 4 s after which Tasmota gives up.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
-/// How long failures count after the last one. Chosen: devices try again within a minute or two.
+/// How long `status` keeps reporting failed connections after the last one. Chosen: devices try again within
+/// a minute or two.
 const FAILURES_KEPT: Duration = Duration::from_secs(150);
 
 #[cfg(test)]

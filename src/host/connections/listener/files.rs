@@ -17,7 +17,7 @@ use smol::Timer;
 
 use crate::users;
 
-/// The inode, size and time of a file. A renewal changes it, also behind a symbolic link.
+/// The inode, size and time of a file, by which a change is detected, even if the path is a symbolic link.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version([u64; 4]);
 
@@ -28,7 +28,8 @@ pub(super) fn version_of(path: &Path) -> Result<Version, String> {
     Ok(Version([found.ino(), found.size(), changed_s, changed_ns]))
 }
 
-/// Tells the listener that a file has this error, or has none any more.
+/// Returns the input that tells the listener about an error in one of its files, or, for `None`, that the
+/// error is gone.
 pub(super) fn trouble(kind: AlarmKind, error: Option<String>) -> Input {
     match error {
         Some(text) => Input::Trouble { kind, text },
@@ -37,7 +38,7 @@ pub(super) fn trouble(kind: AlarmKind, error: Option<String>) -> Input {
 }
 
 pub(super) fn read_users(path: &Path) -> Result<Users, String> {
-    // A missing file would read as one without users.
+    // Fail if the file is missing, because `users::read` would treat it as a file without users.
     version_of(path)?;
     users::read(path).map_err(|error| error.to_string())
 }
@@ -59,7 +60,8 @@ pub(super) struct WatchedFiles {
 }
 
 impl WatchedFiles {
-    /// Call this before the first read, so that no change is missed.
+    /// Records the files' current versions. Call this before the files are first read, so that no change is
+    /// missed.
     pub(super) fn new(paths: Vec<PathBuf>) -> Self {
         Self { versions: versions_of(&paths), paths }
     }
@@ -93,7 +95,7 @@ fn versions_of(paths: &[PathBuf]) -> Vec<Option<Version>> {
     paths.iter().map(|path| version_of(path).ok()).collect()
 }
 
-/// A change applies after one to two of these (chosen).
+/// How often the files are checked for changes (chosen). A change applies after one to two intervals.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLLS_PER_REMINDER: u32 = 300;
 

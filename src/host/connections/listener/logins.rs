@@ -29,7 +29,7 @@ use super::files::{Version, trouble, version_of};
 use crate::event::Event;
 use crate::users;
 
-/// Dropping it ends the thread.
+/// The handle to the thread that checks the passwords of MQTT clients. Dropping it ends the thread.
 pub(super) struct Logins {
     checks: Arc<Inbox<Check>>,
     key: hmac::Key,
@@ -45,7 +45,8 @@ struct Check {
 }
 
 impl Logins {
-    /// `on_read` gets the users whenever a login finds the file changed, before that login is answered.
+    /// Starts the thread that checks passwords against `file`. If a login finds the file changed, the thread
+    /// calls `on_read` with the new users before it answers that login.
     pub(super) fn start(
         file: PathBuf,
         on_read: impl Fn(&Users) + Send + 'static,
@@ -96,7 +97,8 @@ impl Logins {
         socket: Weak<()>,
         login: Login,
     ) {
-        // A user name has no U+0000.
+        // A zero byte separates user name and password unambiguously, because a user name cannot contain
+        // U+0000.
         let hash = hmac::sign(&self.key, &[login.user.as_bytes(), b"\0", &login.password].concat());
         self.checks.push(Check { connection, address, socket, login, hash: hash.as_ref().to_vec() });
     }
@@ -111,11 +113,11 @@ impl Drop for Logins {
 #[derive(Default)]
 struct Checker {
     file: PathBuf,
-    /// The file as it was last read.
+    /// The version (inode, size and time) of the users file when it was last read.
     version: Option<Version>,
     users: Users,
     admitted: Arc<Mutex<AdmittedUsers>>,
-    /// The oldest come first.
+    /// The logins that wait to be checked, oldest first.
     checks: VecDeque<Check>,
     /// The hashes of correct logins: at most one for each user.
     correct: Vec<Vec<u8>>,
@@ -138,7 +140,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks one login, unless all have to wait. Returns its connection, and whether it is right.
+    /// Checks the password of one waiting login. Returns its connection and whether the password is right, or
+    /// `None` if no login is due.
     fn check_next(&mut self, now: Instant) -> Option<(ConnectionNumber, bool)> {
         self.checks.retain(|check| check.socket.strong_count() > 0);
         if let Some(at) = self.checks.iter().position(|check| self.refused.contains(&check.hash)) {
@@ -178,15 +181,15 @@ impl Checker {
     }
 }
 
-/// A wrong password delays the next check of its address by this much.
+/// After a wrong password, the next login from the same IP address is checked only after this delay.
 const DELAY: Duration = Duration::from_secs(1);
 /// How long after a wrong password the checks for that address run strictly in order.
 const SUSPICION: Duration = Duration::from_secs(3);
 /// How often the thread looks at checks that are delayed.
 const POLL: Duration = Duration::from_millis(50);
-/// The correct logins that are remembered, in 256 KiB.
+/// The most correct logins whose hashes are cached. They take 256 KiB.
 const CORRECT_MAX: usize = 4_096;
-/// The wrong logins that are remembered, in 4 KiB.
+/// The most wrong logins whose hashes are cached. They take 4 KiB.
 const REFUSED_MAX: usize = 64;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The listener's sockets, on thread 0. They have their own epoll and no task, so a turn costs the same with
-//! a thousand idle clients as with none.
+//! The listener's sockets, on thread 0. They have their own epoll and no task, so a loop turn costs the same
+//! with a thousand idle clients as with none.
 //!
 //! ```text
 //! accept, read, decrypt, unframe ─▶ one parcel a turn ─▶ listener ─▶ parcels ─▶ one write for each socket
@@ -88,7 +88,8 @@ pub fn start(
         lingering: VecDeque::new(),
         touched: Vec::new(),
         transfers: Transfers::default(),
-        // In a cluster, the member thread knows the other boards.
+        // A single board tells the listener at once that no board runs an older version. In a cluster, that
+        // list comes later from the member thread.
         inputs: if relay.is_some() { Vec::new() } else { vec![Input::OlderBoards(Vec::new())] },
         relay,
         events: Vec::with_capacity(SOCKETS_PER_TURN),
@@ -110,19 +111,20 @@ struct ListenerSockets {
     tls: Option<Rc<RefCell<Arc<ServerConfig>>>>,
     /// The number of sockets with TLS.
     encrypted: usize,
-    /// `None` once the node stops.
+    /// The listening sockets. `None` once the node is stopping.
     ports: Option<Ports>,
-    /// Knows the boards that may pass connections on to this one.
+    /// In a cluster: knows which boards may forward their clients' connections to this board.
     relay: Option<Arc<Relay>>,
     epoll: Option<Rc<Async<OwnedFd>>>,
     logins: Option<Logins>,
     admissions: Admissions,
     connections_max: usize,
-    /// The lower bits of a connection's number are its slot.
+    /// The client sockets. The lowest `SLOT_BITS` bits of a connection's number are its index here.
     slots: Vec<Option<Socket>>,
     free: Vec<usize>,
     opened: u64,
-    /// The sockets that the listener has closed, and whose clients have not yet. The oldest come first.
+    /// The connections that the listener has closed, but whose clients have not closed their end yet. The
+    /// oldest come first.
     lingering: VecDeque<ConnectionNumber>,
     /// The sockets that [`flush`](ConnectorDriver::flush) must visit.
     touched: Vec<ConnectionNumber>,
@@ -132,7 +134,8 @@ struct ListenerSockets {
     /// The one read buffer. It holds no data between calls.
     buffer: Vec<u8>,
     is_readable: bool,
-    /// Whether connections may wait at a port. The ports are edge-triggered, so a failing accept cannot spin.
+    /// Whether connections may be waiting to be accepted. The ports are edge-triggered in the epoll, so an
+    /// `accept` that keeps failing causes no busy loop.
     may_accept: bool,
 }
 
@@ -348,7 +351,7 @@ impl ListenerSockets {
     fn read_all(&mut self) {
         let Some(epoll) = &self.epoll else { return };
         let mut events = std::mem::take(&mut self.events);
-        // After a signal there are no events, and the epoll is still readable.
+        // Ignore an interruption by a signal: the epoll stays readable, so the next call gets the events.
         let _interrupted =
             epoll::wait(epoll.get_ref(), spare_capacity(&mut events), Some(&Timespec::default()));
         let bytes_max = READ_BYTES_MAX.min(TURN_BYTES_MAX / events.len().max(1));
@@ -391,7 +394,8 @@ impl ListenerSockets {
         self.on_received(connection, start..count);
     }
 
-    /// Takes the client's address and time from the PROXY line of a follower.
+    /// Opens a connection that a follower has forwarded. The follower's PROXY line gives the client's real
+    /// address, and how long the client has waited.
     fn on_passed(&mut self, connection: ConnectionNumber, passed: &ProxyLine) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         socket.peer = passed.peer;
@@ -553,7 +557,7 @@ impl ListenerSockets {
         if transport == Transport::Tls {
             self.inputs.push(Input::Encrypted { connection });
         }
-        // The CONNECT is often there already.
+        // Read at once, because the client's CONNECT has often arrived already.
         self.read(connection, TURN_BYTES_MAX / SOCKETS_PER_TURN);
     }
 
@@ -582,7 +586,8 @@ impl ListenerSockets {
         } else {
             self.inputs.push(Input::Closed { connection });
         }
-        // A child process that is being started may still have the socket, which would keep it in the epoll.
+        // Remove the socket from the epoll explicitly. Closing it is not enough while a child process that is
+        // being started still has a copy of the descriptor.
         if let Some(epoll) = &self.epoll {
             socket.leave(epoll.get_ref());
         }
@@ -603,24 +608,28 @@ pub fn input_event(connector: ConnectorIndex, input: Input) -> Event {
     Event::Parcel { connector, group: KeyGroup::FIRST, parcel: Parcel::new(vec![input]) }
 }
 
-/// The answer to `Admit`. It waits for the leadership check, because a deposed leader must not tell a client
-/// whether its session is present.
+/// Builds the event with the result of a password check. The listener gets it only after this board's
+/// leadership is confirmed, because a deposed leader must not tell a client whether its session is present.
 fn admitted(connector: ConnectorIndex, connection: ConnectionNumber, is_login_right: bool) -> Event {
     Event::Confirm { connector, parcel: Parcel::new(vec![Input::Admitted { connection, is_login_right }]) }
 }
 
-/// Enough for the highest `connectionsMax`.
+/// The number of low bits of a connection's number that index `slots`. It suffices for the highest
+/// `connectionsMax`.
 const SLOT_BITS: u32 = 20;
-/// Stands for the ports in the epoll. No connection has this number.
+/// The epoll token of the listening sockets. No connection has this number.
 const PORTS: u64 = 0;
-/// The sockets that one turn reads, and their bytes. The others follow in the next turns, in rotation.
+/// The most sockets, and the most bytes in total, that one iteration of the event loop reads. Other readable
+/// sockets follow in the next iterations, in rotation.
 const SOCKETS_PER_TURN: usize = 64;
 const TURN_BYTES_MAX: usize = 256 * 1024;
-/// The most bytes in one read. If the intake closes, up to this many bytes may wait in each connection.
+/// The most bytes in one read. If the node stops accepting records, up to this many bytes may wait in each
+/// connection.
 const READ_BYTES_MAX: usize = 16 * 1024;
 const ACCEPTS_PER_TURN: usize = 32;
 /// The most sockets that the listener has closed and that still wait for their clients to close. They use
 /// reserved file descriptors.
 const LINGERING_MAX: usize = 64;
-/// The unwritten bytes that a lingering socket may keep. The listener no longer counts them.
+/// The most unwritten bytes that a socket may keep after the listener has closed it. The listener's memory
+/// limits no longer count them.
 const LINGERING_BYTES_MAX: usize = 32 * 1024;

@@ -22,7 +22,7 @@ pub enum Transport {
     Tls,
 }
 
-/// A connection that has waited at a port.
+/// A client's connection that was just accepted from one of the listener's ports.
 pub struct AcceptedConnection {
     pub stream: TcpStream,
     pub peer: SocketAddr,
@@ -50,7 +50,7 @@ impl Ports {
         self.0.iter()
     }
 
-    /// Returns `None` if no connection waits.
+    /// Accepts one connection from any of the ports without blocking. Returns `None` if no connection waits.
     pub fn accept(&self) -> Option<io::Result<AcceptedConnection>> {
         self.0.iter().find_map(|(port, transport)| accept(port, *transport))
     }
@@ -66,7 +66,8 @@ impl Ports {
             address.set_port(port);
             match bind(address) {
                 Ok(port) => self.0.push((port, transport)),
-                // The board has no IPv6.
+                // Ignore a failure at an additional address, unless the port is in use: the board may have no
+                // IPv6.
                 Err(error) if at > 0 && error.kind() != ErrorKind::AddrInUse => {}
                 Err(error) => {
                     let help = remedy(port, &error);
@@ -78,7 +79,7 @@ impl Ports {
     }
 }
 
-/// Returns `None` if no connection waits.
+/// Accepts one connection from `port` without blocking. Returns `None` if no connection waits.
 pub(super) fn accept(port: &TcpListener, transport: Transport) -> Option<io::Result<AcceptedConnection>> {
     match port.accept() {
         Err(error) if error.kind() == ErrorKind::WouldBlock => None,
@@ -90,7 +91,7 @@ pub(super) fn accept(port: &TcpListener, transport: Transport) -> Option<io::Res
     }
 }
 
-/// Connections inherit these options from their port.
+/// Binds a non-blocking listening socket, and sets the TCP options that accepted connections inherit from it.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let is_everywhere = address.ip() == Ipv6Addr::UNSPECIFIED;
     let port = if is_everywhere { bind_both_families(address)? } else { TcpListener::bind(address)? };
@@ -175,7 +176,8 @@ pub fn files_needed(config: &ListenerConfig) -> u64 {
 
 /// File descriptors that clients cannot use, because they are reserved for the log and the rest of the node.
 const FILES_RESERVED: u64 = 256;
-/// Large, because all devices in a house reconnect at once after a power cut.
+/// The length of the kernel's accept queue. It is large, because all devices in a house reconnect at once
+/// after a power cut.
 const BACKLOG: i32 = 1_024;
 /// The idle time before TCP keepalive probes start. They detect a dead client that uses no MQTT keep-alive. A
 /// follower cannot read its clients' MQTT keep-alive, so this is longer than the keep-alive of a site on a

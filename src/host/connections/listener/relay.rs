@@ -45,7 +45,7 @@ use crate::event::Event;
 /// The routes and counts that the member thread, the relay and a leader's sockets share.
 pub struct Relay {
     routes: Mutex<ListenerRoutes>,
-    /// The capacity is one, so notifications coalesce.
+    /// Wakes the relay when the routes change. The channel's capacity is one, so notifications coalesce.
     changes: (Sender<()>, Receiver<()>),
     main: Arc<Inbox<Event>>,
     passed: AtomicU64,
@@ -60,7 +60,7 @@ pub(super) struct ProxyLine {
     /// How long the connection has waited at the follower; `None` if the follower runs an older version.
     pub(super) waited: Option<embassy_time::Duration>,
     pub(super) transport: Transport,
-    /// The bytes of the line.
+    /// The length of the PROXY line in bytes, including its line ending.
     pub(super) length: usize,
 }
 
@@ -80,7 +80,8 @@ impl Relay {
         let _pending = self.changes.0.try_send(());
     }
 
-    /// The connections that are being passed now, and those that could not be passed since the start.
+    /// Returns the number of connections that are being forwarded to the leader now, and the number that
+    /// could not be forwarded since the start.
     pub fn counts(&self) -> [u64; 2] {
         [&self.passed, &self.not_passed].map(|count| count.load(Ordering::Relaxed))
     }
@@ -164,7 +165,8 @@ impl Relay {
                     let (place, displaced) = smol::channel::bounded(1);
                     silent.retain(|(_, place)| !place.is_closed());
                     silent.push_back((peer, place));
-                    // If no other client is silent, this closes the new one.
+                    // At the connection limit, close the oldest client that has sent nothing yet. If there is
+                    // no other such client, that is the new one.
                     if self.passed.load(Ordering::Relaxed) >= connections_max as u64
                         && let Some((closed, _)) = silent.pop_front()
                     {
@@ -206,7 +208,7 @@ impl Relay {
     }
 }
 
-/// Counts one connection as passed, until its task ends or is dropped.
+/// Counts one connection as being forwarded, until its task ends or is dropped.
 struct Slot(Arc<Relay>);
 
 impl Slot {
@@ -235,7 +237,7 @@ impl Drop for Slot {
     }
 }
 
-/// Never returns `None`.
+/// Waits for a connection on any of the ports. Never returns `None`.
 async fn accept(ports: &[(Async<TcpListener>, Transport)]) -> Option<io::Result<AcceptedConnection>> {
     poll_fn(|context| {
         for (port, transport) in ports {
@@ -280,11 +282,13 @@ async fn pass(
     let waited = established_at(leader.get_ref(), &clock::now).saturating_duration_since(reached_at);
     let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited, transport).into_bytes();
     line.extend(first);
-    // The leader recognises outdated connections, and closes those of clients that do not read.
+    // Set no time limits here: the leader itself recognises outdated connections, and disconnects clients
+    // that do not read.
     carry(line, &client, &leader, Waits::default()).await
 }
 
-/// Version 1 of HAProxy's protocol, with one or two more words.
+/// Builds the PROXY line that precedes a forwarded connection: version 1 of HAProxy's protocol, followed by
+/// the milliseconds that the client has waited, and by `tls` for a TLS client.
 fn proxy_line(
     client: SocketAddr,
     own: SocketAddr,
@@ -304,7 +308,7 @@ fn proxy_line(
 
 const PROXY: &str = "PROXY ";
 const TLS: &str = "tls";
-/// How long a plain client may take for its first byte, as at the listener.
+/// How long a client without TLS may take to send its first byte. The listener has the same limit.
 const SETUP_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause after `accept` fails, for example because the process is out of files.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);

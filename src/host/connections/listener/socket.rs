@@ -24,7 +24,7 @@ pub(super) struct Socket {
     pub(super) connection: ConnectionNumber,
     pub(super) peer: SocketAddr,
     pub(super) source: Source,
-    /// When the handshake ended, in runtime time.
+    /// When the TCP handshake completed, on the node's monotonic clock.
     pub(super) established_at: embassy_time::Instant,
     pub(super) is_read: bool,
     /// Whether the listener wants a report when all bytes are written.
@@ -51,7 +51,8 @@ pub(super) struct Socket {
 #[derive(Clone, Copy)]
 pub(super) enum Source {
     Client,
-    /// A follower that closes the connection normally if its client closed, and otherwise resets it.
+    /// A follower that forwards a client. It closes the connection normally if its client closed, and
+    /// otherwise resets it.
     Follower,
     /// An older follower that always closes the connection normally, even if its client is still connected.
     OlderFollower,
@@ -60,7 +61,8 @@ pub(super) enum Source {
 /// The framing around the client's MQTT packets, inside TLS if the connection uses TLS.
 pub(super) enum Framing {
     Plain,
-    /// The listener accepts WebSocket, and the first byte has not arrived.
+    /// Not known yet: the port accepts both plain MQTT and WebSocket, and the first byte, which decides, has
+    /// not arrived.
     Unknown,
     WebSocket(Box<web_socket::Server>),
 }
@@ -104,7 +106,8 @@ impl Socket {
         })
     }
 
-    /// Returns how many bytes have arrived for the listener. The end of the stream is an error.
+    /// Reads into `buffer`, and returns the number of bytes. Returns 0 if nothing has arrived, or if the
+    /// socket is closing and discards its input. The end of the stream is an error.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.stream.read(buffer) {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
@@ -228,7 +231,7 @@ impl Socket {
         let _closed_anyway = epoll::delete(epoll, &self.stream);
     }
 
-    /// Returns whether nothing is left to write.
+    /// Writes as many queued bytes as the socket accepts. Returns whether nothing is left to write.
     pub(super) fn write(&mut self) -> bool {
         let written = match &mut self.tls {
             Some(tls) => tls.write(&mut self.unwritten, &self.stream),
@@ -247,8 +250,8 @@ impl Socket {
         }
     }
 
-    /// The kernel reports a reset once, to a read or to a write. A reset that follows a normal close appears
-    /// as a broken pipe, and does not count as a failure.
+    /// Marks the connection as broken, unless the error is a broken pipe, which means a reset after a normal
+    /// close. Both reads and writes call this, because the kernel reports a reset only once.
     fn note_failure(&mut self, error: &io::Error) {
         self.is_broken |= error.kind() != ErrorKind::BrokenPipe;
     }
@@ -268,7 +271,9 @@ fn is_passing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
 }
 
-/// The slices of one `writev`. The epoll reports room for the rest at once.
+/// The most buffers in one `writev`. If more are queued, the epoll reports the socket as writable again at
+/// once.
 const SLICES_MAX: usize = 16;
-/// After this time, the next turn drops a socket that lingers.
+/// How long a socket that the listener has closed may wait for the client to close its end. Then it is
+/// dropped.
 const LINGER: Duration = Duration::from_secs(2);

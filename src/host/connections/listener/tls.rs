@@ -95,7 +95,7 @@ impl Tls {
         }
     }
 
-    /// Tells the client that the connection ends, unless it has been told before.
+    /// Queues TLS's `close_notify` alert for the client, unless it was queued before.
     pub(super) fn say_close(&mut self) {
         if let Self::Begun(encryption) = self {
             encryption.connection.send_close_notify();
@@ -104,7 +104,8 @@ impl Tls {
 }
 
 impl Encryption {
-    /// Answers `hello`. No record of this connection will contain more than `limit` bytes.
+    /// Creates the TLS connection, and answers the ClientHello in `hello`. No TLS record of this connection
+    /// will contain more than `limit` bytes.
     fn begin(config: &ServerConfig, limit: usize, hello: &[u8]) -> io::Result<(Self, Plaintext)> {
         let mut config = config.clone();
         config.max_fragment_size = Some(framing::RECORD_HEADER_BYTES + limit);
@@ -126,7 +127,7 @@ impl Encryption {
         while !encrypted.is_empty() && end.is_none() {
             end = self.decrypt_some(&mut encrypted, &mut bytes).err();
         }
-        // rustls frees the buffer of a large record only at its next read.
+        // Make an empty read, because rustls frees the buffer of a large TLS record only at its next read.
         let _would_block = self.connection.read_tls(&mut NoBytes);
         Plaintext { bytes, end }
     }
@@ -228,9 +229,10 @@ fn describe_failure(error: &rustls::Error) -> String {
 /// The reason that is reported if a client disconnects during the handshake. Many devices send no TLS alert.
 pub(super) const HUNG_UP: &str = "it disconnected during the handshake; check that it trusts the \
     certificate, that its clock is right, and that its buffer is large enough for the certificate";
-/// The most bytes of MQTT in one record, because a device may have a small buffer without asking for a limit
-/// (chosen: the buffer of Tasmota on an ESP8266).
+/// The most bytes of MQTT in one TLS record, because a device may have a small buffer without asking for a
+/// limit (chosen: the buffer of Tasmota on an ESP8266).
 const DATA_BYTES_MAX: usize = 1_024;
-/// The encrypted bytes that wait for the socket, in addition to the unencrypted ones.
+/// The most encrypted bytes that rustls may buffer for one socket, in addition to the queue of unencrypted
+/// ones.
 const ENCRYPTED_BYTES_MAX: usize = 16 * 1024;
 const SLICES_MAX: usize = 16;

@@ -14,7 +14,7 @@ use crate::connections::transfer::{SAMPLE_INTERVAL, Transfer};
 
 #[derive(Default)]
 pub(super) struct Transfers {
-    /// The last sample of each socket.
+    /// For each watched socket, the counts of queued and acknowledged bytes at the last sample.
     samples: BTreeMap<ConnectionNumber, Transfer>,
     /// `None` while no socket is watched.
     timer: Option<Timer>,
@@ -26,7 +26,7 @@ impl Transfers {
         self.samples.entry(connection).or_default();
     }
 
-    /// Returns whether the samples are due. If not, the caller is woken when they are.
+    /// Returns whether it is time to sample the sockets' byte counts again. If not, the caller is woken then.
     pub(super) fn poll_due(&mut self, context: &mut Context<'_>) -> bool {
         if !self.is_due && !self.samples.is_empty() {
             let timer = self.timer.get_or_insert_with(|| Timer::after(SAMPLE_INTERVAL));
@@ -35,8 +35,8 @@ impl Transfers {
         self.is_due
     }
 
-    /// Takes the samples if they are due, and returns the connections whose bytes move slowly. `sample`
-    /// returns `None` for a socket that is closed.
+    /// If it is time, samples each watched socket's byte counts, and returns the connections whose bytes are
+    /// arriving slowly. `sample` returns `None` for a socket that is closed.
     pub(super) fn take_moved(
         &mut self,
         mut sample: impl FnMut(ConnectionNumber) -> Option<Transfer>,

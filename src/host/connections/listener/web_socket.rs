@@ -12,7 +12,8 @@ use super::socket::Socket;
 use super::{ListenerSockets, socket_of};
 
 impl ListenerSockets {
-    /// Handles the unencrypted bytes of a connection that is not known to carry plain MQTT.
+    /// Handles the unencrypted bytes of a connection that uses WebSocket, or whose first byte has yet to show
+    /// whether it does.
     pub(super) fn on_framed(&mut self, connection: ConnectionNumber, bytes: Vec<u8>) {
         let Some(socket) = socket_of(&mut self.slots, connection) else { return };
         let Received { origin, mqtt, end } = socket.unframe(bytes);

@@ -29,7 +29,8 @@ use crate::connections::{dial, tls};
 /// The timeout for name resolution, TCP and TLS together. A shorter one fails on slow links; a longer one
 /// delays the next attempt.
 pub(super) const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
-/// The further timeout for the handshake of WebSocket, in which a proxy must reach the broker.
+/// The timeout for the WebSocket handshake, in addition to the connect timeout. A proxy must reach the broker
+/// within it.
 const UPGRADE_TIME_MAX: Duration = Duration::from_secs(8);
 /// If sent data stays unacknowledged for this long, the network counts as down, and another board may still
 /// reach the broker. A shorter time ends connections that only stall; a longer one delays records.
@@ -62,9 +63,10 @@ pub(super) struct Connection {
     ending: Cell<Ending>,
     /// Wakes the task to write, or to end the connection.
     task_wanted: Signal,
-    /// The bytes that were queued since the last sample of the transfer.
+    /// The bytes that were queued since the last check of whether the link is slow.
     unsampled_bytes: Cell<usize>,
-    /// Whether a part of a TLS record has arrived since the last sample.
+    /// Whether a part of a TLS record has arrived since the last check of whether the link is slow. That
+    /// counts as progress.
     has_fragment: Cell<bool>,
     sample_wanted: Signal,
 }
@@ -79,12 +81,13 @@ enum Ending {
 }
 
 impl Connection {
-    /// Marks the connection for the next flush. Returns whether the mark is new.
+    /// Marks the connection as needing a flush. Returns whether it was not marked before.
     pub(super) fn touch(&self) -> bool {
         !self.touched.replace(true)
     }
 
-    /// Queues bytes. Returns whether they are the first since the last flush.
+    /// Queues bytes to write, and marks the connection as needing a flush. Returns whether it was not marked
+    /// before.
     pub(super) fn queue(&self, bytes: Bytes) -> bool {
         self.outgoing_bytes.set(self.outgoing_bytes.get() + bytes.len());
         self.unsampled_bytes.set(self.unsampled_bytes.get().saturating_add(bytes.len()));
@@ -102,7 +105,8 @@ impl Connection {
     /// Writes without blocking, and leaves the rest to the task.
     pub(super) fn flush(&self) {
         self.touched.set(false);
-        // A write carries the TCP ACK for what this turn has read.
+        // With nothing to write, send the TCP ACK for the received bytes at once. Otherwise the write carries
+        // that ACK.
         if self.outgoing_bytes() == 0
             && let Some(stream) = &*self.stream.borrow()
         {
@@ -240,7 +244,8 @@ pub(super) async fn drive(
     post(ConnectorInput::Disconnected { connection: number, cause: cause.to_string() });
 }
 
-/// The password file is read again for every connection.
+/// Returns the settings for connecting to an MQTT session's broker. They contain the password file's path,
+/// because the file is read again for every connection.
 pub(crate) fn peer_of_session(session: &SessionConfig, password_file: Option<&Path>) -> Peer {
     Peer {
         keep_alive: Some(session.keep_alive),

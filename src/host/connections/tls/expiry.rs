@@ -12,12 +12,14 @@ use pkcs8::der::{Decode, Reader, SliceReader, Tag, Tagged};
 
 pub type CertificateFiles = BTreeMap<PathBuf, CertificateUse>;
 
-/// Leaves out a file that cannot be read. The connection that needs it reports that.
+/// For each file, returns the dates of the certificate that expires first. Skips a file that cannot be read,
+/// because the connection that needs the file reports the error.
 pub fn read(files: &CertificateFiles) -> Vec<CertificateStatus> {
     files.iter().filter_map(|(path, used)| first_to_end(path, *used)).collect()
 }
 
-/// Follows the files as they are renewed. A thread reads them, so that a slow disk does not hold up `status`.
+/// The current expiry dates of the certificate files, also after a renewal. A thread reads the files, so that
+/// a slow disk does not hold up `status`.
 pub struct CertificateWatch(Arc<Mutex<Vec<CertificateStatus>>>);
 
 impl CertificateWatch {
@@ -52,7 +54,8 @@ fn first_to_end(path: &Path, used: CertificateUse) -> Option<CertificateStatus> 
         if all.len() > AUTHORITIES_MAX {
             return None;
         }
-        // While an authority is renewed, the file has its old and its new certificate.
+        // Ignore a CA certificate if the file has one with the same subject that expires later: during a
+        // renewal, the file contains both.
         let others = all.clone();
         all.retain(|it| {
             !others.iter().any(|other| other.subject == it.subject && other.ends_ms > it.ends_ms)
@@ -70,11 +73,12 @@ struct Validity<'a> {
 }
 
 impl<'a> Validity<'a> {
-    /// Reads the fields of RFC 5280, section 4.1.
+    /// Parses the subject and the validity dates of a DER certificate (RFC 5280, section 4.1).
     fn of(certificate: &'a [u8]) -> Option<Self> {
         let signed = *elements(AnyRef::from_der(certificate).ok()?)?.first()?;
         let mut fields = elements(signed)?;
-        // The version is optional, and the only such field before the subject.
+        // Drop the optional version field, so that the others have fixed positions. It is the only
+        // context-specific field before the subject.
         fields.retain(|field| !field.tag().is_context_specific());
         let [_serial, _algorithm, _issuer, validity, subject, ..] = fields[..] else { return None };
         let [begins, ends] = elements(validity)?[..] else { return None };
@@ -104,8 +108,8 @@ fn unix_ms(time: AnyRef<'_>) -> Option<u64> {
 }
 
 const READ_EVERY: Duration = Duration::from_secs(10);
-/// A file with more certificates is treated as a system bundle, in which some unused CA is always about to
-/// expire.
+/// A CA file with more certificates than this gets no expiry warning. It is treated as a system bundle, in
+/// which some unused CA is always about to expire.
 const AUTHORITIES_MAX: usize = 20;
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ impl ServerCertVerifier for Verifier {
             checked?;
             verify_server_name(&parsed, name)?;
         } else if let Err(Error::InvalidCertificate(error)) = checked
-            // rustls checks the dates before anything else, and a test verifies that order.
+            // For a certificate that `caFile` contains, only wrong dates are an error. No other error can
+            // hide them, because rustls checks the dates first. A test verifies that order.
             && is_of_dates(&error)
         {
             return Err(error.into());

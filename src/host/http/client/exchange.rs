@@ -34,7 +34,8 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
         Ok(headers) => exchange.attempt(call, headers).await,
         Err(error) => Err(Failure::new(CallFailure::Unreachable, error.to_string())),
     };
-    // The supervisor treats `Unreachable` as proof that no process received the request.
+    // The supervisor treats `Unreachable` as proof that no process received the request. So for a program,
+    // report `Broken` instead if the request was already sent once.
     if endpoint.is_program { attempted.map_err(|failure| exchange.in_doubt(failure)) } else { attempted }
 }
 
@@ -86,7 +87,8 @@ struct Exchange<'a> {
     /// Whether the call has a connection. Without one, a timeout is `Unreachable` instead of `TimedOut`.
     is_connected: Cell<bool>,
     was_sent: Cell<bool>,
-    /// The traffic of the last connection that has got a tap.
+    /// The traffic of the last connection on which the response's bytes were recorded, so that the status
+    /// line can be read even if the rest is malformed.
     tapped: Cell<Option<Rc<Traffic>>>,
 }
 
@@ -260,7 +262,7 @@ pub(super) async fn read(incoming: &mut Incoming, mut body: Partial) -> Result<B
 #[derive(PartialEq)]
 enum Read {
     Whole,
-    /// The rest of the body is still on the connection, or lost.
+    /// Only the beginning of the body was read. The rest is still on the connection, or lost.
     Part,
 }
 

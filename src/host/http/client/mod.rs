@@ -204,15 +204,16 @@ type MakeRequest<'a> = &'a dyn Fn() -> Result<Request<FullBody>, Failure>;
 
 /// The settings with which the connections of an endpoint or an egress are opened and kept.
 pub(crate) struct Route {
-    /// Routes share no connections, because they may have different certificates.
+    /// Identifies the route in the connection pool. Routes share no connections, because they may have
+    /// different certificates.
     index: EndpointIndex,
     transport: Transport,
     /// The TLS files and the key's password.
     files: RefCell<TlsFiles>,
     /// The cached TLS configuration, and when its files were read.
     tls: RefCell<Option<(Instant, Arc<ClientConfig>)>>,
-    /// An egress's header names, with their original capitalisation. Only a route that has them tolerates
-    /// malformed responses.
+    /// An egress's header names, with their original capitalisation. Only such a route, that of an egress,
+    /// tolerates malformed responses.
     header_names: Option<Arc<[String]>>,
 }
 

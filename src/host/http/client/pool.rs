@@ -27,7 +27,7 @@ impl Origin {
 /// The idle connections, and the number of those in use.
 pub(super) struct Pool {
     origins: RefCell<BTreeMap<Origin, Connections>>,
-    /// The idle connections of all origins together.
+    /// The most idle connections for all origins together.
     idle_max: u64,
 }
 
@@ -43,12 +43,13 @@ pub(super) struct Slot {
     pool: Rc<Pool>,
     origin: Origin,
     connections_max: usize,
-    /// Whether this slot exceeds the pool size.
+    /// Whether this connection is in excess of the endpoint's `pool_size`.
     pub(super) is_beyond: bool,
 }
 
 impl Pool {
-    /// Idle connections may take a quarter of the process's open files, so that busy ones find room.
+    /// Creates a pool whose idle connections may use at most a quarter of `open_files_max`, so that file
+    /// descriptors remain for busy ones.
     pub(super) fn new(open_files_max: u64) -> Self {
         Self { origins: RefCell::default(), idle_max: open_files_max / 4 }
     }

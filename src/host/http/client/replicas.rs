@@ -1,4 +1,4 @@
-//! Finds, probes and calls the [replicas](fogfun_http::replicas) of a module's programs.
+//! Finds, probes and calls the [replicas](fogfun_http::replicas): servers that run a module's programs.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,11 +21,13 @@ pub(super) struct ReplicaRoute {
 }
 
 impl ReplicaRoute {
-    /// Returns `None` unless the module's programs run as replicas.
+    /// Returns the HTTP settings for calls to `fogfun replica` servers, or `None` if the module's programs do
+    /// not run on such servers.
     pub(super) fn of(module: &Specification) -> Option<Self> {
         let settings = module.replicas.clone()?;
         let first = module.endpoints.iter().position(|endpoint| endpoint.is_program())?;
-        // The workers bound the calls, and the supervisor their time.
+        // Set no limits here: the workers limit the number of calls, and the supervisor limits their
+        // duration.
         let transport = Transport {
             read: None,
             write: None,
@@ -51,7 +53,7 @@ impl HttpClient {
         }
     }
 
-    /// Sends a call to a replica, or a probe if there is no call.
+    /// Sends a function call to a `fogfun replica` server, or a health probe if there is no call.
     async fn ask_replica(
         &self,
         peer: &Peer,
@@ -67,13 +69,13 @@ impl HttpClient {
     }
 }
 
-/// Returns a URL for each address of the host. The URL stays as it is if a certificate must name the host, or
-/// if the host is unknown, which its probe then reports.
+/// Resolves the URL's host, and returns one URL per IP address. Returns the URL unchanged with TLS, where the
+/// certificate must match the name, or if the name does not resolve, which the health probe then reports.
 pub(crate) async fn by_address(named: &Url) -> Vec<Url> {
     let (Server::Tcp { host, port }, false) = (&named.server, named.tls) else { return vec![named.clone()] };
     let mut addresses: Vec<IpAddr> =
         dial::resolve(host, *port).await.unwrap_or_default().iter().map(|address| address.ip()).collect();
-    // A machine with both IPv4 and IPv6 addresses counts as one replica.
+    // Prefer IPv4, so that a machine with both kinds of addresses does not count as two replicas.
     if addresses.iter().any(IpAddr::is_ipv4) {
         addresses.retain(IpAddr::is_ipv4);
     }
@@ -87,9 +89,11 @@ pub(crate) async fn by_address(named: &Url) -> Vec<Url> {
 }
 
 const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Shorter than a replica keeps an idle connection.
+/// How long an idle connection to a `fogfun replica` server is kept. It is shorter than that server's own
+/// idle timeout.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(7);
-/// The longest refusal or error, including a proxy's page.
+/// The most bytes of an error response from a `fogfun replica` server, or from a proxy in front of it.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
-/// The replicas behind one name. Chosen: more than a node has calls in flight on a small board.
+/// The most `fogfun replica` servers that are used behind one host name. Chosen: more than a node has calls
+/// in flight on a small board.
 const ADDRESSES_MAX: usize = 64;

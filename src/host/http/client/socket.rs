@@ -40,7 +40,7 @@ pub(crate) struct Traffic {
     is_blocked: Cell<bool>,
     /// Whether a request has begun, and no byte has come since.
     is_unanswered: Cell<bool>,
-    /// The tap of an egress's current request.
+    /// During an egress's request: the `Tap` that sees the raw bytes of the request and the response.
     pub(super) tap: RefCell<Option<Tap>>,
 }
 
@@ -162,7 +162,8 @@ impl hyper::rt::Write for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = match slices {
-            // hyper has no hook for this response. The connection closes after it, so one attempt is enough.
+            // Replace hyper's bare 431 response with one that explains the error; hyper has no hook for that.
+            // The connection closes afterwards, so one write attempt is enough.
             [bare] if **bare == *HEAD_TOO_LARGE_BARE => {
                 self.stream.poll_write(context, &[IoSlice::new(HEAD_TOO_LARGE)]).map_ok(|_| bare.len())
             }

@@ -28,7 +28,8 @@ pub(super) enum Answer {
     Replied(TypedValue),
 }
 
-/// A record that a worker has not answered, or whose client waits for a reply.
+/// An HTTP request in flight: the worker has not yet accepted or refused its record, or its client waits for
+/// a function's reply.
 pub(super) struct UnderWay {
     /// Closed once the client has its response or has disconnected.
     answers: Sender<Answer>,
@@ -63,7 +64,8 @@ pub(super) fn taken(shared: &Shared, request: u64, taken: Taken) {
     let Some(entry) = under_way.get_mut(&request) else { return };
     entry.is_taken = true;
     entry.body = None;
-    // The channel has room for both answers, so an error means that the client has disconnected.
+    // The channel has room for both the worker's answer and the function's reply, so an error means that the
+    // client has disconnected.
     if entry.answers.try_send(Answer::Taken(taken)).is_err() {
         shared.counters.borrow_mut().answers_unheard += u64::from(!entry.is_replied);
         under_way.remove(&request);
@@ -212,7 +214,8 @@ async fn outcome(
         let came = async { answers.recv().await.ok() };
         let stop = async {
             if !is_accepted {
-                // Workers commit before they stop.
+                // Until the record is accepted, keep waiting even if the node is stopping, because workers
+                // commit and answer before they stop.
                 std::future::pending::<()>().await;
             }
             shared.server.until_stop().await;
@@ -242,7 +245,8 @@ impl Drop for WaitingClient {
     fn drop(&mut self) {
         let mut under_way = self.shared.under_way.borrow_mut();
         match under_way.get(&self.request) {
-            // The request counts towards the bound until its worker has answered.
+            // Keep the entry until the worker has answered, so that the request still counts towards the
+            // limit on requests in flight.
             Some(entry) if !entry.is_taken => drop(entry.answers.close()),
             _ => drop(under_way.remove(&self.request)),
         }

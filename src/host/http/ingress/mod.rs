@@ -61,7 +61,8 @@ pub fn start(node: &DriverStart<'_>) -> Box<dyn ConnectorDriver> {
 
 pub struct HttpPorts {
     shared: Rc<Shared>,
-    /// The sockets that this board has opened as a follower, until the server starts.
+    /// The listening sockets that this board opened while it was a follower. The server takes them over when
+    /// it starts.
     bound: Vec<(SocketAddr, TcpListener)>,
     listeners: Vec<Task<()>>,
 }
@@ -82,7 +83,8 @@ impl HttpPorts {
             HttpRole::Ingress(_) => None,
         });
         let queues = Queues::new(topics.unwrap_or_default(), &sizes);
-        // A higher limit on values leaves room for four of the largest bodies.
+        // If the limit on a value's size is above its default, raise the memory for request bodies so that
+        // four of the largest still fit.
         let bodies_bytes_max = BODY_BYTES_MAX.get() + 4 * (sizes.value_bytes - VALUE_BYTES_DEFAULT);
         let requests = RequestsPerConnection::ManyUncancelled;
         let server = HttpServer::with_bodies(CONNECTIONS_MAX.get(), requests, bodies_bytes_max, &inbox);
@@ -208,7 +210,8 @@ struct Shared {
 }
 
 impl Shared {
-    /// Returns the address to which functions reply for a request. `None` only if the id were too long.
+    /// Returns the address to which functions send their reply to an HTTP request. The result is `None` only
+    /// if the address's id is too long.
     fn waiter_of(&self, request: u64) -> Option<Address> {
         Address::new(REPLY_TYPE, &format!("{:016x}-{request}", self.boot)).ok()
     }

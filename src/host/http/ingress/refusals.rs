@@ -32,12 +32,14 @@ impl Refusals {
         let mut by_port = self.by_port.borrow_mut();
         let outcomes = by_port.entry(port.clone()).or_default();
         let Some(refusal) = refusal else { return outcomes.count(self.now(), 1) };
-        // Fields may hold a password, and may follow the path without a `?`.
+        // Cut form fields off the path before it is reported: they may contain a password, and some devices
+        // append them without a `?`.
         let path = request.uri().path().split(['&', '=']).next().unwrap_or_default();
         let asked = shortened(&format!("{} {path}", request.method()));
         let status = refusal.status.as_u16();
         let text = format!("`{asked}` got {status}: {}", shortened(&refusal.text));
-        // A health check or a browser sends no record, and requests a path without an id.
+        // Do not count a health check or a browser's visit as a refused record. They are recognised by a safe
+        // method, such as GET, and a path too short to contain an id.
         let levels_max = if request.uri().query().is_some() { 1 } else { 2 };
         let is_probe = request.method().is_safe() && path.trim_matches('/').split('/').count() <= levels_max;
         if !is_probe {
@@ -78,7 +80,8 @@ fn shortened(text: &str) -> String {
     }
 }
 
-/// A request line may have 16 KiB. Chosen: room for every reason with its remedy.
+/// The most characters of a request line or reason that a report quotes, since a request line may have
+/// 16 KiB. Chosen: room for every reason with its remedy.
 const QUOTED_CHARS_MAX: usize = 240;
 
 #[cfg(test)]

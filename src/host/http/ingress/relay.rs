@@ -69,15 +69,16 @@ struct Port {
     socket: RefCell<Socket>,
 }
 
-/// The route of the connections that are being passed. Dropping this ends them.
+/// The route to the current leader, along which connections are forwarded. Dropping this closes those
+/// connections.
 struct Term {
     route: Route,
-    /// Nothing is ever sent.
+    /// A channel that carries nothing. Forwarded connections end when it closes.
     end: (Sender<Infallible>, Receiver<Infallible>),
 }
 
 enum Socket {
-    /// With the reason, for `status`.
+    /// The port is not open. Holds the reason, for `status`.
     Closed(String),
     Open {
         listener: TcpListener,
@@ -115,7 +116,8 @@ impl HttpRelay {
         Box::new(move |routes| drop(sender.force_send(routes)))
     }
 
-    /// Passes connections until the future is dropped, which closes them. The ports stay open.
+    /// Forwards connections to the leader until the future is dropped, which closes them. The ports stay
+    /// open.
     pub(crate) async fn run(&self) -> Infallible {
         let executor = Rc::new(LocalExecutor::new());
         executor.run(self.follow_routes(&executor)).await
@@ -130,7 +132,7 @@ impl HttpRelay {
         self.ports.iter().filter_map(take).collect()
     }
 
-    /// The routes of the ports whose clients are passed on now.
+    /// The routes to the leader for those ports whose clients are being forwarded.
     pub(crate) fn routes(&self) -> impl Iterator<Item = Route> {
         self.ports.iter().filter_map(|port| port.current_term()).map(|(route, _)| route)
     }
@@ -174,7 +176,8 @@ impl HttpRelay {
 }
 
 impl Port {
-    /// Brings the socket and the connections in line with the route. Returns when to do that again.
+    /// Opens or closes the port, and ends forwarded connections, as the current route to the leader requires.
+    /// Returns when to call this again.
     fn follow_route(self: &Rc<Self>, now: Instant, executor: &Rc<LocalExecutor<'static>>) -> Option<Instant> {
         let leaderless_since = self.leaderless_since.take();
         match self.route.get() {
@@ -250,7 +253,8 @@ impl Port {
         timeout(WAIT_MAX, discard).await;
     }
 
-    /// Passes a connection until it ends. Fails only if the leader received none of its bytes.
+    /// Forwards a connection to the leader until it ends. Fails only if the leader received none of its
+    /// bytes.
     async fn pass(&self, first: Vec<u8>, client: &Async<TcpStream>) -> Result<(), String> {
         let (route, end) = self.current_term().ok_or("no board is active")?;
         let leader = dial(route, WAIT_MAX).await.map_err(|error| {
@@ -296,7 +300,7 @@ impl Port {
 
 /// How long a request may wait at a follower. Chosen: time to repeat a SYN, and less than clients wait.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// The pause after a port could not be opened (chosen).
+/// The delay before the next attempt to open a port, after an attempt has failed (chosen).
 const LISTEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

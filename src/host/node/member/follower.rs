@@ -79,7 +79,8 @@ impl Follower {
         }
     }
 
-    /// Returns `None` if the process should stop.
+    /// Answers admin requests until this board is elected leader. Returns `None` if the process should stop
+    /// instead.
     pub(super) async fn wait_for_lead(self) -> Result<Option<Lead>, String> {
         let mut events = VecDeque::new();
         let mut alarms = Alarms::default();
@@ -95,7 +96,8 @@ impl Follower {
                         let suspect =
                             |(address_hash, message_hash, ends)| Suspect { address_hash, message_hash, ends };
                         let suspects = died_on.into_iter().map(suspect).collect();
-                        // Leave the remaining events to the new node.
+                        // Put the remaining events back into the inbox, so that this board handles them as
+                        // the leader.
                         events.drain(..).for_each(|event| self.paths.main.push(event));
                         return Ok(Some(Lead { up_to, handoff, suspects, support, is_takeover }));
                     }
@@ -175,7 +177,8 @@ impl Follower {
         self.orders.push(Order::Status(Box::new(asked)));
     }
 
-    /// Handles `doctor --accept`. Refuses if another board still has what this one has lost.
+    /// Handles `doctor --accept`, which accepts a loss of data. Refuses if this board is going to copy the
+    /// lost data from another board.
     fn accept_loss(&self, answer: smol::channel::Sender<AdminAnswer>) {
         let jobs = Arc::clone(&self.snapshots.store.jobs);
         let asked = move |cluster: ClusterStatus| {
@@ -191,13 +194,14 @@ impl Follower {
     }
 }
 
-/// Why this board cannot make a snapshot, if so.
+/// Returns the reason why this board cannot make a snapshot, or `None` if it can.
 fn snapshot_refusal(cluster: &ClusterStatus) -> Option<String> {
     let no_copy = |board: &str| format!("this board has no copy of the state yet: run this on {board}");
     match &cluster.serves {
-        // A replaced member still runs Raft, so it would wait for a leader for ever.
+        // Refuse on a removed board. It still runs Raft, so it would wait for a leader for ever.
         _ if cluster.is_removed() => Some(REMOVED.to_owned()),
-        // On a board that has left the cluster, the whole log counts.
+        // A board that has left the cluster needs no leader for a snapshot, because it treats its whole log
+        // as committed.
         _ if cluster.outside.is_some() => None,
         Some(_) if has_vote(cluster) => None,
         Some(active) => Some(no_copy(active)),

@@ -35,7 +35,7 @@ pub(super) struct BoardResources {
     pub(super) standing: Standing,
 }
 
-/// The board's place in the cluster, as the start has found it.
+/// This board's links, its Raft state, and whether it may take part in the cluster, as determined at startup.
 pub(super) struct Standing {
     pub(super) links: Links,
     pub(super) found: MemberStart,
@@ -53,7 +53,8 @@ pub(super) fn open(
     let listener = start.application.listener.as_deref();
     let early = listener.and_then(|listener| Ports::bind(listener).ok());
     let (mut store, recovered, reader) = open_store(start, others, supervisor)?;
-    // The previous process may have had the port until it released the data directory.
+    // Bind the ports again if the first attempt failed: the previous process may have held them until it
+    // released the data directory.
     let ports = listener
         .map(|listener| early.map_or_else(|| Ports::bind(listener), Ok))
         .transpose()
@@ -67,8 +68,8 @@ pub(super) fn open(
     if found.raft.lost_end.is_some() {
         log::warn!("log-damaged: this board lost log entries, and fetches them again from the active board");
     }
-    // A board that is shut out gossips under its random id, so that it does not overwrite the gossip of its
-    // twin, which keeps the real id.
+    // Use the links' id for Raft and gossip. On a board that is barred as a duplicate, this id is random, so
+    // that its gossip does not overwrite that of the board with the real id.
     found.raft.id = BoardId(links.board());
     let is_twin = left_behind.is_some() && start.data.join(TWIN).exists();
     found.checkpoint_every = ticks(others.compare_every);
@@ -77,7 +78,8 @@ pub(super) fn open(
     Ok(BoardResources { ports, store, recovered, reader, standing })
 }
 
-/// Opens the data directory. If it has no usable base for that, fetches another board's first.
+/// Opens the store. If that fails because the log is lost or the LMDB base is damaged, repairs the directory,
+/// usually with a copy of another board's base, and tries again.
 fn open_store(
     start: &Start,
     others: &ClusterOptions,
@@ -128,7 +130,8 @@ fn replace_lost_log(
     Ok(aside::begin_anew(&start.data).map_err(PathError::at(&start.data))?)
 }
 
-/// Copies the base of a board that has this one as a voter. The next opening installs the copy.
+/// Copies the LMDB base from a board whose cluster has this board as a voter. The copy is installed when the
+/// data directory is next opened.
 fn fetch_copy(
     start: &Start,
     others: &ClusterOptions,
@@ -139,7 +142,7 @@ fn fetch_copy(
     let links = Links::open(&others.key, entropy()?, entropy()?, others.port, &others.peers)
         .map_err(RunError::Part)?;
     let begins = LogCoverage::read(locked).and_then(|mut log| log.beginning());
-    // Without a log, the copy must have the first entry at least, which names the members.
+    // If this board has no log, the copy must include at least log entry 1, which lists the members.
     let begins = begins.map_err(RunError::Log)?.unwrap_or(1);
     let map_bytes = start::map_bytes(&start.board);
     let folded = begins.max(copy::folded(&start.data.join("base"), map_bytes));
@@ -191,7 +194,8 @@ fn open_links(
         return Ok((open(entropy()?)?, left_behind));
     }
     if !recovered.is_shared {
-        // Only a single board can rebuild its base, and no board can copy a damaged one.
+        // Check the whole LMDB base before this board founds a cluster. A cluster member cannot rebuild a
+        // damaged base, and no other board could copy it.
         store.audit(usize::MAX);
         if let Some(damage) = store.status().damaged {
             return Err(RunError::FounderDamaged { damage });
@@ -205,13 +209,16 @@ fn open_links(
     Ok((links, None))
 }
 
-/// The Unix time, but no earlier than the log's: a clock without a battery starts in 1970.
+/// Returns the Unix time in seconds, but no earlier than the last wall time in the log, because a clock
+/// without a battery starts in 1970.
 pub(super) fn seconds(recovered: &Recovered) -> u32 {
     let at_ms = wall_ms().max(recovered.time.proven.map_or(0, |(_, wall_ms)| wall_ms));
     u32::try_from(at_ms / 1000).unwrap_or(u32::MAX)
 }
 
-/// How long the startup check waits for silent boards. A twin that answers later is found then.
+/// How long the startup check for duplicates of this board waits for boards that do not answer. A duplicate
+/// that answers later is detected then.
 const CLONE_CHECK_TIME_MAX: Duration = Duration::from_millis(500);
-/// How long the startup check waits when a board first brings its own state into a cluster.
+/// How long the startup check for duplicates waits when a board that ran alone first brings its data into a
+/// cluster.
 const FIRST_CLONE_CHECK_TIME_MAX: Duration = Duration::from_secs(3);

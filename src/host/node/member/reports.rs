@@ -120,7 +120,8 @@ impl ReportRouter {
         }
     }
 
-    /// A standby notes a synchronised clock too, since it may take over after the time server is gone.
+    /// Records on a standby whether the wall clock is synchronised. The board needs that if it takes over
+    /// after the time server has become unreachable.
     fn note_synchronisation(&self) {
         if let Some(Ok(mut reader)) = self.wall_clock.as_ref().map(Mutex::lock) {
             _ = reader.judge();
@@ -128,7 +129,8 @@ impl ReportRouter {
     }
 }
 
-/// Leaves in the data directory what the next start must know.
+/// Writes or removes the marker files that tell the next start why this board restarted, and what to do with
+/// its data.
 fn note_restart(data: &Path, restart: Restart) {
     match restart {
         Restart::Deposed | Restart::Copied(None) => {}

@@ -82,7 +82,8 @@ impl Shell {
         );
     }
 
-    /// While commits fail, lets the workers answer the requests that only read.
+    /// If commits are failing, tells the workers to answer pending read-only admin requests without waiting
+    /// for a commit.
     pub(super) fn hurry_questions(&mut self, now: Instant) {
         let Some(failure) = self.engine.coordinator.write_blocked().map(str::to_owned) else { return };
         let placement = Placement::new(self.worker_count());

@@ -48,7 +48,8 @@ impl Shell {
             }
             let deferred_until =
                 self.engine.coordinator.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
-            // A program would be idle while its replies are unread.
+            // While the log is being written, leave socket input unread for a moment, so that one wake-up
+            // handles both. Do not if a program owes replies: it would sit idle until they are read.
             if let Some(until) = deferred_until.filter(|until| now < *until)
                 && !self.programs.owe_replies()
             {
@@ -60,8 +61,8 @@ impl Shell {
     }
 
     fn next_timeout(&self) -> Option<Instant> {
-        // Only frames need a fresh reading of the synchronised clock. So once the clock is synchronised, an
-        // idle node does not wake up to read it.
+        // Wake up to read the wall clock only until it is synchronised. After that, only new log entries need
+        // a fresh reading, so an idle node can sleep.
         let proof = (!self.config.is_clock_synchronised).then_some(self.clock_proof_due);
         let reading = self.wall_clock.as_ref().map(|reader| reader.due);
         let timeouts =
@@ -71,7 +72,7 @@ impl Shell {
     }
 }
 
-/// Whether a turn has left invocations for the next one.
+/// Whether an iteration of the event loop has left runnable invocations for the next one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Work {
     Runnable,

@@ -89,7 +89,7 @@ pub fn node_name(config: &MetricsConfig) -> Result<String, InvalidNodeName> {
     Err(InvalidNodeName { name })
 }
 
-/// The alarm for a reading of this many values, if they are too many.
+/// Returns an alarm if `values`, the number of metrics, exceeds the number that is published over MQTT.
 pub(super) fn left_out(values: usize) -> Option<Event> {
     (values > VALUES_MAX.get()).then(|| {
         let text =
@@ -162,7 +162,8 @@ impl Publisher {
         }
     }
 
-    /// Tests the current root on one connection. Succeeds once it is accepted, and stored if it is new.
+    /// Tests on a new connection whether the broker accepts the current topic root, `$fogfun/` or `fogfun/`.
+    /// If it accepts `fogfun/`, saves that choice in the data directory.
     async fn choose_root(&mut self) -> Result<(), Failure> {
         let topic = self.status_topic();
         let (client, qos) = self.connect(None).await.inspect_err(|_| self.choice.on_unreachable())?;

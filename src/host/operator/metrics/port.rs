@@ -45,7 +45,7 @@ const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 /// The inbox of thread 0, once the node takes requests.
 type NodeInbox = Arc<OnceLock<Arc<Inbox<Event>>>>;
 
-/// Dropping it closes the port.
+/// The HTTP port for `/metrics`, `/healthz` and `/readyz`. Dropping it closes the port.
 pub struct MetricsPort {
     address: SocketAddr,
     invocation_max: Duration,
@@ -55,7 +55,8 @@ pub struct MetricsPort {
 }
 
 impl MetricsPort {
-    /// Opens the port if it is free. The previous process may keep it until it releases the data directory.
+    /// Opens the port if it is free. If not, `attach` tries again, because the previous process may hold the
+    /// port until it releases the data directory.
     pub fn new(address: SocketAddr, invocation_max: Duration) -> Self {
         let mut port = Self { address, invocation_max, inbox: NodeInbox::default(), server: None };
         let _attach_tries_again = port.open();
@@ -103,7 +104,8 @@ fn serve(listener: Async<TcpListener>, routes: Routes, stopped: &Receiver<Infall
     let _guard = AbortOnPanic;
     let executor = Rc::new(LocalExecutor::new());
     let routes = Rc::new(routes);
-    // This server delays no stop, so it has nothing to tell the node.
+    // Give the server a dummy inbox: a stopping node does not wait for this server, so it needs no events
+    // from it.
     let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::One, &Arc::default());
     let handler = async move |request| routes.respond(request).await;
     let _accepting = server.serve("metrics", listener, &executor, handler);
@@ -115,7 +117,8 @@ fn serve(listener: Async<TcpListener>, routes: Routes, stopped: &Receiver<Infall
 struct Routes {
     inbox: NodeInbox,
     invocation_max: Duration,
-    /// Where the answer to the latest request arrives, until a client has taken it.
+    /// The channel for the node's answer to the latest status request, until that answer is received. No new
+    /// request is sent before then.
     unanswered: Mutex<Option<Receiver<AdminAnswer>>>,
     /// When the node was last asked.
     asked_at: Cell<Instant>,

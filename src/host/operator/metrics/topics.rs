@@ -11,7 +11,8 @@ use std::path::Path;
 use fogfun_disk::files::{replace_file, sync_directory};
 use fogfun_mqtt::config::{Broker, MetricsRoot};
 
-/// Holds the broker's `host:port`, so that a different broker is tried with `$fogfun/…` again.
+/// The file's name. The file contains the `host:port` of the broker that refused `$fogfun/…`, so that a
+/// different broker is tried with those topics again.
 const FILE: &str = "metrics-moved";
 
 pub fn root(data: &Path, broker: &Broker) -> MetricsRoot {

@@ -34,7 +34,8 @@ const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_DEFAULT;
 /// How long a search without a match continues. The response then names the key at which to resume.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A sorted list reads ids until it has this many, or for this long. The page gives up after 10 s.
+/// To sort a list of ids, the server reads until it has this many, or for `SORT_TIME_MAX`. The browser gives
+/// up after 10 s.
 const SORTED_IDS_MAX: usize = 20_000;
 const SORT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -144,7 +145,8 @@ impl Shared {
         }
     }
 
-    /// Returns the first rows of the sorted list of all ids that match, as far as the bounds let it read.
+    /// Returns the first rows of the sorted list of matching ids. Only the ids read within `SORTED_IDS_MAX`
+    /// and `SORT_TIME_MAX` are sorted.
     async fn sorted_ids(&self, query: &SortedQuery) -> Result<Value, Refusal> {
         let declared = self.declarations().await;
         let class = query.ids.function_type.as_ref().and_then(|it| declared.objects.get(it));
@@ -225,7 +227,8 @@ impl Shared {
         let query = Some(CallQuery { calls_max: Some(0), ..CallQuery::default() });
         let why =
             AdminRequest::Why { function_type: Some(function_type.clone()), id: Some(id.clone()), query };
-        // A timer is stored in the key group of its sender.
+        // Timers are stored in the key group of their sender, so a damaged group can hide some of this id's
+        // timers. `lacks` records that.
         let mut lacks = Lacks::default();
         let timers = self.timers(&function_type, &id, &mut lacks).await?;
         match (self.ask(list).await?, self.ask(why).await?, timers) {
@@ -245,7 +248,8 @@ impl Shared {
     }
 }
 
-/// The node also lists ids that are only in its memory, such as an object that was just removed.
+/// Whether the page should show this id. The node also lists objects that are only in its memory, such as one
+/// that was just removed; those have no states.
 fn exists(entry: &IdEntry, declared: &Declarations) -> bool {
     let has_fields = declared.objects.get(&entry.function_type).is_some_and(|class| !class.fields.is_empty());
     !has_fields || !entry.states.is_empty() || entry.trouble.is_some()

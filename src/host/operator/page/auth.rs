@@ -24,7 +24,7 @@ use crate::users::{random_password, read};
 const CHECKS_MAX: usize = 2;
 /// Delay after a failed login.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
-/// Successful logins that are cached.
+/// The most successful logins that are cached.
 const CACHED_MAX: usize = 32;
 
 pub(super) struct Authenticator {
@@ -45,7 +45,8 @@ struct Cache {
 }
 
 impl Authenticator {
-    /// Falls back to loopback if there are no users.
+    /// Creates the authenticator for the users file `path`. If there are no users, the page listens on
+    /// loopback instead of at `wanted`.
     pub(super) fn new(path: PathBuf, wanted: SocketAddr) -> Self {
         let authenticator = Self {
             path,

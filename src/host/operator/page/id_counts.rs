@@ -12,10 +12,11 @@ use super::Shared;
 
 /// The most requests of one count. Each covers 5,000 states, and a larger node reports a lower bound.
 const REQUESTS_MAX: usize = 40;
-/// A result is reused for this many times as long as its count took, so counting takes 1 % of the time.
+/// The counts are cached for this many times as long as counting took, so that counting takes 1 % of the
+/// time.
 const PAUSE_FACTOR: u32 = 100;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// A node that was slow for another reason is counted again after this time.
+/// The longest time for which the counts are cached, even if counting took long because the node was busy.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -29,7 +30,7 @@ impl IdCounter {
     pub(super) async fn counts(&self, shared: &Shared) -> IdCounts {
         let start = Instant::now();
         if self.valid_until.get().is_none_or(|until| until <= start) {
-            // Other clients get the earlier counts meanwhile.
+            // Extend the validity now, so that other clients get the earlier counts while this count runs.
             self.valid_until.set(Some(start + PAUSE_MAX));
             let counts = count(shared).await;
             self.counts.replace(counts);
@@ -40,7 +41,8 @@ impl IdCounter {
     }
 }
 
-/// Ends early at states that cannot be read.
+/// Counts the stored ids of each function type. Stops early, with an incomplete result, at states that cannot
+/// be read.
 async fn count(shared: &Shared) -> IdCounts {
     let mut counts = IdCounts::default();
     let mut after = None;

@@ -77,7 +77,7 @@ struct Shared {
     first_message: Option<String>,
     topics: Value,
     history: RefCell<History>,
-    /// Has a weak reference for each client that watches.
+    /// Counts the clients that receive server-sent events: each holds a weak reference.
     watchers: Rc<()>,
     server: Rc<HttpServer>,
 }
@@ -151,7 +151,7 @@ async fn sample(shared: Rc<Shared>, commits: Receiver<()>) {
 }
 
 impl Shared {
-    /// Refuses a reply that leaves out damaged data.
+    /// Sends an admin request to the node. Fails if the reply is incomplete because stored data is damaged.
     async fn ask(&self, question: AdminRequest) -> Result<AdminReply, Refusal> {
         let mut lacks = Lacks::default();
         let reply = self.ask_for_part(question, &mut lacks).await?;

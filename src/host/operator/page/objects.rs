@@ -32,7 +32,7 @@ impl Shared {
         }
         let Some(field) = field else { return self.set_directly(place, change, stored).await };
 
-        // The value may change between the two requests.
+        // Have the object check the old value too, because it may have changed since it was read above.
         let expected = if change.was.is_some() { held.map(|value| value.bytes) } else { None };
         let request =
             ObjectRequest::Correct { state: place.name.clone(), text: change.text.clone(), expected };

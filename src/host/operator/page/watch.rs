@@ -23,7 +23,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct Watcher {
     shared: Rc<Shared>,
-    /// Function type and id.
+    /// The function type and id whose state this client watches, if any.
     state: Option<(String, String)>,
     /// Hashes of the last events sent: the overview and the id's state.
     sent_hashes: [u64; 2],

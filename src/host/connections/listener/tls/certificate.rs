@@ -32,8 +32,8 @@ fn certified_key(
 ) -> Result<CertifiedKey, rustls::Error> {
     let certified = CertifiedKey::new(chain, provider().key_provider.load_private_key(key)?);
     match certified.keys_match() {
-        // rustls cannot parse such a certificate, but can serve it. DER has only one encoding for a public
-        // key, so the right certificate contains those bytes.
+        // rustls can serve a certificate older than X.509 version 3, but cannot parse it to compare the keys.
+        // So search it for the bytes of the public key, which has only one encoding in DER.
         Err(rustls::Error::InvalidCertificate(error)) if is_of_older_version(&error) => {
             let public_key = certified.key.public_key().ok_or(InconsistentKeys::Unknown)?;
             if !certified.end_entity_cert()?.windows(public_key.len()).any(|part| *part == *public_key) {

@@ -1,5 +1,5 @@
-//! The records of a TLS handshake, as far as they are not encrypted. rustls neither reports the size of
-//! records that a client asks for, nor lets a handshake message begin a record.
+//! Parses and re-splits the unencrypted records of a TLS handshake. rustls neither reports the record size
+//! that a client asks for, nor can it start each handshake message in a new record.
 //!
 //! | part | type | version | length | content |
 //! |---|---|---|---|---|
@@ -49,7 +49,8 @@ fn join_records(mut bytes: &[u8]) -> (Vec<u8>, &[u8]) {
     (messages, bytes)
 }
 
-/// Of two limits in one ClientHello, the lower one counts.
+/// Returns the maximum TLS record size that the ClientHello requests. Two extensions can request one; if both
+/// do, the lower size counts.
 fn limit_of(hello: &[u8]) -> Option<usize> {
     let mut rest = hello.get(SESSION_ID_OFFSET..)?;
     let _session_id = take_vector(&mut rest, 1)?;
@@ -69,7 +70,7 @@ fn limit_of(hello: &[u8]) -> Option<usize> {
     Some(limit)
 }
 
-/// Takes a message together with its header.
+/// Consumes one handshake message from the start of `bytes`, and returns it with its header.
 fn take_message<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = number(bytes.get(1..MESSAGE_HEADER_BYTES)?);
     bytes.split_off(..MESSAGE_HEADER_BYTES + length)
@@ -87,18 +88,19 @@ fn number(big_endian: &[u8]) -> usize {
 
 pub(super) const RECORD_HEADER_BYTES: usize = 5;
 const MESSAGE_HEADER_BYTES: usize = 4;
-/// A ClientHello begins with a version and 32 random bytes.
+/// The offset of the session id in a ClientHello: after the message header, a version and 32 random bytes.
 const SESSION_ID_OFFSET: usize = MESSAGE_HEADER_BYTES + 2 + 32;
 /// The type of a record with handshake messages.
 const HANDSHAKE: u8 = 22;
-/// The extension of RFC 6066.
+/// The type number of the TLS extension `max_fragment_length` (RFC 6066).
 const MAX_FRAGMENT_LENGTH: usize = 1;
-/// The extension of RFC 8449, and its lowest value.
+/// The type number of the TLS extension `record_size_limit` (RFC 8449), and the lowest limit that it allows.
 const RECORD_SIZE_LIMIT: usize = 28;
 const RECORD_SIZE_LIMIT_MIN: usize = 64;
-/// The most that TLS allows in a record.
+/// The most bytes of content that TLS allows in a record.
 const CONTENT_BYTES_MAX: usize = 16 * 1024;
-/// A longer ClientHello counts as one without a limit (chosen: four times one with a post-quantum key).
+/// The most bytes to buffer of an incomplete ClientHello. A longer one is treated as requesting no record
+/// size (chosen: four times a ClientHello with a post-quantum key).
 const HELLO_BYTES_MAX: usize = 8 * 1024;
 
 #[cfg(test)]
