@@ -125,7 +125,7 @@ pub fn end_process(why: &str) {
     std::process::exit(1);
 }
 
-#[expect(unsafe_code, reason = "std lifts the mask of signals before it executes a program")]
+#[expect(unsafe_code, reason = "std's exec clears the signal mask, which must be kept")]
 fn re_execute(arguments: &[CString]) -> io::Error {
     let pointers = |texts: &[CString]| -> Vec<*const libc::c_char> {
         texts.iter().map(|text| text.as_ptr()).chain([std::ptr::null()]).collect()
@@ -163,7 +163,7 @@ fn shut_down_sockets() {
     }
 }
 
-#[expect(unsafe_code, reason = "neither std nor rustix has a thread's mask of signals")]
+#[expect(unsafe_code, reason = "neither std nor rustix can set a thread's signal mask")]
 fn mask_signals(how: libc::c_int) {
     // SAFETY: a signal set is plain data, and is initialised here.
     unsafe {

@@ -72,7 +72,7 @@ impl Network {
 
     pub fn connect(&mut self, connector: ConnectorIndex, number: ConnectionNumber) {
         let Some(broker) = self.brokers.get(connector.0) else {
-            unreachable!("a worker knows only sessions of the module")
+            unreachable!("workers connect only sessions that the module declares")
         };
         self.open(connector, number, broker.clone());
     }

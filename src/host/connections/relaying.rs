@@ -103,7 +103,7 @@ async fn copy(
             && time_since_last_receive(from.get_ref()) > time_max
         {
             return Err(io::Error::other(format!(
-                "the client's data was not read for more than \
+                "the client's data waited at this standby for more than \
                 {time_max:?}"
             )));
         }

@@ -47,19 +47,22 @@ pub fn cause(error: &io::Error) -> String {
             }
             _ => return error.to_string(),
         };
-        return format!("{what}; is the port one without TLS?");
+        return format!("{what}; check that the server uses TLS on this port");
     };
     let why = match certificate {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet: is this board's clock right?"
         }
-        CertificateError::UnknownIssuer => "its authority is not trusted: name that one with `caFile`",
+        CertificateError::UnknownIssuer => {
+            "the CA that issued it is not trusted: set `caFile` to the certificate of that CA"
+        }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "it is for another host name than the address in module.yaml, which must be among its `subjectAltName`. For a device, name exactly its certificate with `caFile`"
+            "it is for another host name than the address in module.yaml, which must be among its \
+            `subjectAltName`. For a device, set `caFile` to a copy of the device's certificate"
         }
         other if is_of_authority(other) => {
-            "it is self-signed or an authority's: name exactly this one with `caFile`"
+            "it is self-signed or a CA certificate: to trust it, set `caFile` to a copy of it"
         }
         other if is_of_older_version(other) => {
             "it is of X.509 version 1, and version 3 is needed: sign it with `openssl x509 … -extfile`"
@@ -290,7 +293,7 @@ mod tests {
             checked.err().map(|error| cause(&TlsError::Rustls(error).into()))
         };
         assert_eq!(check("own", "home", 1), None);
-        assert!(check("other", "home", 1).unwrap().contains("name exactly this one"));
+        assert!(check("other", "home", 1).unwrap().contains("to a copy of it"));
         assert_eq!(check("own", "shed", 1), None);
         assert!(check("own", "home", 3).unwrap().contains("has expired"));
         assert!(check("own", "home", -1).unwrap().contains("not valid yet"));

@@ -5,7 +5,7 @@
 //! - `ingress` answers the requests that bring records to the module's ports.
 //! - `egress` sends the requests of the HTTP egresses, through `client`.
 
-#[cfg_attr(not(feature = "http"), allow(dead_code, reason = "some requests are only those of the egress"))]
+#[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only the HTTP egress uses some of this code"))]
 pub mod client;
 #[cfg(feature = "http")]
 pub mod egress;

@@ -698,7 +698,7 @@ impl Shell {
             }
             MemberOutput::Restart(_) => self.is_deposed = true,
             MemberOutput::Failed { text } => self.failure = Some(RunError::Part(text)),
-            _ => unreachable!("{output:?} is not for a node that serves"),
+            _ => unreachable!("the active board never gets the output {output:?}"),
         }
     }
 

@@ -214,9 +214,9 @@ impl Child {
     /// `end`.
     fn describe_exit(&self, end: &str) -> String {
         if !self.has_listened.get() && end == std::process::ExitStatus::default().to_string() {
-            let last_words = self.output.borrow().cause().map(|words| format!("; its last words: {words}"));
+            let last_words = self.output.borrow().cause().map(|words| format!("; its last output: {words}"));
             return format!(
-                "it ended without serving ({end}); in Python, its last line must be \
+                "it exited without serving ({end}); a Python program must end with \
                  `fogfun.serve(functions)`{}",
                 last_words.unwrap_or_default()
             );

@@ -114,7 +114,8 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
         }
         if begin.elapsed() >= FOLD_TIME_MAX {
             return Err(
-                "the other boards' bases are older than this board's log: start all of them".to_owned()
+                "the reachable boards' bases are too old to match this board's log: start all boards"
+                    .to_owned(),
             );
         }
     }

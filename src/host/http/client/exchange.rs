@@ -26,7 +26,7 @@ use crate::connections::timeout::timeout;
 
 pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutcome, Failure> {
     let Some(endpoint) = shared.endpoints.get(call.endpoint.0) else {
-        unreachable!("a worker knows only endpoints of the module")
+        unreachable!("workers call only endpoints that the module declares")
     };
     let exchange = Exchange::new(shared, &endpoint.route);
     let headers = endpoint.headers().await;

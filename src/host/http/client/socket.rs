@@ -134,7 +134,7 @@ impl hyper::rt::Read for Socket {
     ) -> Poll<io::Result<()>> {
         let mut scratch = self.scratch.borrow_mut();
         let room = scratch.len().min(buffer.remaining());
-        let Some(scratch) = scratch.get_mut(..room) else { unreachable!("it is the smaller of both") };
+        let Some(scratch) = scratch.get_mut(..room) else { unreachable!("`room` fits in the buffer") };
         let count = ready!(self.stream.poll_read(context, scratch))?;
         if count > 0 {
             self.traffic.is_unanswered.set(false);
