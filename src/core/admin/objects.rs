@@ -135,7 +135,7 @@ impl Class {
     /// place. `why` is the reason that the object was not called.
     pub fn uncleared(&self, why: &str) -> Option<String> {
         (!self.own_topics.is_empty())
-            .then(|| format!("the retained topics and entities were not cleared, because {why}"))
+            .then(|| format!("retained topics and Home Assistant entities were not cleared, because {why}"))
     }
 }
 

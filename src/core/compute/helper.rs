@@ -228,7 +228,7 @@ impl StateCopy {
 
     fn miss(&mut self, read: Read) -> BaseError {
         self.missed.get_or_insert(read);
-        BaseError::Failed("this state is not here yet; the invocation will be repeated with it".to_owned())
+        BaseError::Failed("the helper process did not get this state; the call will be retried".to_owned())
     }
 }
 

@@ -252,7 +252,7 @@ impl Handlers {
         for handler in self.json_handlers() {
             match (handler.check)(message) {
                 Ok(()) if is_null(message) => {
-                    misfits.push(format!("`null` does not stand for `{}`", handler.typename))
+                    misfits.push(format!("`null` is not accepted as `{}`", handler.typename))
                 }
                 Ok(()) => fitting.push(handler),
                 Err(error) => {

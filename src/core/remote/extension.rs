@@ -107,9 +107,9 @@ pub enum StopCause {
 /// A partial reply is invalid, so none of it is applied.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
-    #[error("the reply is not a valid FromFunction message: in its stop: {0}")]
+    #[error("the reply is not a valid FromFunction message: in its `stop` field: {0}")]
     Malformed(#[from] WireError),
-    #[error("the reply stops after {handled} messages, but the request had only {sent}")]
+    #[error("invalid reply: it stops after {handled} messages at a failed one, but only {sent} were sent")]
     BeyondBatch { handled: u64, sent: u32 },
 }
 

@@ -149,9 +149,9 @@ fn a_faulty_record_does_not_count_as_one_of_a_smaller_type() {
 
 #[test]
 fn a_devices_null_fires_no_timer() {
-    assert!(rejected(customer(), plain("null")).contains("`null` does not stand for `test/timeout`"));
+    assert!(rejected(customer(), plain("null")).contains("`null` is not accepted as `test/timeout`"));
     let only_a_timer = Handlers::new().on(echo::<f64>).on(echo::<Timeout>);
-    assert!(rejected(only_a_timer, plain("null")).contains("`null` does not stand for `test/timeout`"));
+    assert!(rejected(only_a_timer, plain("null")).contains("`null` is not accepted as `test/timeout`"));
 }
 
 #[test]

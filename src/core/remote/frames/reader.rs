@@ -35,7 +35,7 @@ struct Reply {
 
 /// The bytes are not a valid reply, so the connection cannot be used any more.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the program has sent the byte {0} where a reply must begin")]
+#[error("the program sent the invalid byte {0} where a reply must begin")]
 pub struct UnknownKind(u8);
 
 impl ReplyReader {
