@@ -11,11 +11,12 @@ use minicbor::{Decode, Encode};
 use crate::state::value::{Envelope, StateValue, cbor};
 use crate::value::{Address, TypedValue};
 
-/// The length of a segment. An address's first call in each segment follows its [`Baseline`]. A longer
-/// segment saves bytes, and makes a replay read further back.
+/// The duration of a journal segment. Before an address's first call in each segment, the journal records its
+/// states and timers as a [`Baseline`]. A longer segment saves bytes, but makes a replay read further back.
 pub const SEGMENT_MS: u64 = 15 * 60 * 1000;
 
-/// For how many of a call's changes the journal records the previous value. Each may cost a read of the base.
+/// For how many of a call's changes the journal records the previous value. Each may cost a read from
+/// storage.
 pub const EARLIER_VALUES_MAX: usize = 32;
 
 /// The end of the year 9999. No entry has a later time, by either clock.
@@ -23,7 +24,7 @@ pub const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 #[derive(Encode, Decode, Clone)]
 pub struct Entry {
-    /// Orders the entries of all workers.
+    /// The entry's runtime time in microseconds. The entries of all workers are sorted by it.
     #[n(0)]
     pub runtime_us: u64,
     #[n(1)]
@@ -50,7 +51,7 @@ pub struct Call {
     /// One message, or a whole batch if the SDK does not report the effects per message.
     #[n(1)]
     pub messages: Vec<Envelope>,
-    /// Whether the worker knows that the only message was delayed.
+    /// Whether the call had one message, and that message is known to be a timer.
     #[n(2)]
     pub is_timer: bool,
     /// The wall clock that the function saw at each message.
@@ -69,7 +70,8 @@ pub struct Call {
     /// reason, the message is undecoded unless it is a repeat, and no baseline precedes the entry.
     #[n(8)]
     pub refusal: Option<Refusal>,
-    /// Why the function could not read an answer among the messages.
+    /// Why the function could not decode an answer to one of its questions, if the call delivered such an
+    /// answer.
     #[n(9)]
     pub unread: Option<String>,
 }
@@ -108,7 +110,7 @@ pub enum Effect {
     State {
         #[n(0)]
         name: String,
-        /// `None` clears all entries of the state.
+        /// The key of the changed entry within its state. `None` clears all entries of the state.
         #[n(1)]
         subkey: Option<ByteVec>,
         #[n(2)]
@@ -131,14 +133,14 @@ pub struct SentMessage {
     pub target: Address,
     #[cbor(n(1), with = "cbor::value")]
     pub value: TypedValue,
-    /// Counts from the time of the entry.
+    /// The delay of a timer, counted from the time of the journal entry.
     #[n(2)]
     pub delay_us: Option<u64>,
     #[n(3)]
     pub token: Option<String>,
 }
 
-/// A value that leaves the functions: for an egress, an operation or a waiting HTTP client.
+/// A value that a function sends to an egress, an operation or a waiting HTTP client.
 #[derive(Encode, Decode, Clone)]
 pub struct Output {
     #[n(0)]
@@ -150,12 +152,12 @@ pub struct Output {
     pub published: Option<(String, ByteVec)>,
 }
 
-/// The states and timers of an address before its next call.
+/// A snapshot of an address's states and timers before its next call, from which a replay can start.
 #[derive(Encode, Decode, Clone)]
 pub struct Baseline {
     #[cbor(n(0), with = "cbor::address")]
     pub address: Address,
-    /// `None` if they are too large, or cannot be read.
+    /// The address's states. `None` if they are too large to record, or cannot be read.
     #[n(1)]
     pub states: Option<Vec<StoredState>>,
     /// The timers that the address has set. Some are missing if the worker has very many.
@@ -173,7 +175,7 @@ pub struct StoredState {
     pub value: StateValue,
 }
 
-/// Calls may be missing from the time of the entry on.
+/// Marks that the journal may be missing calls, from the time of this entry on.
 #[derive(Encode, Decode, Clone, Debug)]
 pub struct Gap {
     #[n(0)]
@@ -198,7 +200,8 @@ pub struct Busy {
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
 pub enum GapCause {
-    /// Only the calls of one worker or one address are left out, and new baselines follow.
+    /// The node was too busy to record the calls of one worker or one address. Their states are recorded
+    /// again before the next recorded call.
     #[n(0)]
     Overload,
     #[n(1)]
@@ -218,12 +221,13 @@ impl GapCause {
 }
 
 impl Entry {
-    /// A gap that no worker has recorded, and that therefore has no runtime time.
+    /// Makes the entry for a period that is missing from the journal, but that no worker has recorded. It has
+    /// only Unix times, and no runtime time.
     pub fn gap(unix_ms: u64, until_unix_ms: u64, cause: GapCause) -> Self {
         Self { runtime_us: 0, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause, busy: None }) }
     }
 
-    /// The address that the entry concerns. `None` for a gap that concerns all.
+    /// The address that the entry concerns. `None` for a gap in the journal that concerns all addresses.
     pub fn address(&self) -> Option<&Address> {
         match &self.event {
             Event::Call(Call { address, .. }) | Event::Baseline(Baseline { address, .. }) => Some(address),

@@ -36,7 +36,8 @@ pub mod watch;
 #[doc(hidden)]
 pub mod wiring;
 
-// The names that `fogfun` has at its root, so that the examples in this crate read as an application's.
+// Re-exports the names that the crate `fogfun` has at its top level, so that this crate's doc examples look
+// like an application's code.
 pub use function::router::{Downstream, Router};
 pub use function::{
     Answer, Context, ErrorContext, Expiration, Failed, FunctionError, Handlers, IntoFunction,

@@ -24,20 +24,20 @@ impl Support {
     }
 }
 
-/// A kind of stored data that older versions do not understand. Boards gossip how many of these they know, so
-/// the order never changes.
+/// A kind of stored data that older versions do not understand. A board gossips only how many of these
+/// variants it knows, so their order must never change.
 #[derive(Clone, Copy, Debug)]
 pub enum Feature {
     Migrations,
-    /// A migration that rewrites the messages of windows.
+    /// A rename of a state that holds windows, which must also rewrite the windows' pending messages.
     WindowRenames,
     /// Questions to web services.
     Questions,
-    /// Requests for the named placeholders of an HTTP egress.
+    /// Values that fill the named placeholders of an HTTP egress.
     Parameters,
-    /// The posts of a [shared session](crate::connector::shared_session).
+    /// The results that egresses pass to the owner of a [shared session](crate::connector::shared_session).
     SharedSessions,
-    /// The built-in messages of [objects](crate::admin::objects).
+    /// An operator's requests to [objects](crate::admin::objects), such as setting a field.
     Objects,
     /// A new feature goes before this variant.
     End,

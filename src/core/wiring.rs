@@ -26,7 +26,7 @@ pub trait Wiring: Provider + Send + Sync {
     /// Returns whether a program that the node starts serves this function type.
     fn is_in_program(&self, function_type: &TypeName) -> bool;
 
-    /// Returns whether this function type may be a class in Python, or is an object in Rust.
+    /// Returns whether this function type may be a Python class, or is bound as an object type in Rust.
     fn is_class(&self, function_type: &TypeName) -> bool;
 
     /// Creates the routers of an ingress for the calling thread, in the order of binding.
@@ -50,22 +50,25 @@ pub trait Wiring: Provider + Send + Sync {
     /// Whether the node is the broker of its clients.
     fn has_listener(&self) -> bool;
 
-    /// Decides what becomes of stored keys that no connector uses. Each kind judges its own keys.
+    /// Decides what happens to the stored keys under `name` that no connector uses any more. Each kind of
+    /// connector decides for the keys that it wrote.
     fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> Retired;
 
-    /// If the module has no listener, returns its name and the prefix of the keys of its clients' queues.
+    /// If the module has no MQTT listener, returns the listener's name and the key prefix of its clients'
+    /// queues, which may still be stored.
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)>;
 
-    /// The first reason why the application cannot run on Flink, if its module has the document for Flink.
+    /// The first reason why the application cannot run on Flink, if its module configures a Flink cluster.
     fn why_not_on_flink(&self) -> Option<&String>;
 
-    /// The zone that the module names, for functions in other processes.
+    /// The time zone that the module sets, if any. It is passed to functions in other processes.
     fn named_zone(&self) -> Option<NamedZone>;
 
-    /// How long due timers and ticks may wait after a start for the records of the downtime.
+    /// How long after a start due timers and schedule ticks may be held back, so that the records which
+    /// queued up during the downtime are handled first.
     fn catch_up_max(&self) -> Duration;
 
-    /// The former names that the module declares.
+    /// The renames of states and function types that the module declares.
     fn renames(&self) -> Vec<Rename>;
 
     fn when_full(&self) -> WhenFull;

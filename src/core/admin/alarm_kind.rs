@@ -230,7 +230,7 @@ impl AlarmKind {
         )
     }
 
-    /// Whether the problem is that of a program or an endpoint.
+    /// Whether the alarm concerns a program or an HTTP endpoint that runs remote functions.
     pub fn is_of_remote_functions(&self) -> bool {
         matches!(
             self,

@@ -42,7 +42,8 @@ macro_rules! catalogue {
             }
         }
 
-        /// Tests compare with the keyword, because users' scripts depend on it.
+        /// Lets tests compare a variant with its keyword string, because users' scripts depend on the
+        /// keywords.
         impl PartialEq<&str> for $name {
             fn eq(&self, word: &&str) -> bool {
                 self.as_str() == *word

@@ -9,7 +9,7 @@ use super::wording::duration;
 #[serde(default)]
 pub struct CertificateStatus {
     pub file: String,
-    /// In Unix milliseconds.
+    /// When the certificate becomes valid, in Unix milliseconds.
     pub begins_ms: u64,
     pub ends_ms: u64,
 }
@@ -19,8 +19,8 @@ impl CertificateStatus {
         with an expired certificate. If the file contains several certificates, remove an old one that is no \
         longer used.";
 
-    /// Returns a warning from 14 days before the expiry, or in the last fifth of the validity if that is
-    /// shorter.
+    /// Returns a warning if the certificate has expired, or expires within 14 days. A short-lived certificate
+    /// causes the warning only in the last fifth of its validity.
     pub fn warning(&self, wall_ms: u64) -> Option<String> {
         let Self { file, begins_ms, ends_ms } = self;
         let notice_ms = NOTICE_MS.min(ends_ms.saturating_sub(*begins_ms) / 5);

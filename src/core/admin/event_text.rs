@@ -6,14 +6,15 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::value::Address;
 
-/// An event's text in the log. The caller passes subject and reason separately, so the text is never parsed.
+/// The text of a logged event, with a fingerprint by which its repeats are recognised. The caller passes
+/// subject and reason separately, so the text is never parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventText {
     text: String,
     fingerprint: Fingerprint,
 }
 
-/// Hashes of what an event is about, and of its reason without the digits.
+/// Identifies repeats of a logged event: a hash of its subject, and a hash of its reason without the digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint {
     pub subject: u64,
@@ -47,7 +48,7 @@ impl EventText {
     }
 }
 
-/// An event without a subject. Only an event with the same text counts as a repeat.
+/// Makes a log event without a subject. Only an event with exactly the same text counts as its repeat.
 impl From<String> for EventText {
     fn from(text: String) -> Self {
         let fingerprint = Fingerprint::new(&text, "");

@@ -12,20 +12,21 @@ keywords! {
         WriteFailed = "write-failed",
         BaseFull = "base-full",
         DiskHangs = "disk-hangs",
-        /// The storage has lost data, but the board still keeps a copy.
+        /// The storage has lost data, but the board can still write, and so still keeps a copy of the log.
         Degraded = "degraded",
-        /// An obstacle: a probe does not reach a broker.
+        /// The board cannot serve, because its test connection to a broker fails.
         NoBroker = "no-broker",
-        /// An obstacle: a probe does not reach an endpoint, or a program does not run.
+        /// The board cannot serve, because its test request to a function endpoint fails, or a program does
+        /// not run.
         NoFunctions = "no-functions",
-        /// An obstacle: the calls of functions failed when the board was last active.
+        /// The board is unfit to serve, because the calls of functions failed when it was last active.
         FunctionsFail = "functions-fail",
-        /// An obstacle: the board's copy is damaged.
+        /// The board cannot serve, because its copy of the data is damaged.
         Damaged = "damaged",
     }
 }
 
-/// Gossip carries the keyword, as JSON does.
+/// Encodes the kind for gossip as its keyword string, as in JSON.
 impl<C> Encode<C> for FaultKind {
     fn encode<W: encode::Write>(
         &self,

@@ -9,25 +9,26 @@ use super::{FlinkStep, Status};
 pub struct FlinkStatus {
     /// The name of the job and its topics.
     pub name: String,
-    /// Whether the module now sets a different name, which the node ignores.
+    /// Whether module.yaml now sets a different name for the Flink job. The node ignores the new name.
     pub is_renamed: bool,
     pub step: FlinkStep,
-    /// The messages and operations for which the step `rest` waits.
+    /// The number of messages and operations that must still run on the node before the move sends the
+    /// states.
     pub messages: u64,
     /// The state entries and timers that the move has sent.
     pub states: u64,
     pub timers: u64,
-    /// The number of parcels that Flink has not confirmed yet.
+    /// The number of states and timers that were sent to Flink, and that it has not confirmed yet.
     pub awaited: u64,
     /// Why the last move was refused or cancelled. After a successful move, the states that were left behind.
     pub findings: Vec<String>,
-    /// How long the last hello took from the node through Flink and back.
+    /// How long the last hello, a test record, took from the node through Flink and back.
     pub round_trip_ms: Option<u64>,
-    /// Since when a hello has been unanswered, in milliseconds of runtime time.
+    /// Since when Flink has left a hello, a test record, unanswered, in milliseconds of runtime time.
     pub silent_since_ms: Option<u64>,
-    /// When a parcel of any kind last came from Flink, in milliseconds of runtime time.
+    /// When the node last received any record from Flink, in milliseconds of runtime time.
     pub heard_ms: Option<u64>,
-    /// What is wrong with the application on Flink, although it answers.
+    /// Describes a problem of the application on Flink that exists although Flink answers the node.
     pub trouble: Option<String>,
     /// Whether Flink has started from an older checkpoint or none, so that the node holds its results back.
     pub has_restarted: bool,
@@ -38,20 +39,21 @@ pub struct FlinkStatus {
     pub has_missed_move: bool,
     /// Before a move: the boards that could not continue it after a takeover, each with its reason.
     pub lagging_boards: Vec<String>,
-    /// The number of messages sent to Flink after the first unanswered hello.
+    /// The number of messages sent to Flink since the first test record (hello) that it has not answered.
     pub unanswered: u64,
     /// Whether the job whose results are held back is known to have lost the application's state.
     pub has_lost_state: bool,
     /// Whether the job whose results are held back continued without recomputing the discarded results.
     pub lacks_discarded: bool,
-    /// Whether results were discarded, and no job has answered since.
+    /// Whether the operator has discarded Flink's held-back results, and no restarted job has answered since.
     pub awaits_start: bool,
     /// Since when results are held back, in milliseconds of runtime time.
     pub held_since_ms: Option<u64>,
 }
 
 impl FlinkStatus {
-    /// How long a hello may stay unanswered. Chosen: many checkpoints, and about one restart of the job.
+    /// How long Flink may leave a test record (hello) unanswered before that is reported. Chosen: the time of
+    /// many checkpoints, and of about one restart of the job.
     pub const SILENT_MS: u64 = 20_000;
 
     pub fn is_here(&self) -> bool {
@@ -112,7 +114,7 @@ impl FlinkStatus {
 }
 
 impl Status {
-    /// `None` unless the node serves a module with the document for Flink.
+    /// The status of the move to Flink. `None` unless the node runs a module that configures a Flink cluster.
     pub fn flink(&self) -> Option<&FlinkStatus> {
         self.connectors().find_map(|connector| connector.flink.as_ref())
     }

@@ -28,7 +28,7 @@ impl StateFilter {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct IdEntry {
-    /// The id's position in the list; pass it as `after`.
+    /// The cursor of this id in the list. Pass it as `after` to get the following ids.
     pub key: String,
     pub function_type: String,
     pub id: String,
@@ -45,7 +45,7 @@ pub struct IdState {
     pub name: String,
     /// The value, or the first entry of a table or list.
     pub value: AdminValue,
-    /// The number of entries of a table or list, as far as the worker counted.
+    /// The number of entries of a table or list. It is a lower bound if the worker stopped counting early.
     pub entries: Option<u64>,
 }
 
@@ -54,7 +54,8 @@ pub struct IdState {
 pub struct CallQuery {
     pub since_unix_ms: Option<u64>,
     pub until_unix_ms: Option<u64>,
-    /// The latest runtime time. Unlike the wall clock it follows the journal's order, so it suits paging.
+    /// Selects the calls up to this runtime time. Unlike the wall clock, runtime time follows the journal's
+    /// order, so it serves as a cursor for paging.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_runtime_ms: Option<u64>,
     /// Text to find in a topic, a value or an error, ignoring case.
@@ -75,7 +76,7 @@ impl CallQuery {
     }
 }
 
-/// The reply to `why`. The id's worker reports the waiting messages, and the shell adds the journal's calls.
+/// The reply to `fogfun why`: an id's past calls from the journal, and the messages that wait in its mailbox.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct IdCalls {
     /// The current time.
@@ -87,9 +88,9 @@ pub struct IdCalls {
     pub trouble: Option<String>,
     /// The newest first.
     pub calls: Vec<CallEntry>,
-    /// Whether earlier calls match too.
+    /// Whether the journal has more matching calls, older than those in `calls`.
     pub has_more: bool,
-    /// The gaps among the calls, the newest first.
+    /// The periods between the listed calls in which the journal may be missing calls, the newest first.
     pub gaps: Vec<GapEntry>,
     /// The id's states that expired between the listed calls or after them, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -126,7 +127,7 @@ pub struct ExpiryEntry {
     pub at_ms: u64,
     pub unix_ms: u64,
     pub name: String,
-    /// As in [`StateEntry`](super::StateEntry).
+    /// The table key or element number in base64, as in [`StateEntry`](super::StateEntry).
     pub subkey: String,
     pub value: AdminValue,
 }
@@ -157,9 +158,10 @@ pub struct CallEntry {
     pub function_type: String,
     pub id: String,
     pub at_ms: u64,
-    /// `None` from a node without a journal.
+    /// The wall-clock time of the call. `None` from a node without a journal.
     pub unix_ms: Option<u64>,
-    /// Equals `at_ms`, unless a node without a journal has merged several calls.
+    /// The time of the first call in this entry. It equals `at_ms`, unless a node without a journal has
+    /// merged several calls into one entry.
     pub first_at_ms: u64,
     /// The number of merged calls.
     pub times: u64,
@@ -186,7 +188,7 @@ pub struct CallEntry {
     pub sent: Vec<SentEntry>,
     /// Tokens of delayed messages that were cancelled.
     pub cancelled: Vec<String>,
-    /// How many changes and messages are not shown.
+    /// How many of the call's state changes and sent messages are omitted from this entry.
     pub left_out: u64,
     pub took_us: Option<u64>,
     /// Counts from 1.
@@ -211,7 +213,7 @@ pub struct CallEntry {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ChangeEntry {
     pub name: String,
-    /// As in [`StateEntry`](super::StateEntry).
+    /// The table key or element number in base64, as in [`StateEntry`](super::StateEntry).
     pub subkey: String,
     pub before: Option<AdminValue>,
     pub after: Option<AdminValue>,
@@ -253,7 +255,7 @@ pub struct WaitingEntry {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct TimerEntry {
-    /// The timer's position in the list; pass it as `after`.
+    /// The cursor of this timer in the list. Pass it as `after` to get the following timers.
     pub key: String,
     pub due_ms: u64,
     /// The target's function type.
@@ -274,10 +276,11 @@ impl TimerEntry {
 /// Dead letters for the same reason, of one function type, ingress or egress, and on one topic.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetterGroup {
-    /// Pass this as `group` of a [`DeadLetterFilter`](super::DeadLetterFilter).
+    /// Identifies the group. Pass it as `group` of a [`DeadLetterFilter`](super::DeadLetterFilter) to select
+    /// the group's dead letters.
     pub key: String,
     pub function_type: String,
-    /// `None` if the dead letters are for several ids.
+    /// The id that all dead letters of the group were for. `None` if they were for several ids.
     pub id: Option<String>,
     /// The topic, or the pattern from module.yaml if the records came on several topics.
     pub topic: Option<String>,

@@ -2,11 +2,12 @@
 
 use super::IntakeLimit;
 
-/// How long the intake may stay closed before that is reported. Under full load it closes briefly all the
-/// time.
+/// How long a node may refuse new records before that is reported. Under full load it often refuses them
+/// briefly.
 pub const CLOSED_GRACE_MS: u64 = 5_000;
 
-/// Returns the text, without a full stop, and the advice for an [`IntakeClosed`](crate::admin::IntakeClosed).
+/// Returns the problem's text, without a full stop, and the advice for a node that accepts no input
+/// ([`IntakeClosed`](crate::admin::IntakeClosed)).
 #[must_use]
 pub fn words(why: &IntakeLimit) -> (&'static str, &'static str) {
     match why {

@@ -10,7 +10,7 @@ macro_rules! keywords {
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum $name {
             $($(#[$variant_doc])* $variant,)+
-            /// A keyword of another version. It is empty if the field was missing.
+            /// A keyword that this version does not know. It is empty if the field was missing.
             Unknown(String),
         }
 
@@ -57,7 +57,8 @@ macro_rules! keywords {
             }
         }
 
-        /// Tests compare with the keyword, because users' scripts depend on it.
+        /// Lets tests compare a variant with its keyword string, because users' scripts depend on the
+        /// keywords.
         impl PartialEq<&str> for $name {
             fn eq(&self, word: &&str) -> bool {
                 self.as_str() == *word

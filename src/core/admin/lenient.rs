@@ -76,7 +76,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         visitor.visit_seq(Struct(self.0, names))
     }
 
-    /// An unknown word reads as the first variant.
+    /// Reads an enum from its keyword. An unknown keyword reads as the first variant.
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,
@@ -101,7 +101,7 @@ impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
     }
 }
 
-/// An object, and the names of the fields that are still to be read.
+/// A JSON object that is being read as a struct, and the names of the fields that are still to be read.
 struct Struct<'a>(&'a Value, &'static [&'static str]);
 
 impl<'a> Struct<'a> {

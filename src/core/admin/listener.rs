@@ -13,7 +13,7 @@ pub struct ListenerStatus {
     /// anything.
     pub older_boards: Vec<String>,
     pub connected: u64,
-    /// Persistent sessions without a connection.
+    /// The number of persistent sessions whose client is not connected.
     pub absent: u64,
     /// Records that clients have published, without repeats.
     pub received: u64,
@@ -30,12 +30,13 @@ pub struct ListenerStatus {
     pub queued: u64,
     /// The bytes of storage that the queues use.
     pub queued_bytes: u64,
-    /// Records lost to a full queue, to the end of a persistent session, or to a move from a broker. It
-    /// includes records refused for their topic or size, and QoS 0 records dropped because the intake was
-    /// closed.
+    /// Records lost to a full queue, to the end of a persistent session, or to the switch from an external
+    /// broker to the listener. It includes records refused for their topic or size, and QoS 0 records dropped
+    /// because the node accepted no input.
     pub dropped: u64,
-    /// Records that had expired, were larger than their subscriber allows, were only in memory when the
-    /// subscriber's connection closed, or were a bridge's notification of its state.
+    /// Records that were not delivered because they had expired, were larger than their subscriber allows,
+    /// were only in memory when the subscriber's connection closed, or were a bridge's notification of its
+    /// state.
     pub discarded: u64,
     pub repeats: u64,
     pub repeats_without_dup: u64,
@@ -46,17 +47,17 @@ pub struct ListenerStatus {
     /// The topic of the last unrouted record, and the most similar topic of an ingress.
     pub unrouted_topic: String,
     pub nearest_topic: Option<String>,
-    /// Results that were not retained, and reached no ingress and no subscriber. A subscriber with QoS 0
-    /// counts only for a result with QoS 0.
+    /// Counts the functions' results that had no receiver: they were not retained, and matched no ingress and
+    /// no subscriber. A subscriber with QoS 0 counts as a receiver only of a result with QoS 0.
     pub unheard: u64,
     /// The topic of the last result that `unheard` counts.
     pub unheard_topic: String,
-    /// Clients that were disconnected by a downtime or by a standby, and have not reconnected. The listener
-    /// expects them for one minute.
+    /// The number of subscribers that lost their connection through a downtime or at a standby, and have not
+    /// reconnected. The listener keeps results for them for one minute.
     pub expected: u64,
     /// The results that are kept in memory for the `expected` clients.
     pub kept_results: u64,
-    /// How often a session was visited for its packets, records or timeouts.
+    /// How often the listener has processed a client session's packets, queued records or timeouts.
     pub turns: u64,
     pub memory_bytes: u64,
     pub memory_bytes_max: u64,
@@ -71,10 +72,11 @@ pub struct ListenerStatus {
     /// The sessions in use that have the client id of a site but are not declared, so that they can expire.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undeclared: Vec<ClientStatus>,
-    /// Set if the listener has a pattern of sites, and has read their sessions.
+    /// The status of the remote sites that connect to this node. Set if the listener has a pattern for their
+    /// names, and has read their sessions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sites: Option<SitesStatus>,
-    /// The latest event of each kind, the oldest first.
+    /// The listener's latest problem of each kind, the oldest first.
     pub troubles: Vec<ListenerTrouble>,
 }
 
@@ -112,16 +114,17 @@ pub struct DeclaredStatus {
     /// The session's `queueBytesMax`, or less if all queues together would fill their storage earlier.
     pub queued_bytes_max: u64,
     pub dropped: u64,
-    /// The records that were queued in a restored snapshot, and are lost. Reported until the operator accepts
-    /// that.
+    /// The number of this client's queued records that were lost when a snapshot was restored. They are
+    /// reported until the operator accepts the loss.
     pub lost_in_restore: u64,
     /// The declared topics that the access list does not let the client read.
     pub unreadable: Vec<String>,
-    /// The last topic to which the client was not allowed to publish on this connection, if that is still so.
+    /// The last topic on which the access list denied this client a publish on this connection, if it still
+    /// denies it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unwritable: Option<String>,
-    /// The last topic on which the client published without a receiver on this connection, if that is still
-    /// so.
+    /// The last topic on which the client published on this connection without reaching any receiver, if the
+    /// topic still has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unrouted: Option<String>,
     /// Why a login with this client id was last refused since the client disconnected.
@@ -130,10 +133,10 @@ pub struct DeclaredStatus {
     pub rival: Option<RivalStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<SiteReport>,
-    /// When the site's report arrived, in milliseconds of runtime time.
+    /// When the site's own status report arrived at this hub, in milliseconds of runtime time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reported_ms: Option<u64>,
-    /// Whether the newest report could not be read.
+    /// Whether the site's newest status report could not be decoded.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_invalid_report: bool,
 }
@@ -144,7 +147,7 @@ pub struct ListenerTrouble {
     pub kind: AlarmKeyword,
     pub text: String,
     pub count: u64,
-    /// In milliseconds of runtime time.
+    /// When the problem last occurred, in milliseconds of runtime time.
     pub last_ms: u64,
 }
 

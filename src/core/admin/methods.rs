@@ -13,8 +13,8 @@ pub struct MethodStatus {
     /// When the method last ran for a record, in milliseconds of runtime time.
     pub taken_at_ms: Option<u64>,
     pub skipped: u64,
-    /// The times at which the method skipped a record since it last ran, up to the last
-    /// [`RECENT_RECORDS`](Self::RECENT_RECORDS).
+    /// The times of the records that the method has skipped since it last ran. Only the last
+    /// [`RECENT_RECORDS`](Self::RECENT_RECORDS) times are kept.
     pub recent_skips_ms: Vec<u64>,
     /// Why the latest skipped record was skipped.
     pub skip_reason: Option<String>,
@@ -25,12 +25,13 @@ pub struct MethodStatus {
     pub longest_ms: Option<u64>,
     /// The number of ids whose next message is for this method, and waits for the program's answer.
     pub waiting: u64,
-    /// Since when the first two ids of `waiting` have waited, in milliseconds of runtime time.
+    /// Since when up to two of the ids that `waiting` counts have waited, in milliseconds of runtime time.
     pub waiting_since_ms: Vec<u64>,
 }
 
 impl MethodStatus {
-    /// How many skipped records are remembered. Chosen: more reports than a button sends between two presses.
+    /// How many skipped records are remembered per method. Chosen: more than the status messages that a push
+    /// button sends between two presses.
     pub const RECENT_RECORDS: usize = 100;
 
     pub fn skipped_id(&self, id: &str) -> Option<&SkippedId> {
@@ -51,8 +52,8 @@ pub struct SkippedId {
 }
 
 impl SkippedId {
-    /// A hub reports a site after this many skipped records (chosen: hourly values are reported on the same
-    /// day).
+    /// A hub reports a site once this many of its records in a row were skipped. Chosen: a site that sends
+    /// hourly values is reported on the same day.
     pub const RECORDS_MIN: usize = 10;
 }
 

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::wording::shell_quoted;
 use crate::value::TypeName;
 
-/// The id under which a migration is stored. The worker that owns this id coordinates the others.
+/// The id under which a state migration is stored. The worker that owns this id coordinates the other
+/// workers.
 pub const MIGRATION_ID: &str = "fogfun/migration";
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -53,7 +54,8 @@ impl Migration {
     }
 }
 
-/// A rename that a module declares. The fields mean what they do in a [`Migration`].
+/// A rename of a state or a function type that a module declares. Its fields have the same meaning as those
+/// of a [`Migration`].
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct Rename {
@@ -92,7 +94,8 @@ impl Rename {
         format!("module.yaml renames {self}, but the program has no {kind} `{}`", self.to)
     }
 
-    /// Whether the rename moves all data away from this name.
+    /// Whether this function type, or this state of it, is an old name from which the rename moves all data
+    /// away.
     pub fn retires(&self, (function_type, name): (&str, Option<&str>)) -> bool {
         self.function_type == function_type && (self.name.is_none() || self.name.as_deref() == name)
     }
@@ -107,16 +110,17 @@ impl fmt::Display for Rename {
     }
 }
 
-/// A rename that keeps a function from running.
+/// A rename of a state or function type that keeps a function from running, with the reason.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct RenameStatus {
     pub rename: Rename,
-    /// Whether the module still declares the rename. If it does not, the rename is done.
+    /// Whether the module still declares the rename. If not, the data was already renamed, and the function
+    /// does not run because old code would find no state.
     pub is_declared: bool,
     /// Why a declared rename was refused. If this is `None`, the rename is waiting for the other boards.
     pub problem: Option<String>,
-    /// If this check has not passed, it is the reason why the function waits.
+    /// Whether the program declares the new name. The function does not run until this check has passed.
     pub name_check: NameCheck,
 }
 
@@ -148,13 +152,15 @@ pub struct MigrationStatus {
     /// The result of [`Migration::command`].
     pub command: String,
     pub is_running: bool,
-    /// What the check has found so far. It is empty if the node has restarted since the check.
+    /// What the migration's first stage, which only counts, has found so far. It is empty if the node has
+    /// restarted since that stage.
     pub found: MigrationCounts,
     /// What the migration has moved or deleted since the node started.
     pub changed: MigrationCounts,
     /// Why a running migration cannot continue, or why a finished one was refused.
     pub problem: Option<String>,
-    /// Whether the migration has made a former name usable again.
+    /// Whether the migration has released the old name of an earlier rename, so that a function can use it
+    /// again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_freed_name: bool,
 }
@@ -173,7 +179,7 @@ impl MigrationStatus {
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct MigrationCounts {
-    /// The ids that have the entries.
+    /// The number of ids that have at least one of the counted entries.
     pub ids: u64,
     /// Persisted values, and the entries of tables and lists.
     pub entries: u64,

@@ -116,7 +116,8 @@ pub enum AdminRequest {
     MigrationProgress,
     /// Counts a page of ids by function type, and for the functions of programs also by state name.
     StoredStates { after: Option<String> },
-    /// Sends built-in messages to objects of a class, and waits some seconds for their answers.
+    /// Sends an operator's requests, such as setting a field, to objects of a class. Waits some seconds for
+    /// their answers.
     Objects { function_type: String, asks: Vec<objects::ObjectAsk> },
     /// Deletes all states of an id and the timers that it has set, without calling its function.
     ObjectDelete { function_type: String, id: String },
@@ -146,13 +147,15 @@ pub enum AdminRequest {
     ClientQueueCount { name: String },
     /// Deletes the listener's sessions for the site or client id `name`, and counts their queued records.
     ClientQueueDrop { name: String },
-    /// Turns each id's first message into a dead letter, if a remote function answered it with an error.
+    /// For each id of this function type, turns the first waiting message into a dead letter if the remote
+    /// function has answered it with an error.
     MessageSetAside { function_type: String },
     /// Puts a message without a caller into an id's mailbox, to try its function.
     MessageSend { function_type: String, id: String, value: AdminValue },
     /// Fires the schedules of this name now.
     Trigger { ingress: String, name: String },
-    /// The operator acknowledges a loss of data, which ends the degraded state. The store answers.
+    /// The operator acknowledges a loss of data, which ends the degraded state. The store handles this
+    /// request, not a worker.
     AcceptDegraded,
     /// The node replies with a snapshot instead of a line of JSON.
     Snapshot,
@@ -166,18 +169,18 @@ pub enum AdminRequest {
 }
 
 impl AdminRequest {
-    /// Whether the request changes the cluster's membership. The member thread answers such requests.
+    /// Whether the request changes the cluster's membership. The thread that runs Raft answers such requests.
     pub fn is_of_boards(&self) -> bool {
         matches!(self, Self::Recover | Self::AddBoards | Self::RemoveBoards { .. })
     }
 
-    /// Whether the shell adds data from the journal to the workers' answer.
+    /// Whether the request reads, flushes or erases the journal, so that the workers cannot answer it alone.
     pub fn is_of_journal(&self) -> bool {
         matches!(self, Self::Why { .. } | Self::JournalFlush | Self::JournalErase)
     }
 
-    /// Whether the node may answer with uncommitted data while commits fail. It may not for a migration,
-    /// whose end is reported only when it is committed.
+    /// Whether the node may answer this request with uncommitted data while commits fail. Requests about a
+    /// migration are excluded, because its end is reported only when it is committed.
     pub fn may_show_uncommitted(&self) -> bool {
         let is_of_migration =
             matches!(self, Self::Migrate { .. } | Self::MigrationProgress | Self::StoredStates { .. });
@@ -282,7 +285,7 @@ pub enum AdminReply {
         #[serde(default, deserialize_with = "lenient::field")]
         status: Option<Box<MigrationStatus>>,
     },
-    /// The counts of one page, which is continued like [`Self::State`].
+    /// One page of counts of stored states. It is paged like [`Self::State`].
     StoredStates {
         #[serde(deserialize_with = "lenient::list")]
         states: Vec<StoredStates>,
@@ -307,7 +310,7 @@ pub enum AdminReply {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct StateEntry {
-    /// The entry's position in the list; pass it as `after`.
+    /// The cursor of this entry in the list. Pass it as `after` to get the following entries.
     pub key: String,
     pub function_type: String,
     pub id: String,
@@ -349,19 +352,20 @@ pub struct NodeStatus {
     pub folds: u64,
     /// Failed writes, syncs and folds since the start.
     pub store_failures: u64,
-    /// Why the store is write-blocked, if it is.
+    /// Why the store cannot write at present. `None` if it can.
     #[serde(rename = "latched")]
     pub write_blocked: Option<String>,
-    /// Why the log is not folded into the base, if it is not.
+    /// Why the log cannot be compacted into the LMDB base at present. `None` if it can.
     pub not_folded: Option<String>,
-    /// The log has reached twice its size limit, so the node accepts no input until a fold has made room.
+    /// The log has reached twice its size limit, so the node accepts no input until a compaction (fold) has
+    /// made room.
     pub log_full: bool,
     pub clock: ClockState,
     /// Downtime that the node discovered only after it had started. Runtime time does not include it.
     pub late_downtime_ms: u64,
-    /// Time from cut to commit, for epochs that were written.
+    /// The time from the end of an epoch to its commit, for epochs that wrote data.
     pub commit_latency: Histogram,
-    /// When the epoch that waits for its commit was cut, in milliseconds of runtime time.
+    /// When the epoch that is waiting for its commit ended, in milliseconds of runtime time.
     pub committing_since_ms: Option<u64>,
 }
 
@@ -408,11 +412,12 @@ pub struct WorkerStatus {
     /// The egresses of the records that `records_without_session` counts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egresses_without_session: Vec<String>,
-    /// Each id that stores offsets, with a hash of their topic. `doctor` compares a module with them.
+    /// Each id under which Kafka offsets are stored, with a hash of their topic. `doctor` uses them to find
+    /// out whether another module could start on this data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<(String, u64)>,
-    /// Unaccepted losses of records at ingresses that do not run, because the node is stopped or the module
-    /// omits them.
+    /// Describes records that were lost at ingresses which do not run now, because the node is stopped or the
+    /// module omits them. A loss is listed until the operator accepts it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -428,14 +433,14 @@ pub struct WorkerStatus {
     pub endpoints: Vec<EndpointStatus>,
     pub operations_running: u64,
     pub operations_waiting: u64,
-    /// Every address waits for memory.
+    /// Whether every address that has messages to handle is waiting for free memory.
     pub saturated: bool,
     /// Set while the worker accepts no input.
     pub intake_closed: Option<IntakeClosed>,
     /// Set if the worker has damaged key groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped: Option<Stopped>,
-    /// Set on the worker that coordinates a migration, until that ends.
+    /// The progress of a running migration. Only the worker that coordinates the migration sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub migration: Option<MigrationStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -461,7 +466,7 @@ fn is_zero(count: &u64) -> bool {
 pub struct Stopped {
     pub groups: Vec<u16>,
     pub messages: u64,
-    /// The ingresses and egresses that were not opened.
+    /// The ingresses and egresses that were not started, because their key group is damaged.
     #[serde(rename = "sessions")]
     pub connectors: Vec<String>,
     /// A lower bound of the number of records that are stored for the unopened egresses.
@@ -483,11 +488,11 @@ pub struct IntakeClosed {
     pub since_ms: u64,
 }
 
-/// A group of dead letters that share one bound.
+/// The summary of a group of dead letters that share one size limit.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct DeadLetterSummary {
-    /// The target's function type, or the name of the ingress or egress.
+    /// What the group's dead letters belong to: their target's function type, or an ingress or egress.
     pub of: String,
     /// The kind of reason for an ingress or egress; empty for a function.
     pub kind: String,
@@ -532,16 +537,17 @@ pub struct FunctionStatus {
     /// Ids whose next message has failed and is being retried.
     pub ids_failing: u64,
     pub remote_invocation_latency: Histogram,
-    /// The average time of an embedded function's recent invocations, once there were enough of them.
+    /// The average time of an embedded function's recent invocations. `None` until enough of them were
+    /// measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cost_us: Option<u64>,
-    /// Whether helpers invoke the function, on all boards that compute.
+    /// Whether the function runs in helper processes on the cluster's boards, instead of on the worker.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub in_helpers: bool,
 }
 
-/// Counts the messages between two points since the start. A point is `in:<ingress>`, `fn:<function type>` or
-/// `out:<egress>`. All HTTP ports count as `in:http` or `out:http`.
+/// Counts the messages from one source to one destination since the start. Each is named `in:<ingress>`,
+/// `fn:<function type>` or `out:<egress>`. All HTTP ports count as `in:http` or `out:http`.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FlowStatus {
@@ -623,10 +629,10 @@ pub struct ConnectorStatus {
     pub outbox_in_flight: u64,
     /// Since when results have waited at an egress without any being sent, in milliseconds of runtime time.
     pub unmoved_since_ms: Option<u64>,
-    /// When a shared session's outbox last made progress, or until when its `rate` limit pauses it.
+    /// When the outbox of a shared MQTT session last made progress, or until when its `rate` limit pauses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_ms: Option<u64>,
-    /// How much of its storage an egress has filled with results that its peer does not accept yet.
+    /// The percentage of an egress's backlog storage that is filled with results which wait for its peer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_percent: Option<u64>,
     /// The time until the backlog's storage is full, if it keeps filling at the same rate.
@@ -655,7 +661,7 @@ pub struct ConnectorStatus {
     /// `problems`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
-    /// Why the schedules trust the wall clock, or a note that they do not trust it.
+    /// For the schedules: why they trust the wall clock, or a note that they do not trust it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -667,13 +673,13 @@ pub struct ConnectorStatus {
     /// The records without a value that a Kafka ingress has skipped since the start, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tombstones_ignored: Option<u64>,
-    /// Only the gateway to Flink has this.
+    /// The status of the move to Flink. Only the connector to Flink sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flink: Option<FlinkStatus>,
     /// Problems that concern individual topics. They can occur while the peer is connected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ConnectorProblem>,
-    /// Set in the entry of the listener.
+    /// The status of the built-in MQTT listener. `None` for every other connector.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listener: Option<Box<ListenerStatus>>,
 }
@@ -683,7 +689,7 @@ pub struct ConnectorStatus {
 pub struct ConnectorProblem {
     pub kind: AlarmKeyword,
     pub text: String,
-    /// Since when, in milliseconds of runtime time.
+    /// When the problem began, in milliseconds of runtime time.
     pub since_ms: u64,
 }
 

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 /// The texts for some fields, by the names of their states. `None` empties a field.
 pub type FieldTexts = BTreeMap<String, Option<String>>;
 
-/// A built-in message. It is encoded like a method call, with a name that no method of a class can have.
+/// An operator's request to an object of a class. It is encoded like a method call, with a name that no
+/// method of a class can have.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(tag = "method", content = "kwargs")]
 pub enum ObjectRequest {
@@ -18,17 +19,19 @@ pub enum ObjectRequest {
     Correct {
         state: String,
         text: String,
-        /// The stored bytes that the operator has seen, in base64.
+        /// The field's stored bytes as the operator last saw them, in base64. The request fails if they have
+        /// changed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         expected: Option<String>,
     },
     /// Sets fields, and publishes those that change.
     #[serde(rename = "fogfun.import")]
     Import { values: FieldTexts },
-    /// Finds the first text that is invalid for its field. Any object of the class can answer this request.
+    /// Validates the rows of an import, and reports the first text that is invalid for its field. Any object
+    /// of the class can answer this request.
     #[serde(rename = "fogfun.check")]
     Check { rows: Vec<FieldTexts> },
-    /// Publishes fields again, if the object exists.
+    /// Publishes the current values of these fields again, if the object exists.
     #[serde(rename = "fogfun.refresh")]
     Refresh { states: Vec<String> },
     #[serde(rename = "fogfun.remove")]
@@ -45,7 +48,7 @@ pub struct ObjectAsk {
 #[serde(default)]
 pub struct ObjectAnswer {
     pub id: String,
-    /// The number of the message in its mailbox.
+    /// Identifies the request. It is the number that its message got in the object's mailbox.
     pub ticket: u64,
     /// Why the request was not delivered to the object. It will not be delivered later either.
     pub unanswered: Option<String>,
@@ -54,7 +57,7 @@ pub struct ObjectAnswer {
     /// The state that the error is about. For a `Check` request, `row` says in which row.
     pub state: Option<String>,
     pub row: usize,
-    /// Whether the field does not hold what was `expected`.
+    /// Whether the request failed because the field no longer holds the `expected` value.
     pub is_conflict: bool,
     /// Whether the object had no state before.
     pub is_new: bool,
@@ -62,15 +65,16 @@ pub struct ObjectAnswer {
     pub changed: Vec<String>,
 }
 
-/// The header that marks a built-in message. Its value is the ticket.
+/// The header that marks a message as an operator's request to an object. Its value is the ticket that
+/// identifies the request.
 pub const OPERATOR_HEADER: &str = "operator";
 /// The type of an [`ObjectAnswer`], which an object sends to `fogfun/http` and its own id.
 pub const OBJECT_ANSWER_TYPENAME: &str = "fogfun.types/object-answer";
 /// Cancelling this token removes the calling object. The node deletes the timers that the object has set, and
 /// all its states except those that the same call writes.
 pub const FORGET_TOKEN: &str = "fogfun.forget";
-/// A value of this type tells an MQTT egress to clear the sender's topic, and to withdraw that topic's
-/// entities.
+/// A value of this type tells an MQTT egress to clear the sender's topic, and to withdraw the topic's Home
+/// Assistant entities.
 pub const FORGET_TYPENAME: &str = "fogfun.types/forget";
 
 /// The part of an application's stored declarations that the commands and the page use.
@@ -91,7 +95,8 @@ pub struct Class {
     /// The id that the class's topics and schedules have by default.
     pub id: Option<String>,
     pub fields: Vec<Field>,
-    /// The topics that a removal clears, and those that it cannot clear. `{id}` stands for the id.
+    /// The retained topics that are cleared when an object is removed, and those that cannot be cleared.
+    /// `{id}` stands for the object's id.
     pub own_topics: Vec<String>,
     pub other_topics: Vec<String>,
 }
@@ -108,7 +113,7 @@ pub struct Field {
     /// The stored bytes of the default in base64; `None` if the default is no value.
     pub default: Option<String>,
     pub topic: Option<String>,
-    /// Whether the field's topic is on a named broker.
+    /// Whether the field names the broker on which its topic is published.
     pub has_broker: bool,
 }
 
@@ -144,8 +149,8 @@ impl Field {
         Some(self.topic.as_ref()?.replace("{id}", id))
     }
 
-    /// Validates an edit that bypasses the class. Only a `Decimal` needs this, because it is stored as plain
-    /// text.
+    /// Validates the text for a field that is edited directly in storage, without calling the class. Only a
+    /// `Decimal` needs this, because it is stored as plain text.
     pub fn check_text(&self, text: &str) -> Result<(), String> {
         if self.kind == "Decimal" && text.parse::<f64>().is_err() {
             return Err(format!("`{}` must be a `Decimal`, such as 12.50", self.name));

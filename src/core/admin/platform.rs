@@ -1,7 +1,8 @@
 //! Where a process runs, as far as that changes the advice to the operator.
 //!
-//! An image may have neither a shell nor systemd's tools, and its files get their owner from outside. The
-//! shell detects the platform. Pure code gets it as an argument, or from the status. Only words depend on it.
+//! A container image may have neither a command shell nor systemd's tools, and its files get their owner from
+//! outside. The host layer detects the platform, and pure code gets it as an argument or from the status.
+//! Only the wording of messages depends on it.
 
 use std::path::Path;
 
@@ -82,7 +83,8 @@ impl Platform {
         }
     }
 
-    /// Says how to reach the page that `host` serves at `port` of its loopback interface.
+    /// Tells the operator how to open the live page from another computer, if `host` serves it only on its
+    /// loopback interface, at `port`.
     pub fn way_to_page(&self, host: &str, port: u16) -> String {
         const OPEN: &str = "use `fogfun passwd NAME` and `--page 0.0.0.0`";
         match self {

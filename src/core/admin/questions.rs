@@ -1,4 +1,4 @@
-//! Describes questions, answers, and what a Python class waits for, as text without the tickets.
+//! Formats questions to services, their answers, and what a Python class waits for, as text for the operator.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +11,7 @@ pub const STATE_TYPENAME: &str = "fogfun.types/questions";
 pub const TASKS_TYPENAME: &str = "fogfun.types/tasks";
 pub const TIMEOUT_TYPENAME: &str = "fogfun.types/timeout";
 pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
-/// The tokens of the questions' timers begin with this.
+/// The prefix of the cancellation tokens of the timers that time out questions.
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
 
 /// The questions to one egress or function type that recently failed.
@@ -25,7 +25,7 @@ pub struct FailedQuestions {
     /// In milliseconds of runtime time.
     pub last_ms: u64,
     pub cause: QuestionFailure,
-    /// Whether the last question timed out at a server that answered other questions.
+    /// Whether the last failed question timed out although its server was answering other questions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_crowded: bool,
 }
@@ -48,7 +48,7 @@ pub enum QuestionEnd {
 #[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 #[serde(rename_all = "kebab-case")]
 pub enum QuestionFailure {
-    /// The service or the function did not answer. The notice disappears with its next answer.
+    /// The service or the function did not answer. `status` reports this until it answers again.
     #[default]
     Unanswered,
     /// The questions waited too long in the queue, while other questions were answered.
@@ -57,7 +57,8 @@ pub enum QuestionFailure {
     Unread,
 }
 
-/// Describes a value as text. Returns `None` for a value of another type. `bytes` may be truncated.
+/// Describes a question, an answer, an HTTP request or a related internal value for the operator. Returns
+/// `None` for a value of any other type. `bytes` may be truncated.
 pub fn text(typename: &str, bytes: &[u8]) -> Option<String> {
     let json = || serde_json::from_slice::<Value>(bytes).ok();
     let (text, kind) = match typename {

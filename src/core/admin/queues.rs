@@ -12,7 +12,7 @@ pub struct QueueStatus {
     pub length: u64,
     /// How long the oldest item has waited, or for how long a timer has been due.
     pub age_ms: u64,
-    /// Whether the oldest item is a minute late, and the queue does not become shorter.
+    /// Whether the oldest item has waited for a minute or more, and the queue is not getting shorter.
     pub is_behind: bool,
 }
 
@@ -28,7 +28,8 @@ pub enum QueueKind {
     Subscriber,
 }
 
-/// What an ingress, an egress or the listener has handled in the last minutes.
+/// How many items an ingress, an egress or the listener has handled in the last minutes, and how many it
+/// refused.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct RefusalStatus {

@@ -9,12 +9,13 @@ use serde_json::Value;
 use super::{AdminReply, AdminRequest};
 
 impl AdminRequest {
-    /// The error is a message for the operator.
+    /// Decodes a request from a line of JSON. The error is a message for the operator.
     pub fn decode(line: &[u8]) -> Result<Self, LineError> {
         let given = read_object(line)?;
         let request = Self::deserialize(&given)?;
 
-        // `deny_unknown_fields` would overlook the requests that have no fields.
+        // Unknown fields are detected by hand, because serde's `deny_unknown_fields` does not apply to enum
+        // variants without fields.
         let known = serde_json::to_value(&request)?;
         let mut names = given.as_object().into_iter().flat_map(|fields| fields.keys());
         match names.find(|name| known.get(name.as_str()).is_none()) {

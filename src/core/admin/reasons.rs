@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a board is outside its cluster. Each variant holds what has happened.
+/// Why a board is excluded from its cluster. Each variant holds a sentence that says what happened.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(from = "String", into = "String")]
 pub enum Exclusion {
@@ -57,7 +57,8 @@ impl From<LinkFailure> for String {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(from = "String", into = "String")]
 pub struct FailedCall {
-    /// Contains the address, the URL and the attempt. It is empty if the parsed sentence had no such part.
+    /// The text that identifies the call: its address, URL and attempt number. It is empty if the parsed
+    /// error text had no such part.
     pub call: String,
     pub cause: String,
 }
@@ -67,7 +68,8 @@ impl FailedCall {
         Self { call: format!("{address} at {url}, attempt {attempt}"), cause: cause.to_owned() }
     }
 
-    /// Puts the cause before the call, so that a reader who sees only the beginning sees the cause.
+    /// Formats the failure with its cause first and the call last, so that truncated output still shows the
+    /// cause.
     pub fn cause_first(&self) -> String {
         if self.call.is_empty() { self.cause.clone() } else { format!("{} ({})", self.cause, self.call) }
     }
@@ -83,6 +85,6 @@ impl From<FailedCall> for String {
 pub(super) const NOTHING_TO_SAVE: &str = "which has no data that they lack";
 /// Ends the sentence of a [`LinkFailure::OtherKey`].
 pub const OTHER_KEY: &str = "it has another cluster key";
-/// Why Flink has no endpoint for a function, followed by the remedy.
+/// The error text, with its remedy, for a function whose namespace has no endpoint in Flink's module.
 pub const NAMESPACE_NOT_IN_FLINK: &str =
     "Flink's module lacks this namespace: run `fogfun flink files`, and restart Flink from its checkpoint";

@@ -1,4 +1,4 @@
-//! The replicas among which a node spreads its calls.
+//! The status of the `fogfun replica` servers, among which a node spreads its function calls.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,8 @@ pub struct ReplicaStatus {
     pub oldest_call_ms: Option<u64>,
     /// Whether the replica fails its probes.
     pub is_down: bool,
-    /// Why the replica gets no calls, or why the node does not blame messages for its failures.
+    /// Why this `fogfun replica` gets no calls, or why the node does not blame messages for its failures.
+    /// `None` if it is healthy.
     pub trouble: Option<String>,
     /// How long the trouble has lasted.
     pub trouble_ms: u64,

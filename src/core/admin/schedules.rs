@@ -11,7 +11,7 @@ pub struct ScheduleStatus {
     pub name: String,
     /// A schedule with several targets has an entry for each.
     pub target: String,
-    /// `None` for every id that has state.
+    /// The id that gets the ticks. `None` if they go to every id that has state.
     pub id: Option<String>,
     /// The next tick in Unix milliseconds, if one is known.
     pub next_ms: Option<u64>,
@@ -20,7 +20,7 @@ pub struct ScheduleStatus {
     pub sending: Option<String>,
     /// Whether the schedule is paused because the wall clock is not trusted.
     pub waits_for_clock: bool,
-    /// The time up to which the schedule has already fired, if the clock was then set to an earlier time.
+    /// Set if the wall clock was set back: the time up to which the schedule has already fired.
     pub ahead_of_clock: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Parses the sentences that released formats contain instead of typed fields.
+//! Extracts facts from the sentences that released formats contain instead of typed fields.
 //!
 //! The status, gossip, the receipts of Flink, marker files and dead letters hold some facts only as text.
 //! Boards of earlier versions write that text too, so its wording is fixed. The tests below pin it.
@@ -46,7 +46,7 @@ pub fn cause_first(reason: &str) -> String {
     FailedCall::from(reason.to_owned()).cause_first()
 }
 
-/// Reads the `last_error` of a session with the peer `host:port`, and leaves out the peer's address.
+/// Returns the cause in a session's `last_error`, without the leading address of its peer, `host:port`.
 pub fn connection_cause<'a>(last_error: &'a str, peer: &str) -> &'a str {
     let port = peer.rsplit(':').next().unwrap_or_default();
     last_error.split_once(&format!(":{port}: ")).map_or(last_error, |(_, cause)| cause)
@@ -61,13 +61,14 @@ pub fn cause_and_remedy<'a>(ended: &'a str, remedy: &'a str) -> (&'a str, &'a st
     }
 }
 
-/// Extracts the name of the damaged data from the fault text that a board gossips.
+/// Returns what is damaged, from the text of a storage fault that a board gossips, by removing the fixed
+/// prefix.
 pub fn damage(fault: &str) -> &str {
     fault.trim_start_matches("the base is damaged: ")
 }
 
-/// Splits Flink's refusal of a test state or timer into its subject and the rest, which begins with the
-/// colon.
+/// Splits the text with which Flink refused a test state or timer at its first colon: into what was tested,
+/// and the reason with the colon.
 pub fn trial_and_rest(refusal: &str) -> (&str, &str) {
     refusal.split_at(refusal.find(": ").unwrap_or(0))
 }

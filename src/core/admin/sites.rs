@@ -30,14 +30,15 @@ pub struct ReportedAlarm {
     pub text: String,
 }
 
-/// The part of a hub's status that belongs to no single session.
+/// The part of a hub's status that concerns its sites in general, not one client session.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct SitesStatus {
     /// How long a site may be disconnected before `status` reports it as a problem.
     pub away_max_ms: u64,
     pub left_out: Vec<LeftOutSite>,
-    /// The latest topics of lost results to which no declared session subscribes yet, the newest first.
+    /// The latest topics on which the hub published a result that nothing received, and to which no declared
+    /// session subscribes yet, the newest first.
     pub lost_results: Vec<LostResult>,
     /// The topic of a result that will be lost, unless a subscriber returns within the minute after a start.
     pub awaited_topic: Option<String>,
@@ -78,7 +79,7 @@ pub struct RivalStatus {
 }
 
 impl SiteReport {
-    /// The size of a packet that holds any [bounded](Self::bounded) report.
+    /// An MQTT packet size that is enough for any [bounded](Self::bounded) status report of a site.
     pub const PACKET_BYTES_MAX: usize = 4_096;
     /// Describes a payload that [`decode`](Self::decode) refuses.
     pub const INVALID: &str = "a report that is not JSON of at most 4 KiB with a `headline`";
@@ -96,8 +97,8 @@ impl SiteReport {
         (!report.headline.is_empty()).then(|| report.bounded())
     }
 
-    /// Truncates the list and the texts. Kinds and versions are reduced to plain words, because they label
-    /// metrics.
+    /// Returns the report with its alarm list and texts truncated. Alarm kinds and versions are reduced to
+    /// plain words, because they become labels of metrics.
     #[must_use]
     pub fn bounded(&self) -> Self {
         let alarm = |alarm: &ReportedAlarm| ReportedAlarm {
@@ -116,7 +117,7 @@ impl SiteReport {
 }
 
 impl RivalStatus {
-    /// Whether the second client keeps trying to connect.
+    /// Whether a second client keeps trying to connect to a site's session that is already in use.
     pub fn persists(&self, now_ms: u64) -> bool {
         self.last_refused_ms.saturating_sub(self.first_refused_ms) >= RIVAL_GRACE_MS && !self.has_left(now_ms)
     }
@@ -126,7 +127,7 @@ impl RivalStatus {
         self.taken_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < TAKEN_SHOWN_MS)
     }
 
-    /// Whether the second client has stopped trying to connect.
+    /// Whether the second client that wanted a site's session has stopped trying to connect.
     pub fn has_left(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.last_refused_ms) >= RIVAL_SILENCE_MS
     }
@@ -147,15 +148,16 @@ fn word(text: &str) -> String {
     text.chars().filter(is_plain).take(WORD_BYTES_MAX).collect()
 }
 
-/// The most alarms in a report. Chosen: the headline counts all alarms, and a report uses less than 2 KB of
-/// the hub's memory.
+/// The most alarms that a site lists in its report to the hub. Chosen: the headline still counts all alarms,
+/// and a report uses less than 2 KB of the hub's memory.
 const ALARMS_MAX: usize = 5;
 const LINE_BYTES_MAX: usize = 240;
 const WORD_BYTES_MAX: usize = 40;
-/// How long a second client is tolerated. Chosen: a site with three boards has two clients for a few seconds
-/// during a takeover.
+/// How long two clients may compete for a site's session before that is reported. Chosen: a site with three
+/// boards has two clients for a few seconds during a takeover.
 const RIVAL_GRACE_MS: u64 = 5_000;
-/// After this long without an attempt, the second client counts as gone. Chosen: FogFun retries within 30 s.
+/// A second client that wanted a site's session counts as gone after this long without an attempt. Chosen:
+/// FogFun retries within 30 s.
 const RIVAL_SILENCE_MS: u64 = 45_000;
 /// How long `status` reports that a site's session passed between two boards (chosen).
 const TAKEN_SHOWN_MS: u64 = 600_000;

@@ -34,7 +34,7 @@ keywords! {
 }
 
 keywords! {
-    /// What is full, or takes most of the memory, while a worker accepts no input.
+    /// Why a worker accepts no input: the resource that is full, or the data that uses most of its memory.
     pub enum IntakeLimit {
         Log = "log",
         DeadLetters = "dead-letters",

@@ -44,7 +44,8 @@ impl Status {
         if let Some(cluster) = &self.node.cluster {
             let json = &mut json["node"]["cluster"];
             retain(json, &|name| cluster.has_field(name));
-            // Released versions have `null` here on a board that is not a member.
+            // Inserts `"boards": null` if the field is missing, as released versions do on a board that is
+            // not a member.
             json["boards"] = json["boards"].take();
         }
         json.to_string()
@@ -59,8 +60,8 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.connectors)
     }
 
-    /// Copies the connection state of each shared session from its owner to its members. Only the owner's
-    /// worker knows that state.
+    /// Copies the connection state of each shared MQTT session from the ingress that owns it to the ingresses
+    /// and egresses that share it. Only the owner's worker knows that state.
     pub fn share_connections(&mut self) {
         let is_owner =
             |it: &&ConnectorStatus| self.connectors().any(|other| other.shares.as_ref() == Some(&it.name));
@@ -91,7 +92,8 @@ impl Status {
         running.or_else(|| self.workers.iter().find_map(|worker| worker.gaps.first()))
     }
 
-    /// The first report of a Kafka partition that has lost records which the node had read.
+    /// Returns the first problem that reports a Kafka partition which has lost records after the node had
+    /// read them.
     pub fn shrinkage(&self) -> Option<&String> {
         self.first_problem(AlarmKind::KafkaShrunk)
     }
@@ -147,7 +149,8 @@ impl Status {
     /// Records sent since the start: through egresses, as HTTP replies, and between the listener's clients.
     pub fn records_out(&self) -> u64 {
         let served = &self.node.http.served;
-        // Only a session at an MQTT broker counts a record as published before it is confirmed.
+        // An MQTT session counts a record as published before the broker has confirmed it, so its records in
+        // flight are subtracted. Other connectors count only confirmed records.
         let at_brokers = self.connectors().filter(|connector| connector.peer.is_none());
         let unconfirmed: u64 = at_brokers.map(|session| session.outbox_in_flight).sum();
         let relayed = self.listener().map_or(0, |listener| listener.relayed);
@@ -171,7 +174,7 @@ fn retain(object: &mut Value, keep: &dyn Fn(&str) -> bool) {
     }
 }
 
-/// The fields of [`HostStatus`] that a standby does not have.
+/// The fields of [`HostStatus`] that are omitted from the JSON of a standby.
 const ACTIVE_ONLY: &[&str] = &[
     "control",
     "runtime_ms",
@@ -217,7 +220,7 @@ pub struct HostStatus {
     pub former_sessions: Vec<FormerSessionStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unused_states: Vec<UnusedStates>,
-    /// Whether the node is still comparing the stored states with the functions.
+    /// Whether the node is still searching for stored states that no function uses.
     pub is_surveying_states: bool,
     pub http: HttpStatus,
     /// Set while clients cannot connect to the listener.
@@ -236,9 +239,9 @@ pub struct HostStatus {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct JournalStatus {
     pub stored_bytes: u64,
-    /// The bytes of the entries that are only in memory.
+    /// The bytes of the journal entries that are not written to disk yet.
     pub waiting_bytes: u64,
-    /// Why new entries are not stored, if they are not.
+    /// Why new journal entries are not written to disk. `None` if they are.
     pub not_stored: Option<String>,
 }
 
@@ -258,7 +261,8 @@ impl HostStatus {
         (seconds >= 60).then(|| (store.bytes_written / seconds).saturating_mul(24 * 3_600))
     }
 
-    /// Describes damage that the other boards can repair. It is reported even if this board is stopped.
+    /// Describes damage to this board's data that a copy from the other boards can repair. It is reported
+    /// even if this board is stopped.
     pub fn needs_copy(&self) -> Option<&str> {
         self.store.as_ref()?.needs_copy.as_deref()
     }
@@ -283,12 +287,12 @@ pub struct StoreSummary {
     #[serde(rename = "latched")]
     pub write_blocked: Option<String>,
     pub degraded: Option<String>,
-    /// On a member of a cluster: damage that the other boards repair.
+    /// On a member of a cluster: describes damage to its data that a copy from the other boards repairs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub needs_copy: Option<String>,
 }
 
-/// What the listener's sockets show while clients cannot connect.
+/// Describes a period in which MQTT clients cannot connect to the listener, as observed at its sockets.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct ShutOut {
@@ -333,10 +337,10 @@ pub struct ProgramStatus {
     /// Time in this state.
     pub for_ms: Option<u64>,
     pub starts: u64,
-    /// Set until the program first serves after the node's start.
+    /// Whether the program has not served yet since the node's start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_never_served: bool,
-    /// Set until this version of the program has served once on this data directory.
+    /// Whether this version of the program has never served on this data directory.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unproven: bool,
     /// How often the node has replaced the program as hung since it last answered a call.
@@ -347,19 +351,21 @@ pub struct ProgramStatus {
     pub pause_ms: Option<u64>,
     /// Why the program last exited, if it keeps exiting soon after it has begun to serve.
     pub keeps_ending: Option<String>,
-    /// How often a process exited after it was sent messages, since the program last answered a message.
+    /// How many of the program's processes exited after they were sent messages, since the program last
+    /// answered a message.
     pub ends_without_answer: u32,
     /// Set during the first restart after an exit or a hang that a message may have caused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restarts_after_message: bool,
-    /// FogFun's own advice, which is the suffix of `ended` and `keeps_ending`. It may be empty.
+    /// FogFun's advice on the program's exit. The texts `ended` and `keeps_ending` end with it. It may be
+    /// empty.
     pub remedy: String,
     pub output: Vec<String>,
 }
 
 impl ProgramStatus {
-    /// Whether the program still hangs after it was replaced. A single bad message does not cause this,
-    /// because the program answers probes between its hangs.
+    /// Whether the program has hung three times in a row, although its process was replaced each time. A
+    /// single bad message does not cause this, because the program then answers probes between its hangs.
     pub fn keeps_hanging(&self) -> bool {
         self.hangs_in_a_row >= 3
     }
@@ -414,9 +420,9 @@ pub struct HttpServerStatus {
     /// One entry for each port that has received a request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<RefusalStatus>,
-    /// Records whose client had disconnected before the commit.
+    /// Records whose HTTP client had disconnected before the commit, and so got no response.
     pub answers_unheard: u64,
-    /// Replies for which no client was waiting.
+    /// Replies from functions for which no HTTP client was waiting.
     pub replies_unclaimed: u64,
     pub fetchable: usize,
     pub fetchable_bytes: usize,
@@ -433,7 +439,8 @@ pub struct HttpRelayStatus {
     pub connections_max: u64,
     /// The connections that were passed on since the start.
     pub passed: u64,
-    /// The connections that the standby has answered with 503, or has closed because bytes waited too long.
+    /// The connections that the standby could not pass on: it answered them with 503, or closed them because
+    /// their data waited too long.
     pub not_passed: u64,
     /// Where and why the last connection was not passed on; empty if all were.
     pub last_refusal: String,
@@ -463,7 +470,7 @@ pub struct ClusterStatus {
     pub copying: bool,
     /// The voters, in the same order on every board.
     pub boards: Vec<BoardStatus>,
-    /// Zero unless this board is a member.
+    /// The number of voters that form a majority. Zero unless this board is a member.
     pub majority: usize,
     /// The intended number of boards.
     pub wanted: usize,
@@ -483,10 +490,10 @@ pub struct ClusterStatus {
     /// release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lower_limits: Vec<String>,
-    /// Connected boards whose vote is restricted, because their log has lost entries.
+    /// Connected boards whose vote in elections is restricted, because their log has lost entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub damaged_logs: Vec<String>,
-    /// Boards whose copies differ while no majority agrees.
+    /// Boards whose copies of the data differ, when no majority agrees on which copy is right.
     pub disputed: Vec<String>,
     pub compared: Option<Comparison>,
     /// One entry per board whose version reports its snapshots. Empty if none has `--snapshots`.
@@ -494,7 +501,7 @@ pub struct ClusterStatus {
     pub backups: Vec<BackupStatus>,
     /// This board waits to join an existing cluster.
     pub joins: bool,
-    /// This board waits because that cluster is complete.
+    /// Whether this board waits as a spare, because the cluster already has all its boards.
     pub spare: bool,
     /// Set while a member is unreachable, and a new board waits to replace it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -503,7 +510,7 @@ pub struct ClusterStatus {
     pub outside: Option<Exclusion>,
     /// This board is excluded because it has state from outside the cluster.
     pub brings: bool,
-    /// How the boards disagree about `--boards`.
+    /// Describes the disagreement, if the boards were started with different values of `--boards`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_number: Option<String>,
     /// Boards that are shut out, because they run with a copy of a member's data directory.
@@ -512,15 +519,18 @@ pub struct ClusterStatus {
     /// The number of takeovers that followed each other within seconds. Set only if there were too many.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub takeovers: Option<u64>,
-    /// Directories with discarded state from a mistaken `cluster recover`.
+    /// Directories that hold this board's discarded changes, made after a `cluster recover` while the rest of
+    /// the cluster was still active.
     pub set_aside: Vec<String>,
-    /// On a standby with the listener: the connections that it is passing on to the active board.
+    /// On a standby: the number of MQTT client connections that it is relaying to the active board's
+    /// listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passed: Option<u64>,
-    /// The connections that this standby could not pass on.
+    /// The number of MQTT client connections that this standby could not relay to the active board.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_passed: Option<u64>,
-    /// On a standby whose module has HTTP ports.
+    /// The HTTP connections that this standby relays to the active board. Set only if its module has HTTP
+    /// ports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_relay: Option<HttpRelayStatus>,
     /// Why this standby or spare does not reach the active board's listener, or one of its HTTP ports.
@@ -587,14 +597,14 @@ pub struct BoardStatus {
     /// The binary and the programs in which this member differs from the reporting board.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_code: Vec<String>,
-    /// Set if the reporting board's module has the listener, and this member is not known to support its
-    /// data.
+    /// Set if the reporting board's module uses the MQTT listener, and this member's version is not known to
+    /// be able to read the listener's stored data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_listener: bool,
-    /// Set if this member's version could not finish a migration.
+    /// Set if this member's version is too old to continue a state migration after a takeover.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_migrations: bool,
-    /// Set if this member's version could not finish the rename of a state that holds windows.
+    /// Set if this member's version is too old to continue the rename of a state that holds windows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_window_renames: bool,
     /// Set if this member's users file for the listener differs from the reporting board's.
@@ -630,7 +640,8 @@ pub struct FunctionRate {
     pub per_second: u64,
 }
 
-/// A storage fault or an obstacle that a board reports about itself.
+/// A problem that a board reports about itself: a storage fault, or something else that would keep it from
+/// serving.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FaultStatus {
@@ -644,9 +655,10 @@ pub struct FaultStatus {
 pub struct Replacement {
     pub lost: String,
     pub new: String,
-    /// Whether the new board runs under the lost one's name, as after the loss of a disk.
+    /// Whether the new board has the same name as the member that it replaces, as after the loss of a disk.
     pub has_returned: bool,
-    /// The time left of `--replace-after`. It is zero while the new board receives its copy.
+    /// The seconds until `--replace-after` has passed and the member is replaced. It is zero while the new
+    /// board receives its copy of the data.
     pub in_seconds: u64,
 }
 
@@ -664,7 +676,7 @@ pub struct TwinStatus {
 #[serde(default)]
 pub struct Comparison {
     pub age_ms: u64,
-    /// Whether nothing was committed since.
+    /// Whether nothing was committed since this comparison of the boards' data.
     pub is_newest: bool,
     pub same: Vec<String>,
     pub other: Vec<String>,
@@ -692,7 +704,7 @@ pub struct LinkStatus {
     pub frames_dropped: u64,
 }
 
-/// Tests write a status as JSON. Fields that are missing or of another type have their defaults.
+/// Lets tests build a status from JSON. Fields that are missing or of another type get their defaults.
 impl From<Value> for Status {
     fn from(json: Value) -> Self {
         let Ok(status) = Self::decode(&json.to_string()) else { unreachable!("a status is a JSON object") };

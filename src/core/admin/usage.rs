@@ -26,7 +26,7 @@ pub struct UnusedStates {
 }
 
 impl UnusedStates {
-    /// A sentence without a full stop.
+    /// Describes the unused states for the operator, in a sentence without a full stop.
     pub fn text(&self) -> String {
         let function_type = &self.function_type;
         let ids = if self.ids == 1 { "1 id has".to_owned() } else { format!("{} ids have", self.ids) };

@@ -11,7 +11,7 @@ use crate::value::request::{REQUEST_TYPENAME, without_secrets};
 use crate::value::topic_records::{KAFKA_PRODUCER_RECORD, KafkaRecord};
 use crate::value::{Builtin, TypedValue, Value};
 
-/// The most bytes of a value, topic or reason that a list shows. A device's typical JSON fits.
+/// Lists truncate a value, topic or reason to this many bytes. A device's typical JSON fits.
 const SHOWN_BYTES_MAX: usize = 1_024;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]

@@ -11,7 +11,8 @@ pub fn with_data(command: &str, data: &Path) -> String {
     }
 }
 
-/// Appends `--data` to the repair command that a text advises.
+/// Adds `--data` to each `fogfun doctor --accept` that the text advises, so that the operator can copy the
+/// command.
 pub fn with_data_in(text: &impl ToString, data: &Path) -> String {
     const ACCEPT: &str = "fogfun doctor --accept";
     text.to_string().replace(&format!("`{ACCEPT}`"), &format!("`{}`", with_data(ACCEPT, data)))
@@ -28,7 +29,7 @@ pub fn without_error_number(error: &str) -> &str {
     error.split_once(" (os error").map_or(error, |(cause, _)| cause)
 }
 
-/// 12345 is `12,345`.
+/// Formats a number with thousands separators, such as `12,345`.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -41,12 +42,12 @@ pub fn grouped(number: u64) -> String {
     text
 }
 
-/// `1 message`, `12 messages`.
+/// Formats a number with its noun in singular or plural: `1 message`, `12 messages`.
 pub fn count(number: u64, of: &str) -> String {
     format!("{} {of}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
-/// `59 seconds`, `3 minutes`, `2 hours`, `9 days`, rounded down.
+/// Formats a duration in one unit, rounded down: `59 seconds`, `3 minutes`, `2 hours`, `9 days`.
 pub fn duration(ms: u64) -> String {
     let seconds = ms / 1000;
     match seconds {

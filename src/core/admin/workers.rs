@@ -6,7 +6,8 @@ use super::{AdminReply, AdminRequest, DeadLetterGroup, MIGRATION_ID, StateFilter
 use crate::value::key_group::{KeyGroup, Placement, WorkerIndex, named};
 
 impl AdminRequest {
-    /// Returns the owner of the id if the request names one, or else all workers.
+    /// Returns the workers that must answer the request: the owner of the id if it has one, or else all
+    /// workers. A page of `StoredStates` goes only to the owner of its cursor.
     pub fn workers(&self, placement: Placement) -> Vec<WorkerIndex> {
         if let Self::StoredStates { after } = self {
             return vec![
@@ -16,7 +17,7 @@ impl AdminRequest {
         self.id().map_or_else(|| placement.workers().collect(), |id| vec![placement.owner_of(id)])
     }
 
-    /// `sender` is a function type and an id in one text.
+    /// Builds the request that cancels the timer `key`. `sender` is the address that set it, as one text.
     pub fn timer_cancellation(sender: &str, key: &str) -> Option<Self> {
         let (end, _) = sender.match_indices('/').nth(1)?;
         let (function_type, id) = (sender[..end].to_owned(), sender[end + 1..].to_owned());
@@ -61,7 +62,8 @@ impl AdminRequest {
     }
 }
 
-/// A cursor is a key in hexadecimal digits, and a key begins with its group.
+/// Returns the key group of a paging cursor. A cursor is a key in hexadecimal, and a key begins with its
+/// group.
 fn group_of_cursor(cursor: &str) -> Option<KeyGroup> {
     KeyGroup::from_number(u16::from_str_radix(cursor.get(..4)?, 16).ok()?)
 }
@@ -99,14 +101,15 @@ pub struct Lacks {
 }
 
 impl Lacks {
-    /// Records the damaged key groups of a reply, and returns the rest of the reply.
+    /// If the reply reports damaged key groups, records them and returns its part for the other groups, if
+    /// any. Any other reply is returned unchanged.
     pub fn take(&mut self, reply: AdminReply) -> Option<AdminReply> {
         let AdminReply::Damaged { groups, rest } = reply else { return Some(reply) };
         self.groups.extend(groups);
         rest.map(|rest| *rest)
     }
 
-    /// The warning for the operator; `None` if nothing is left out.
+    /// Returns the warning that the data of damaged key groups is left out. `None` if no group is damaged.
     pub fn text(&self) -> Option<String> {
         let groups = named(&self.groups.iter().copied().collect::<Vec<_>>());
         let text = format!(
@@ -115,7 +118,8 @@ impl Lacks {
         (!self.groups.is_empty()).then_some(text)
     }
 
-    /// The warning for the operator; `None` if the replies are committed.
+    /// Returns the warning that commits fail, so the data shown may not be committed. `None` if it is
+    /// committed.
     pub fn commit_warning(&self) -> Option<String> {
         let why = self.commit_failure.as_ref()?;
         Some(format!("commits are failing ({why}), so this data may not be committed; see `fogfun status`"))
@@ -145,7 +149,8 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
             AdminReply::Timers { now_ms, mut timers, next },
             AdminReply::Timers { timers: more, next: then, .. },
         ) => {
-            // Each worker's list is complete only up to the key at which it stopped.
+            // Merges the timers of two workers. Each list is complete only up to its cursor, so the merged
+            // list must end at the earlier cursor.
             timers.extend(more);
             TimerEntry::sort(&mut timers);
             let end = next.into_iter().chain(then).min();
@@ -178,7 +183,8 @@ fn joined(one: AdminReply, other: AdminReply, entries_max: usize) -> AdminReply 
 /// Entries, and the key after which the list continues, if it does.
 type Page<T> = (Vec<T>, Option<String>);
 
-/// All keys of `other` sort after those of `one`, including those that `one` has not returned yet.
+/// Joins the pages of two workers into one of at most `entries_max` entries. All keys of `other` sort after
+/// those of `one`, so `other` is used only if `one` has no further page.
 fn joined_lists<T>(one: Page<T>, other: Page<T>, entries_max: usize, key: fn(&T) -> &String) -> Page<T> {
     let (mut entries, next) = one;
     if next.is_some() {
@@ -194,7 +200,7 @@ fn joined_lists<T>(one: Page<T>, other: Page<T>, entries_max: usize, key: fn(&T)
 }
 
 impl DeadLetterGroup {
-    /// Adds dead letters of the same group.
+    /// Merges in another summary of the same group of dead letters.
     pub fn add(&mut self, other: Self) {
         self.count += other.count;
         self.first_at_ms = self.first_at_ms.min(other.first_at_ms);

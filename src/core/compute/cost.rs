@@ -1,4 +1,4 @@
-//! Estimates what an invocation of a function costs, and whether sending it to a helper pays off.
+//! Estimates how long a function's invocation takes, and whether a helper process pays off for it.
 
 /// A moving average of the time that a function's invocations take.
 #[derive(Clone, Copy, Default, Debug)]
@@ -19,7 +19,8 @@ impl Cost {
         self.is_high = self.average_us() >= if self.is_high { LINE_US / 2 } else { LINE_US };
     }
 
-    /// Whether the average has reached [`LINE_US`], and has not fallen below half of it since.
+    /// Whether the function is slow enough for a helper process: its average time has reached [`LINE_US`],
+    /// and has not fallen below half of it since.
     pub fn is_high(&self) -> bool {
         self.is_high
     }
@@ -29,7 +30,7 @@ impl Cost {
         (self.samples >= 3 * WINDOW).then(|| self.average_us())
     }
 
-    /// How many messages a helper is likely to handle within [`BATCH_US`].
+    /// How many messages a helper process is likely to handle within [`BATCH_US`].
     pub fn batch(&self) -> usize {
         usize::try_from(BATCH_US / self.average_us().max(1))
             .unwrap_or(usize::MAX)
@@ -41,10 +42,11 @@ impl Cost {
     }
 }
 
-/// `--compute auto` uses helpers if an invocation costs at least this much (chosen with benches/compute.rs).
+/// `--compute auto` runs a function in helper processes if an invocation takes at least this many
+/// microseconds (chosen with benches/compute.rs).
 pub const LINE_US: u64 = 250;
-/// After this time, a helper starts no further invocation of a call, so that one address's backlog does not
-/// delay other addresses.
+/// A helper process stops working on a batch after this time, and leaves the remaining messages for a later
+/// call, so that one address's backlog does not delay other addresses.
 pub const BATCH_US: u64 = 10_000;
 /// The most messages in one call.
 const BATCH_MESSAGES_MAX: usize = 64;

@@ -1,8 +1,8 @@
-//! What a helper does with a request: it invokes the function for each message, on the request's copy of the
-//! state.
+//! What a helper process does with a request: it invokes the function per message, on a copy of the state.
 //!
-//! Each invocation sees the changes of those before it. If the function reads something that is not in the
-//! copy, the read fails, and the helper discards the invocation and asks for that part.
+//! Each invocation sees the state changes of the earlier ones in the same request. If the function reads
+//! something that is not in the copy, the read fails, and the helper process discards the invocation and asks
+//! the worker for the missing state.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,7 +21,7 @@ use crate::state::value::{Envelope, decode_envelope, decode_state, encode};
 use crate::value::payload::Payload;
 use crate::value::{Address, TypeName};
 
-/// The application, as far as a helper needs it.
+/// What a helper process needs of the application to invoke its embedded functions.
 pub trait Provider: Directory {
     /// Creates a function of this type for the calling thread. Returns `None` unless it is embedded.
     fn make_function(&self, function_type: &TypeName) -> Option<Box<dyn StatefulFunction>>;
@@ -33,7 +33,8 @@ pub trait Provider: Directory {
     }
 }
 
-/// A helper's functions: one object per type, created for its first message and again after a panic.
+/// The function objects of a helper process, one per function type. Each is created for its first message,
+/// and again after a panic.
 #[derive(Default)]
 pub struct Helper {
     functions: BTreeMap<TypeName, Box<dyn StatefulFunction>>,
@@ -81,7 +82,9 @@ impl Helper {
         clock_us: &dyn Fn() -> u64,
     ) -> Step {
         let result = self.run(from, address, envelope, state, clock_us);
-        // After a failed read the result is discarded, because the function may have ignored the error.
+        // If the function tried to read state that the request does not contain, its result is discarded and
+        // the state is requested. This applies even on success, because the function may have ignored the
+        // read error.
         match (state.missed.take(), result) {
             (Some(read), _) => Step::Needs(read),
             (None, Ok(took_us)) => Step::Invoked(took_us, Effect::all_of(&self.effects)),
@@ -169,22 +172,22 @@ pub struct StateCopy {
     /// Whether the copy contains all states of the address.
     is_whole: bool,
     states: BTreeMap<SmolStr, KnownEntries>,
-    /// The first read of the running invocation that the copy could not answer.
+    /// The running invocation's first read of state that is missing from this copy.
     missed: Option<Read>,
 }
 
 #[derive(Clone, Default)]
 struct KnownEntries {
-    /// `None` is an entry that is known to be absent.
+    /// The state's entries by subkey. A value of `None` marks an entry that is known not to exist.
     entries: BTreeMap<Payload, Option<StateValue>>,
     /// Whether the copy contains all entries, so that any other entry is known to be absent.
     is_whole: bool,
-    /// The end of a buffer before the call, if the request carries it.
+    /// The highest subkey of an appending buffer before the call, if the request carries it.
     last: Option<Option<Payload>>,
 }
 
 impl StateCopy {
-    /// Creates an empty state that is complete, so that no read fails.
+    /// Creates the state of an address that has nothing stored. It counts as complete, so no read fails.
     pub fn whole(now_ms: u64) -> Self {
         Self {
             now_ms,
@@ -267,5 +270,6 @@ impl StateAccess for StateCopy {
     }
 }
 
-/// The most bytes of an error's text in a response. They do not count towards the limit on the effects.
+/// A helper process truncates an error's text to this many bytes. They do not count towards the limit on the
+/// effects.
 const ERROR_BYTES_MAX: usize = 2048;

@@ -1,4 +1,5 @@
-//! The messages between a dispatcher and the runners, as CBOR. Later versions append optional fields.
+//! The messages by which the leader has other boards run function calls, as CBOR.
+//! Later versions append optional fields.
 
 use minicbor::{Decode, Encode};
 
@@ -8,14 +9,15 @@ pub enum Message {
     Probe(#[n(0)] Probe),
     #[n(1)]
     Offer(#[n(0)] Offer),
-    /// Carries an encoded request. Only boards with the same module decode it, so it needs no version.
+    /// Asks a board to run this encoded request in a helper process. Only boards with the same module decode
+    /// it, so it needs no version.
     #[n(2)]
     Call(#[n(0)] Ticket, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
     #[n(3)]
     Reply(#[n(0)] Ticket, #[n(1)] Outcome),
 }
 
-/// Asks a board whether it runs helpers, and which calls it has running or queued.
+/// The leader asks a board whether it runs helper processes, and which calls it has running or queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Probe {
     #[n(0)]
@@ -34,15 +36,16 @@ pub struct Offer {
     pub probe: Probe,
     #[n(1)]
     pub module: u64,
-    /// How many helpers accept calls; 0 while all are stalled, or none can start.
+    /// How many of the board's helper processes accept calls; 0 while all are stalled, or none can start.
     #[n(2)]
     pub helpers: u16,
-    /// The numbers of the dispatcher's calls that are running or queued.
+    /// The numbers of the leader's calls that are running or queued on this board.
     #[n(3)]
     pub held: Vec<u64>,
 }
 
-/// Identifies a call. A request that goes to another board gets a new number.
+/// Identifies one attempt to run a request on a board. If the request is resent to another board, it gets a
+/// new number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Ticket {
     #[n(0)]
@@ -53,13 +56,13 @@ pub struct Ticket {
     pub number: u64,
 }
 
-/// The outcome of a request to a helper.
+/// The outcome of a request to a helper process.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Outcome {
     /// Carries an encoded response.
     #[n(0)]
     Returned(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// The helper crashed or exceeded the time limit, as the text says.
+    /// The helper process crashed or exceeded the time limit. The text says which.
     #[n(1)]
     Ended(#[n(0)] String),
 }

@@ -29,9 +29,10 @@ pub enum Mode {
     /// On the leader's workers, so functions may share the memory, files and pins of one process.
     #[default]
     Leader,
-    /// In helpers on all boards.
+    /// In helper processes on all boards.
     All,
-    /// In helpers while a function costs more than [`cost::LINE_US`], and on the leader's workers otherwise.
+    /// In helper processes while an invocation takes longer than [`cost::LINE_US`], and on the leader's
+    /// workers otherwise.
     Auto,
 }
 

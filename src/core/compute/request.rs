@@ -1,4 +1,4 @@
-//! A request to a helper: an address's first messages, and a copy of the state that they are likely to read.
+//! A request to a helper process: an address's next messages, and the state that they are likely to read.
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode};
@@ -17,22 +17,23 @@ pub struct Request {
     /// The runtime time at which the state was read, and which all invocations see.
     #[n(2)]
     pub(crate) now_ms: u64,
-    /// The room that the worker has reserved for the effects.
+    /// The most bytes that the response may have. The worker has reserved this much memory for the effects.
     #[n(3)]
     pub(crate) response_bytes_max: usize,
     #[n(4)]
     pub(super) facts: Vec<Fact>,
     #[n(5)]
     pub(super) envelopes: Vec<ByteVec>,
-    /// The leader's wall clock, which all invocations see. The helper's own may not be set yet.
+    /// The leader's wall clock, which all invocations see. The clock of the board that runs the call may not
+    /// be set yet.
     #[n(6)]
     pub(super) wall_ms: u64,
-    /// The leader's size limits. They apply even if the helper's board has different limits.
+    /// The leader's size limits. They apply even if the board that runs the call has different limits.
     #[n(7)]
     pub sizes: SizeLimits,
 }
 
-/// A way in which a function reads the state with this name.
+/// A function's read of a state: one entry, all entries, or the last subkey. The string is the state's name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub enum Read {
     /// One entry, by its subkey. A persisted value is the entry with the empty subkey.
@@ -41,7 +42,7 @@ pub enum Read {
     /// All entries of a table or buffer.
     #[n(1)]
     Whole(#[n(0)] String),
-    /// The end of a buffer.
+    /// The highest subkey of an appending buffer.
     #[n(2)]
     Last(#[n(0)] String),
 }

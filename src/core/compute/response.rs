@@ -1,6 +1,7 @@
-//! A helper's response: a sequence of CBOR items, one [`Step`] for each message that the helper has tried.
+//! A helper process's response: a sequence of CBOR items, one [`Step`] for each message that it has tried.
 //!
-//! Only the last step may be something other than [`Step::Invoked`]. Messages without a step keep waiting.
+//! Only the last step may be something other than [`Step::Invoked`]. The messages after the last step stay in
+//! their mailbox.
 
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ pub enum Effect {
     Egress(#[n(0)] ByteVec),
     #[n(3)]
     Operate(#[n(0)] ByteVec),
-    /// The name of a state, a subkey, and the new value or `None` for a delete.
+    /// Writes or deletes one state entry. Holds the state's name, the subkey, and the new value or `None` to
+    /// delete.
     #[n(4)]
     Set(#[n(0)] String, #[n(1)] ByteVec, #[n(2)] Option<ByteVec>),
     #[n(5)]
@@ -82,7 +84,8 @@ impl Effect {
         messages.chain(delayed).chain(records).chain(operations).chain(mutations).collect()
     }
 
-    /// Requests the effect from the leader's context, which checks names and sizes as for any function.
+    /// Repeats a helper process's effect on the leader's `context`, which checks names and sizes as if the
+    /// function had run on the leader.
     pub fn replay(&self, context: &mut Context<'_>) -> Result<(), FunctionError> {
         match self {
             Self::Send(message, delay) => {
@@ -133,7 +136,7 @@ pub fn steps(response: &[u8]) -> impl Iterator<Item = Step> {
     })
 }
 
-/// Counts the successful invocations of a response without decoding their effects.
+/// Counts the successful invocations in a helper process's response, without decoding their effects.
 pub fn invocations_in(response: &[u8]) -> u64 {
     let mut decoder = Decoder::new(response);
     let mut count = 0;

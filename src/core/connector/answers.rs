@@ -33,9 +33,9 @@ pub struct Source<'a> {
 
 /// What runs in place of a connector in a dry run, which must change nothing at any peer.
 pub enum StandIn {
-    /// The connector itself, because it or its driver sends nothing in a dry run.
+    /// The connector runs unchanged, because it or its socket driver sends nothing in a dry run.
     Same,
-    /// A connector with these settings.
+    /// A substitute connector with these settings runs in the dry run.
     Other(Arc<dyn ConnectorConfig>),
     /// An egress that prints each record, as the settings [show](ConnectorConfig::show) it.
     Printer,

@@ -1,4 +1,4 @@
-//! The ages of results, for `giveUpAfter` and for the timeouts of questions.
+//! Tracks the age of an egress's waiting results, to enforce `giveUpAfter` and the timeouts of questions.
 //!
 //! Runtime time never jumps, but it misses a downtime if the board starts without a clock. The wall clock
 //! includes that downtime once it is trusted. So a result expires as soon as it is too old by either clock,
@@ -12,18 +12,21 @@ use super::io::{ClockSource, WallClock};
 use crate::state::value::Envelope;
 
 pub struct Expiry {
-    /// `None` without `giveUpAfter`.
+    /// The age at which a result expires. `None` without `giveUpAfter`.
     age_max_ms: Option<u64>,
     start: Instant,
     /// The last trusted reading of the wall clock.
     clock: Option<WallClock>,
-    /// Whether the last reading was only a guess.
+    /// Whether the last reading of the wall clock was untrusted.
     is_guessed: bool,
-    /// Whether a result from before the start may be older than runtime time says.
+    /// Whether a waiting result needs a trusted wall clock to determine its age, because runtime time may
+    /// have missed a downtime since it was sent.
     needs_clock: bool,
-    /// The time of the next sweep. No result expires earlier, apart from those in flight.
+    /// When the waiting results are next checked for expiry. No result expires earlier, apart from those in
+    /// flight.
     due: Instant,
-    /// Whether a sweep skipped an expired result, because its sender had a request in flight.
+    /// Whether an expiry check has left an expired result in place, because its sender had a request in
+    /// flight.
     has_spared: bool,
 }
 
@@ -36,13 +39,14 @@ pub struct SentAt {
 }
 
 impl SentAt {
-    /// Reads the time from the headers of a value. Earlier versions ignore these headers.
+    /// Reads a result's send time from its headers. Earlier versions ignore these headers.
     pub fn read(envelope: &Envelope) -> Option<Self> {
         let number = |name| envelope.headers.as_ref()?.text(name)?.parse().ok();
         Some(Self { runtime_ms: number(RUNTIME)?, unix_ms: number(UNIX) })
     }
 
-    /// Adds the time to the headers of a value, so that a wait in the backlog does not change it.
+    /// Stores the send time in a result's headers, so that the result keeps its age while it waits in the
+    /// backlog.
     pub fn write(self, envelope: &mut Envelope) {
         let headers = Arc::make_mut(envelope.headers.get_or_insert_default());
         headers.push(RUNTIME, itoa::Buffer::new().format(self.runtime_ms).as_bytes());
@@ -56,7 +60,7 @@ impl SentAt {
 #[derive(Clone, Copy)]
 pub struct Age {
     pub sent: Option<SentAt>,
-    /// Only a question has this.
+    /// The timeout, if the record is a question. `None` for any other result.
     pub timeout_ms: Option<u64>,
 }
 
@@ -81,8 +85,8 @@ impl Expiry {
         }
         self.clock = Some(clock);
         self.needs_clock = false;
-        // Sweep at once, before any request starts. The reading's own time may be later than the caller's
-        // next `now`.
+        // The clock is trusted now, so check for expired results before any request starts. `start` makes the
+        // check due at once; the reading's own time may be later than the caller's next `now`.
         if self.due < Instant::MAX {
             self.due = self.start;
         }
@@ -93,21 +97,23 @@ impl Expiry {
         SentAt { runtime_ms: now.as_millis(), unix_ms }
     }
 
-    /// Returns the send time of a question. It may have been in a channel or in Kafka since `asked_unix_ms`.
+    /// Returns the send time from which a question's timeout counts. It uses `asked_unix_ms` if that is
+    /// earlier than now, because the question may have waited on another worker or in Kafka.
     pub fn asked_at(&self, now: Instant, asked_unix_ms: Option<u64>) -> SentAt {
         let sent = self.sent_at(now);
         let asked_unix_ms = if self.is_guessed { None } else { asked_unix_ms };
         SentAt { unix_ms: sent.unix_ms.into_iter().chain(asked_unix_ms).min(), ..sent }
     }
 
-    /// Registers a waiting result, so that a sweep is due when it expires.
+    /// Registers a waiting result, so that an expiry check (sweep) is due when it expires.
     pub fn watch(&mut self, age: Age) {
         let Some(deadline) = self.deadline(age) else { return };
         self.due = self.due.min(deadline);
         self.needs_clock |= self.may_be_older(age);
     }
 
-    /// Whether a trusted clock may yet show that a record is older than runtime time says.
+    /// Whether a record may be older than runtime time says: it has a Unix send time, but there is no trusted
+    /// wall clock yet to compare it with.
     pub fn may_be_older(&self, age: Age) -> bool {
         self.clock.is_none() && age.sent.is_some_and(|sent| sent.unix_ms.is_some())
     }
@@ -122,7 +128,8 @@ impl Expiry {
         (self.due < Instant::MAX).then_some(self.due)
     }
 
-    /// Returns whether a sweep is due. The caller must then pass every result to [`sweep`](Self::sweep).
+    /// Returns whether an expiry check is due. The caller must then pass every result to
+    /// [`sweep`](Self::sweep).
     pub fn begin_sweep(&mut self, now: Instant) -> bool {
         let is_due = now >= self.due;
         if is_due {
@@ -132,7 +139,7 @@ impl Expiry {
         is_due
     }
 
-    /// Returns whether a result has expired, and watches it otherwise.
+    /// Returns whether a result has expired. If it has not, schedules an expiry check for its deadline.
     pub fn sweep(&mut self, now: Instant, age: Age) -> bool {
         let has_expired = self.deadline(age).is_some_and(|deadline| now >= deadline);
         if !has_expired {
@@ -141,8 +148,8 @@ impl Expiry {
         has_expired
     }
 
-    /// Notes that a sweep skipped an expired result. The result stays until its sender's request has
-    /// finished, because the server may be accepting it.
+    /// Notes that an expiry check has left an expired result in place. The result stays until its sender's
+    /// request has finished, because the server may be accepting it.
     pub fn spare(&mut self) {
         self.has_spared = true;
     }

@@ -74,7 +74,7 @@ impl Format {
         }
     }
 
-    /// Makes the payload for a value that leaves.
+    /// Converts a function's value to the payload that an egress sends.
     #[inline]
     pub fn encode(self, value: &TypedValue) -> Result<Payload, UnfitValue> {
         let Some(payload) = &value.value else {
@@ -105,7 +105,8 @@ impl Format {
 }
 
 fn check_json(payload: &Bytes, value_type: Option<&str>) -> Result<Option<Bytes>, DecodeError> {
-    // A function with a custom value type may not expect `null`, so `nan` is not replaced for it.
+    // In a device's JSON, `nan` is normally replaced by `null`. A custom value type may not expect `null`, so
+    // its payload is rejected instead.
     let has_own_type = value_type.is_some_and(|name| ![JSON_TYPENAME, RECORD_TYPENAME].contains(&name));
     let no_numbers = if has_own_type { NoNumbers::Refused } else { NoNumbers::Null };
     device_json::check(payload, no_numbers).map_err(not_json)
@@ -134,7 +135,8 @@ fn number(text: &str, typename: &str) -> Result<TypedValue, DecodeError> {
     }
 }
 
-/// Keeps all digits of an integer. JSON allows neither a plus sign nor leading zeros.
+/// Formats a number as JSON. An integer keeps all its digits, but loses any plus sign and leading zeros,
+/// which JSON does not allow.
 fn json_number(text: &str, real: f64) -> SmolStr {
     let digits = text.trim_start_matches(['+', '-']).trim_start_matches('0');
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -166,7 +168,8 @@ fn text_of(format: Format, value: Builtin<'_>) -> Option<Payload> {
     }
 }
 
-/// A record does not match its ingress's settings. The error is the sender's; no state has changed.
+/// Why a record does not match its ingress's settings. The sender of the record is at fault; no state has
+/// changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -212,7 +215,8 @@ impl DecodeError {
     }
 }
 
-/// A format cannot represent a value. The error is the sending function's; no state has changed.
+/// Why an egress's format cannot represent a value. The function that sent it is at fault; no state has
+/// changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnfitValue {
     #[error("the bytes are not a valid {typename}")]
@@ -226,7 +230,7 @@ pub enum UnfitValue {
 }
 
 pub(super) fn not_json(error: serde_json::Error) -> DecodeError {
-    // serde_json distinguishes this case only by its text.
+    // serde_json has no error kind for nesting that is too deep, so it is recognised by the error's text.
     match error.to_string() {
         cause if cause.starts_with("recursion limit") => DecodeError::JsonTooDeep,
         cause => DecodeError::NotJson { cause },

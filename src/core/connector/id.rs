@@ -31,7 +31,7 @@ pub enum IdPart {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageIdSource {
-    /// A property or a JSON pointer.
+    /// Where a record's message id is found: in a property, or at a JSON pointer.
     pub source: IdSource,
     pub scope: Scope,
     /// How many message ids are remembered per scope.

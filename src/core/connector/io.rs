@@ -13,11 +13,11 @@ use crate::state::epoch::Epoch;
 use crate::value::credentials::{Secret, TlsFiles};
 use crate::value::{Address, TypeName};
 
-/// The position of an ingress or egress among all connectors of the module.
+/// The index of an ingress or egress among all connectors of the module.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectorIndex(pub usize);
 
-/// An input for a connector, from its worker or from the shell. A connector ignores inputs that do not
+/// An input for a connector, from its worker or from the I/O shell. A connector ignores inputs that do not
 /// concern it.
 #[derive(Debug)]
 pub enum ConnectorInput {
@@ -30,7 +30,8 @@ pub enum ConnectorInput {
         connection: ConnectionNumber,
         bytes: Bytes,
     },
-    /// The link is slow, but bytes are still being transferred. The shell sends this at most once a second.
+    /// The connection is slow, but bytes are still being transferred. The I/O shell sends this at most once a
+    /// second.
     Moved {
         connection: ConnectionNumber,
     },
@@ -47,14 +48,14 @@ pub enum ConnectorInput {
     Committed {
         epoch: Epoch,
     },
-    /// Session entries are durable up to this number.
+    /// The entries that the session has appended to the log are synced to disk, up to this number.
     Synced {
         record: u64,
     },
-    /// The worker opens or closes the intake, which is open at first.
+    /// The worker tells the connector whether it may accept new records. It may until the first such input.
     Intake(Intake),
-    /// Another session of this node at the same broker stays disconnected, because another node uses its
-    /// client id. A new session must stay disconnected too.
+    /// Tells this session to stay disconnected too: another session of this node at the same broker has found
+    /// that another node uses its client id. It applies only to a new session.
     GiveWay {
         until: Instant,
     },
@@ -65,7 +66,8 @@ pub enum ConnectorInput {
         connection: ConnectionNumber,
         cause: String,
     },
-    /// Answers [`PeerApi::leave`](super::PeerApi::leave): the former sessions have been ended.
+    /// Answers [`PeerApi::leave`](super::PeerApi::leave): the sessions that the module no longer uses have
+    /// been deleted at their brokers.
     Left,
     /// Answers [`FunctionApi::list_ids`](super::FunctionApi::list_ids).
     Ids(IdPage),
@@ -79,7 +81,7 @@ pub enum ConnectorInput {
     },
 }
 
-/// A request for the shell about the connections that a connector opens.
+/// A connector's request to the I/O shell to open, use or close a connection.
 #[derive(Debug)]
 pub enum SocketRequest {
     /// Open a socket to the session's MQTT broker, once the board is confirmed as the leader. Answered by
@@ -87,8 +89,8 @@ pub enum SocketRequest {
     Connect {
         connection: ConnectionNumber,
     },
-    /// Like `Connect`, but without the leadership check. It is for a connector that chooses its own peers,
-    /// and whose connections do no harm if a deposed leader opens them.
+    /// Opens a socket like `Connect`, but without first confirming that this board is the leader. It is for a
+    /// connector that chooses its own peers, and whose connections do no harm if a deposed leader opens them.
     Open {
         connection: ConnectionNumber,
         peer: Box<Peer>,
@@ -101,7 +103,8 @@ pub enum SocketRequest {
     Close {
         connection: ConnectionNumber,
     },
-    /// Resume or pause reading the sockets. A peer may send more than a closed intake can hold.
+    /// Resume or pause reading the sockets. While the worker accepts no records, a peer could otherwise send
+    /// more than the connector can buffer.
     Read {
         is_wanted: bool,
     },
@@ -121,9 +124,10 @@ pub struct Peer {
     pub web_socket_path: Option<String>,
     /// The ALPN protocol to offer in the TLS handshake.
     pub alpn: Option<String>,
-    /// The idle time after which the connector itself asks whether the peer is alive, if it does.
+    /// The idle time after which the connector itself pings the peer. `None` if it sends no pings.
     pub keep_alive: Option<Duration>,
-    /// Read for each connection, and passed on as [`ConnectorInput::Password`].
+    /// The file with the password. It is read for each connection, and passed to the connector as
+    /// [`ConnectorInput::Password`].
     pub password_file: Option<PathBuf>,
 }
 
@@ -131,7 +135,8 @@ pub struct Peer {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ConnectionNumber(pub u64);
 
-/// A value that a connector and its driver in the shell exchange. Only these two know its type.
+/// A type-erased message between a connector and its driver, the code that owns its sockets. Only these two
+/// know its type.
 pub struct Parcel(Box<dyn Contents>);
 
 trait Contents: Any + fmt::Debug + Send {}
@@ -161,13 +166,14 @@ pub enum Notice {
     /// The metrics broker refuses topics that begin with `$`, so the node's status moves from `$fogfun/…` to
     /// `fogfun/…`.
     PlainMetrics,
-    /// Comes at the start and then each second, if a connector
+    /// A reading of the wall clock. It is sent at the start and then each second, if a connector
     /// [follows the clock](super::ConnectorConfig::follows_clock).
     Clock(WallClock),
-    /// The operator ran `doctor --accept`.
+    /// The operator has accepted a loss of data with `doctor --accept`.
     LossAccepted,
-    /// The intake closed or opened for the records that other connectors post to this ingress, or that this
-    /// egress posts.
+    /// Passes between the listener and the connector `of`. An ingress reports that it has stopped or resumed
+    /// accepting records. The listener tells an egress that one of its held-back results now has a
+    /// subscriber.
     Intake { of: ConnectorIndex, is_closed: bool },
     /// The [listener](super::ConnectorRole::Listener) has begun to admit clients.
     ExchangeServes,
@@ -176,12 +182,12 @@ pub enum Notice {
     /// The worker started or finished catching up after a downtime. Only that worker's connectors get this
     /// notice.
     Hold(Hold),
-    /// The worker has not run for seconds, so the records in its sockets may be old. Only that worker's
-    /// connectors get this notice.
+    /// The worker's thread was stalled for seconds, so the records in its sockets may be old. Only that
+    /// worker's connectors get this notice.
     Frozen,
 }
 
-/// Which timers and ticks must wait although they are due.
+/// Which due timers and schedule ticks are held back while the node catches up after a downtime.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Hold {
     #[default]
@@ -212,7 +218,7 @@ pub struct WallClock {
     pub source: ClockSource,
 }
 
-/// Why the wall clock may be right.
+/// The evidence that the wall clock is right, if there is any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClockSource {
     Synchronised,
@@ -220,17 +226,18 @@ pub enum ClockSource {
     OnceSynchronised,
     /// A hardware clock shows the same time.
     Battery,
-    /// The machine is not a small board, and has never reported a synchronisation. Many virtual machines do
-    /// not.
+    /// The machine is not a small board, so its clock is trusted although the kernel has never reported a
+    /// synchronisation. Many virtual machines never report one.
     Host,
     /// Nothing suggests that the clock is right.
     Guess,
 }
 
-/// Asks for the next addresses of a function.
+/// A connector's request for the next page of a function type's addresses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IdQuery {
-    /// Identifies one of the connector's listings. Each listing has one query at a time.
+    /// Identifies the listing that this query continues. A connector may list several function types, with
+    /// one open query for each listing.
     pub number: usize,
     pub function_type: TypeName,
     pub ids: Ids,
@@ -241,7 +248,8 @@ pub enum Ids {
     /// The ids that have state, after this cursor. The cursor is the `next` of the previous page, or empty
     /// for the first page. It stays valid across restarts.
     After(Vec<u8>),
-    /// Only this id, to which the connector has already sent its message. The answer is an empty page.
+    /// Lists nothing: the connector has already sent its message to this single id. The answer is an empty
+    /// page.
     Only(SmolStr),
 }
 
@@ -260,23 +268,24 @@ pub struct IdPage {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Intake {
     Open,
-    /// Records wait for the next cut.
+    /// New records wait until the current epoch ends.
     Paused,
     /// Records wait until memory or storage is free. Records without a delivery guarantee may be dropped.
     Closed,
 }
 
-/// What the store knows of a connector's session with its peer when the node starts.
+/// How a connector must treat its session at the peer when the node starts, depending on what the store still
+/// has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionStart {
-    /// The store contains everything that the session has told the broker.
+    /// The session resumes normally, because the store contains everything that it has told the broker.
     Resume,
     /// Like [`Resume`](Self::Resume), on a board that the cluster has elected. The previous user of the
     /// client id is about to stop, so the session always reconnects instead of leaving the id to that user.
     TakeOver,
-    /// The store has lost state that brokers have seen. An egress starts clean and accepted ids are
-    /// forgotten, so repeats are possible. A session entry records this before the first frame; otherwise a
-    /// crash after that frame would hide the loss.
+    /// The store has lost state that brokers have seen. So an egress starts a clean session, the ids of
+    /// accepted records are forgotten, and duplicates are possible. This is logged before the first epoch is
+    /// written; otherwise a crash after that epoch would hide the loss.
     Clean,
     /// The board continues without the rest of its cluster. The other boards may still be active with the
     /// same client ids, so the session changes nothing at the broker until it has seen that no other client

@@ -25,16 +25,16 @@ pub struct Ledger<T> {
     /// Index `i` holds entry number `first + i`.
     entries: VecDeque<T>,
     first: u64,
-    /// Entries below this number have been written to frames.
+    /// Entries below this number belong to epochs that have ended, and so were written to their frames.
     cut: u64,
     /// Entries below this number are durable.
     committed: u64,
-    /// The number of records added by `pass`, which have no stored entry. `passed_cut` is its value at the
-    /// last cut.
+    /// The number of records added by `pass`, which are not stored but wait for a commit. `passed_cut` is its
+    /// value at the end of the last epoch.
     passed: u64,
     passed_cut: u64,
     cuts: VecDeque<Cut>,
-    /// Incarnation and number of each stored entry that the next frame deletes.
+    /// The stored entries that the next epoch's frame deletes, each as session incarnation and entry number.
     deleted: Vec<(u64, u64)>,
 }
 
@@ -83,7 +83,8 @@ impl<T> Ledger<T> {
         self.committed = self.cut;
     }
 
-    /// Adds a record without an entry to the working epoch. Returns the number of earlier such records.
+    /// Counts a record that is not stored, but must wait for the working epoch's commit. Returns the number
+    /// of earlier such records.
     pub fn pass(&mut self) -> u64 {
         self.passed += 1;
         self.passed - 1
@@ -132,7 +133,8 @@ impl<T> Ledger<T> {
         }
     }
 
-    /// Removes the oldest pending cut up to the committed `epoch`, and returns what it made durable.
+    /// Takes the oldest epoch that was waiting for its commit, if it is `epoch` or earlier. Returns which
+    /// records it has made durable.
     pub fn pop_committed(&mut self, epoch: Epoch) -> Option<Committed> {
         let cut = self.cuts.pop_front_if(|cut| cut.epoch <= epoch)?;
         let from = self.committed.max(self.first);
@@ -153,7 +155,8 @@ impl<T> Ledger<T> {
         Some((number, entry))
     }
 
-    /// Restarts the numbering, and deletes the stored entries of this incarnation. Returns all entries.
+    /// Empties the queue, restarts its numbering at 0, and schedules the stored entries of this session
+    /// incarnation for deletion. Returns the removed entries.
     pub fn start_over(&mut self, incarnation: u64, is_stored: impl Fn(&T) -> bool) -> VecDeque<T> {
         let entries = std::mem::take(&mut self.entries);
         let stored = (self.first..self.cut).zip(&entries).filter(|(_, entry)| is_stored(entry));
@@ -170,12 +173,13 @@ impl<T> Ledger<T> {
         self.cut < self.next() || self.passed_cut < self.passed
     }
 
-    /// Returns whether the next frame deletes entries. A crash before its commit brings those entries back.
+    /// Returns whether the next epoch's frame deletes stored entries. A crash before its commit brings those
+    /// entries back.
     pub fn has_deletes(&self) -> bool {
         !self.deleted.is_empty()
     }
 
-    /// Returns whether any record waits for a cut or a commit.
+    /// Returns whether any record is not committed yet.
     pub fn is_committing(&self) -> bool {
         self.is_dirty() || !self.cuts.is_empty()
     }
@@ -195,7 +199,7 @@ impl<T> Ledger<T> {
         self.committed
     }
 
-    /// Returns whether the entry's epoch has been cut.
+    /// Returns whether the epoch that added this entry has ended, so that the entry is in a frame.
     pub fn is_cut(&self, number: u64) -> bool {
         number < self.cut
     }

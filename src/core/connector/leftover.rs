@@ -1,4 +1,4 @@
-//! The hook through which a kind of connector looks after stored keys that no running connector uses.
+//! Lets each kind of connector decide what happens to stored keys that no running connector uses.
 //!
 //! At a start the worker groups such keys by connector name, and passes each kind of connector its keys as a
 //! [`Leftover`]. The worker then follows the [`Retired`] that the kind returns. It decodes none of the values
@@ -11,7 +11,8 @@ use super::{ConnectorConfig, StoredEntries};
 use crate::admin::WorkerStatus;
 use crate::state::key::Key;
 
-/// The keys that one [kind](crate::state::key::Writer) has stored under a name, and no connector uses.
+/// The keys that one [kind](crate::state::key::Writer) of connector has stored under a name, and that no
+/// connector uses any more.
 pub struct Leftover<'a> {
     pub name: &'a str,
     pub stored: StoredEntries,
@@ -24,19 +25,23 @@ pub struct Leftover<'a> {
 /// What to do with a stored session that was removed from `module.yaml`.
 #[derive(Default)]
 pub struct Retired {
-    /// The number of records in its outbox. While there are any, the session stays as it is.
+    /// The number of records in the removed session's outbox. While there are any, the session is not
+    /// deleted.
     pub unsent: u64,
-    /// The value for its `Session` key, if that must change now.
+    /// The new value of its `Session` key, which marks the session as removed. `None` if the key needs no
+    /// change.
     pub marked: Option<Vec<u8>>,
-    /// The sessions that the shell must delete at the peers, and the value for the `Session` key afterwards.
+    /// The sessions to delete at their brokers, and the value to store under the `Session` key once they are
+    /// deleted.
     pub farewell: Option<(Parcel, Vec<u8>)>,
     pub kept: Option<Box<dyn KeptKeys>>,
-    /// The feature without which this program cannot read some of the keys.
+    /// A Cargo feature that this binary was built without, but needs to read some of the keys.
     pub missing_feature: Option<&'static str>,
 }
 
 impl Retired {
-    /// Retires a connector that has no session at its peer, so that only its outbox matters.
+    /// Describes a removed connector that has no session to delete at its peer. Only the records in its
+    /// outbox are counted.
     pub fn of_outbox(leftover: Leftover<'_>) -> Self {
         let keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         Self {
@@ -60,7 +65,8 @@ impl Retired {
 
 /// Keys that stay on storage although no connector uses them, because a later module may need them again.
 pub trait KeptKeys {
-    /// Why the node must not start with this module while the keys are unused. Empty if it may.
+    /// The reasons why the node must refuse to start with a module that does not use these keys. Empty if it
+    /// may start.
     fn refusals(&self) -> &[String];
 
     fn add_status(&self, status: &mut WorkerStatus);

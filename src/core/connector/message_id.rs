@@ -35,7 +35,8 @@ impl MessageId {
         self
     }
 
-    /// The inverse of [`with`](Self::with). Returns `None` if `id` has another stem.
+    /// Returns the arrival number that [`with`](Self::with) has appended to this prefix to make `id`. Returns
+    /// `None` if `id` has another prefix.
     pub fn arrival_of(self, id: Self) -> Option<u64> {
         u64::from_str_radix(id.as_str().strip_prefix(self.as_str())?, 16).ok()
     }

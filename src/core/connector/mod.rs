@@ -71,8 +71,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
     /// Creates the connector, on the thread of its worker.
     fn open(self: Arc<Self>, now: Instant, opening: Opening<'_>) -> Box<dyn Connector>;
 
-    /// Creates the connector although its key group is damaged, if it can do some of its work without stored
-    /// keys. It must then neither read nor write keys, and must stay [closed](Condition::is_closed).
+    /// Creates the connector although its key group is damaged, if it can do some of its work without
+    /// storage. The connector must then neither read nor write keys, and must accept no values
+    /// ([closed](Condition::is_closed)).
     fn open_without_storage(self: Arc<Self>, _opening: Opening<'_>) -> Option<Box<dyn Connector>> {
         None
     }
@@ -91,7 +92,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         &[]
     }
 
-    /// What the live page shows under the name.
+    /// A line of text that the live page shows under the connector's name.
     fn detail(&self) -> Option<String> {
         Some(self.place())
     }
@@ -114,8 +115,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress posts its results to the owner of a [shared session](shared_session). The worker then
-    /// always bounds its part of the outbox, and passes it the owner's posts ahead of its backlog.
+    /// Whether the egress passes its results to the ingress that owns a [shared session](shared_session),
+    /// instead of having its own outbox. The worker then always limits the egress's part of that outbox, and
+    /// delivers messages from the owner ahead of the egress's backlog.
     fn shares_outbox(&self) -> bool {
         false
     }
@@ -159,13 +161,14 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Whether this stored entry belongs to the connector. Another connector with the same home id may own
-    /// the others.
+    /// Whether this stored entry belongs to the connector. Connectors with the same `home_id` store their
+    /// keys under the same id, so an entry may belong to another of them.
     fn uses(&self, _key: &[u8], _value: &[u8]) -> bool {
         true
     }
 
-    /// Adds what the connector stores to its worker's status. `doctor` compares another module with that.
+    /// Adds facts about the connector's stored data to its worker's status. `doctor` uses them to check
+    /// whether another module could start on this data.
     fn add_status(&self, _status: &mut WorkerStatus) {}
 
     /// The files for TLS, which `check` loads.
@@ -184,8 +187,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Whether a login takes over a session at the peer. In a cluster, the connector then gets the first
-    /// bytes of a connection only after a check that this board still leads.
+    /// Whether logging in takes the session at the peer away from any other board. In a cluster, the
+    /// connector then gets the first bytes of a connection only after a check that this board is still the
+    /// leader.
     fn has_session(&self) -> bool {
         false
     }
@@ -200,7 +204,8 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         0
     }
 
-    /// The topics of an ingress whose records have the header `offset`. `replay` decodes those records again.
+    /// The ingress's topics and their decoding settings, if its records have the header `offset`. `replay`
+    /// uses them to decode recorded payloads again.
     fn sources(&self) -> Vec<Source<'_>> {
         Vec::new()
     }
@@ -210,8 +215,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Identifies the peer and the user, if the boards of a cluster compare whose [probes](Self::probes) can
-    /// log in. The connector then reports [`Reached`](io::SocketRequest::Reached).
+    /// A text that identifies the peer and the user, by which the boards of a cluster compare which of them
+    /// can log in there with their [probes](Self::probes). A connector that returns one must report
+    /// [`Reached`](io::SocketRequest::Reached).
     fn login(&self) -> Option<String> {
         None
     }
@@ -242,21 +248,23 @@ pub enum ConnectorRole {
     Ingress,
     /// Accepts the values that functions and routers send to its name.
     Egress,
-    /// Passes records between its own clients and other connectors, by [posting](PostApi::post) them.
-    /// Functions cannot send to it directly. It stores its clients' queues under separate keys.
+    /// The built-in MQTT server. It exchanges records between its clients and other connectors by
+    /// [posting](PostApi::post) them. Functions cannot send to it directly. It stores its clients' queues
+    /// under separate keys.
     Listener,
-    /// Carries all messages once the application has [moved](moving). Functions cannot send to it directly.
+    /// Carries all messages to and from Flink once the application has [moved](moving) there. Functions
+    /// cannot send to it directly.
     Gateway,
 }
 
 /// The workers on which a connector runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Residence {
-    /// The worker that owns the key group of the connector's name. That group stores the connector's keys,
-    /// message ids, backlog and dead letters.
+    /// The connector runs only on the worker that owns the key group of its name. That group stores the
+    /// connector's keys, message ids, backlog and dead letters.
     Owner,
-    /// Every worker, so that a record reaches its target without a channel. The connector stores nothing: an
-    /// ingress can only [`offer`](WorkerApi::offer) records, and an egress can only
+    /// The connector runs on every worker, so that a record need not be passed between workers. The connector
+    /// stores nothing: an ingress can only [`offer`](WorkerApi::offer) records, and an egress can only
     /// [`send_after_commit`](WorkerApi::send_after_commit).
     EveryWorker,
 }
@@ -287,7 +295,7 @@ pub type StoredEntries = Vec<(Vec<u8>, Vec<u8>)>;
 pub trait Connector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
 
-    /// Handles a parcel from the kind's driver in the shell.
+    /// Handles a message from the connector's driver, the code that owns its sockets.
     fn handle_parcel(&mut self, parcel: &Parcel, worker: &mut dyn WorkerApi) {}
 
     fn handle_news(&mut self, now: Instant, news: News, worker: &mut dyn WorkerApi) {}
@@ -311,7 +319,8 @@ pub trait Connector {
         false
     }
 
-    /// The topic of a value that must keep its order, if the egress [refuses topics](PeerApi::refuse_topic).
+    /// Returns the topic of an outgoing value, so that the worker can keep each topic's values in order if
+    /// the egress [refuses topics](PeerApi::refuse_topic). `None` if the value's order does not matter.
     fn topic_of(&self, value: &Envelope) -> Option<SmolStr> {
         None
     }
@@ -330,11 +339,12 @@ pub trait Connector {
     /// The value waits in the backlog while the connector is closed or its outbox is full.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {}
 
-    /// Accepts a record that this ingress has given to [`WorkerApi::accept`] undecoded: a dead letter that is
-    /// retried, or a record that has waited on storage.
+    /// Decodes and routes a record that this ingress earlier passed to [`WorkerApi::accept`] in raw form: a
+    /// dead letter that is retried, or a record that has waited on storage.
     fn accept_again(&mut self, undecoded: &Envelope, worker: &mut dyn WorkerApi) {}
 
-    /// Writes the changes since the last cut into the frame of `epoch`.
+    /// Ends `epoch`: writes the connector's changes during that epoch into its frame, the log entry that
+    /// stores it.
     fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {}
 
     fn condition(&self) -> Condition {
@@ -346,14 +356,14 @@ pub trait Connector {
         false
     }
 
-    /// Describes for `status` which records from the downtime the connector still expects. Until they arrive,
-    /// timers and ticks are [held](io::Hold), unless the peer stays unreachable.
+    /// Describes for `status` which records, queued during the downtime, the connector still expects. Until
+    /// they arrive, timers and schedule ticks are [held](io::Hold) back, unless the peer stays unreachable.
     fn awaited(&self) -> Option<&'static str> {
         None
     }
 
-    /// The runtime time, in milliseconds, of the first tick that is due and not yet sent to all its ids.
-    /// A tick that waits for a `failing` address is left out.
+    /// When the earliest schedule tick that is not yet sent to all its ids was due, in milliseconds of
+    /// runtime time. A tick that waits for a `failing` address is ignored.
     fn overdue_ms(&self, now: Instant, failing: &[Address]) -> Option<i64> {
         None
     }
@@ -419,9 +429,10 @@ pub trait Connector {
 pub struct Outgoing<'a> {
     /// The value, and the function that sent it.
     pub envelope: &'a Envelope,
-    /// The id by which a consumer detects repeats. It never changes.
+    /// The id by which a consumer detects repeats. It stays the same when the value is resent.
     pub message_id: MessageId,
-    /// If false, a record that must not be lost gets [`SendError::NoRoom`].
+    /// Whether the outbox has room. If not, the egress returns [`SendError::NoRoom`] for a record that must
+    /// not be lost.
     pub has_room: bool,
 }
 
@@ -429,7 +440,8 @@ pub struct Outgoing<'a> {
 #[derive(Clone, Copy, Default, Debug)]
 pub struct SenderQueue {
     pub bytes: usize,
-    /// Whether the last attempt finished a record. False until the first attempt is over.
+    /// Whether the last delivery attempt for this sender removed a record from the outbox. False until the
+    /// first attempt is over.
     pub is_moving: bool,
 }
 
@@ -437,15 +449,15 @@ pub struct SenderQueue {
 pub enum SendError {
     /// The value waits in the egress's backlog, and is sent again when the outbox has room.
     NoRoom {
-        /// The send time in Unix milliseconds, if the egress has set one. When the value leaves the backlog,
-        /// it still has this time as its `Envelope::time_ms`.
+        /// The send time in Unix milliseconds, if the egress has set one. The value keeps it in the backlog,
+        /// and has it as `Envelope::time_ms` when it is sent again.
         time_ms: Option<u64>,
     },
     /// The egress cannot send the value, for this reason. It becomes a dead letter.
     Unfit(String),
 }
 
-/// Why an ingress refuses a function's value.
+/// The error for a value that a function sends to an ingress.
 pub const NOT_AN_EGRESS: &str = "a function cannot send records to an ingress";
 
 /// What the worker needs to know about a connector. The default describes a stateless connector.
@@ -467,7 +479,7 @@ pub struct Condition {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct MemoryUse {
     pub all: usize,
-    /// The part of `all` that is records waiting for the intake.
+    /// The bytes of received records that wait until the worker accepts input again. They are part of `all`.
     pub held: usize,
     /// The bytes of the records that wait for the peer. They are part of `all`, unless another connector
     /// holds them.

@@ -14,16 +14,17 @@ use crate::state::key::Key;
 use crate::state::value::StateValue;
 use crate::value::TypeName;
 
-/// The name of the gateway. A module has at most one.
+/// The name of the gateway, the connector to Flink. A module has at most one.
 pub const GATEWAY: TypeName = TypeName::from_static(NAME);
 const NAME: &str = "fogfun/flink";
 
-/// The gateway's key whose value begins with the [`Phase`]. Without it the phase is `Here`.
+/// The key under which the gateway stores the [`Phase`] of the move to Flink, at the start of the value. If
+/// the key is missing, the phase is `Here`.
 pub const PHASE_KEY: Key<'static> = Key::Accepted { id: NAME, incarnation: u64::MAX, number: u64::MAX };
 
-/// The gateway stores this key unless the phase is `Here`. It keeps older versions, which know no phases,
-/// from running the functions on outdated state. They read the key as an operation of an invalid function
-/// type, so their start fails with an error that quotes it.
+/// A key that is stored once a move to Flink has begun, to keep older versions of FogFun from running the
+/// functions on outdated state. They read the key as an operation of an invalid function type, so their start
+/// fails with an error that quotes it.
 pub const FENCE_KEY: Key<'static> =
     Key::AsyncOperation { id: NAME, function_type: " has moved to Flink: run a newer FogFun ", number: 0 };
 
@@ -32,17 +33,19 @@ pub fn is_phase_key(key: &[u8]) -> bool {
     key.ends_with(&[u8::MAX; 8]) && Key::decode(key) == Some(PHASE_KEY)
 }
 
-/// Where the functions run, which determines what a worker does with messages and timers.
+/// The stage of a move to Flink. It determines where the functions run, and what a worker does with messages
+/// and timers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[repr(u8)]
 pub enum Phase {
     #[default]
     Here = 0,
-    /// The ingresses are closed, and timers are held. Waiting messages still run here.
+    /// The node drains before the move: ingresses are closed and timers are held back, but waiting messages
+    /// still run on the node.
     Resting = 1,
-    /// The ingresses are closed. Messages and all timers go to the gateway.
+    /// The ingresses are still closed. Messages and all timers are forwarded to Flink.
     Leaving = 2,
-    /// The ingresses are open, and their messages go to the gateway.
+    /// The move is complete. The ingresses are open, and their messages are forwarded to Flink.
     Away = 3,
 }
 
@@ -66,7 +69,7 @@ impl Phase {
         matches!(self, Self::Resting | Self::Leaving)
     }
 
-    /// Why a worker in this phase does not answer the request, if it does not.
+    /// Returns why this admin request is refused in this phase of the move to Flink. `None` if it is allowed.
     pub fn refusal(self, request: &AdminRequest) -> Option<&'static str> {
         use AdminRequest::*;
         match request {
@@ -96,7 +99,8 @@ impl Phase {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Query {
-    /// Every worker enters this phase, and then counts what it holds.
+    /// Every worker enters this phase of the move, and then reports how many messages and timers it still
+    /// has.
     Census(Phase),
     /// Asks for the state entries after this key. The empty key asks for the first page.
     States(Vec<u8>),
@@ -105,13 +109,14 @@ pub enum Query {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {
     Census(Census),
-    /// Unexpired entries by key, and the key for the next query; `None` after the last page.
+    /// A page of unexpired state entries with their keys, and the key for the next query, which is `None`
+    /// after the last page.
     States(Vec<(Vec<u8>, StateValue)>, Option<Vec<u8>>),
     /// Why a worker cannot hand over all its data.
     Obstacle(String),
 }
 
-/// The sums over all workers.
+/// The messages and timers that remain on the node during a move to Flink, summed over all workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Census {
     /// Messages and operations that have yet to run.
@@ -123,30 +128,33 @@ pub struct Census {
     pub received: u64,
 }
 
-/// The parcel by which the shell of a cluster tells the gateway which boards could not continue a move.
+/// Tells the connector to Flink which boards of the cluster could not continue a move after a takeover.
 #[derive(Debug)]
 pub struct LaggingBoards(pub Vec<String>);
 
-/// The parcel by which the gateway tells the shell that the node calls no function any more.
+/// Tells the I/O shell that the functions have moved to Flink, so that the node calls none of them any more.
 #[derive(Debug)]
 pub struct FunctionsLeft;
 
-/// The type of a message that is sent to the gateway instead of its target. The original target is stored as
-/// the caller. The bytes are those of an unsent message.
+/// The type name of a message that is redirected to the gateway, to be forwarded to Flink. Its original
+/// target is stored as the caller, and its bytes are encoded as under an `Unsent` key.
 pub const RELAYED: &str = "fogfun.types/relayed";
-/// The type of a timer for the gateway: its due time (u64 BE), then the bytes of a delayed message.
+/// The type name of a timer that is handed to the gateway for Flink. Its bytes are the due time (u64 BE),
+/// then the encoded delayed message.
 pub const TIMER: &str = "fogfun.types/timer";
-/// The type of a message by which an address starts an operation on the node. The bytes are as on storage.
+/// The type name of a message by which a function on Flink starts an async operation on the node. The
+/// operation is encoded as on storage.
 pub const OPERATION: &str = "fogfun.types/operation";
-/// The type of a message by which an address stores a dead letter on the node. The bytes are as on storage.
+/// The type name of a message by which a function on Flink stores a dead letter on the node. The dead letter
+/// is encoded as on storage.
 pub const FAILED: &str = "fogfun.types/failed";
 
 const MOVED: &str = "the application has moved to Flink, which now stores its state and timers";
 const MOVING: &str = "the application is moving to Flink: wait, or run `fogfun flink move --cancel`";
-/// Why a worker does not migrate states.
+/// The error with which a worker refuses a state migration during a move to Flink.
 pub const IS_MOVING: &str = "the application is moving to Flink";
-/// The beginning of the reason why a node does not start with a module that Flink cannot run.
+/// The beginning of the start error of a node that has moved to Flink, if Flink cannot run its new module.
 pub const HAS_MOVED: &str = "this application has moved to Flink";
-/// Why a node that has moved does not start without the document for Flink.
+/// The start error of a node that has moved to Flink, if module.yaml no longer configures the Flink cluster.
 pub const NO_GATEWAY: &str = "this application has moved to Flink, or is moving, but module.yaml has no \
     document of kind `fogfun.flink.v1/cluster`: restore that document";

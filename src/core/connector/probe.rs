@@ -3,8 +3,8 @@
 use super::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 use crate::admin::Status;
 
-/// A state machine that logs in at a peer and changes nothing there. The shell runs it on real sockets, and
-/// answers each `Transmit` with the next bytes of the peer.
+/// A state machine that logs in at a peer and changes nothing there. The I/O shell runs it on real sockets,
+/// and answers each `Transmit` with the next bytes of the peer.
 pub trait PeerProbe {
     /// Returns the pending socket requests. The probe is finished when it has none, and awaits no answer.
     fn take_requests(&mut self) -> Vec<SocketRequest>;
@@ -22,9 +22,11 @@ pub trait PeerProbe {
 
 #[derive(Clone, Copy)]
 pub enum Purpose<'a> {
-    /// A board of a cluster asks for the [obstacle](PeerProbe::obstacle), again and again.
+    /// A board of a cluster periodically tests whether it can log in. It reads the
+    /// [obstacle](PeerProbe::obstacle).
     Login,
-    /// `doctor` asks for the [verdict](PeerProbe::verdict). It passes the status of the node.
+    /// `doctor` tests the settings, and reads the [verdict](PeerProbe::verdict). Holds the status of the
+    /// node.
     Doctor(&'a Status),
 }
 

@@ -1,4 +1,4 @@
-//! Keeps the spare capacity of a long queue small, since the memory account counts only its length.
+//! Keeps the spare capacity of a long queue small, since the memory limit counts only its length.
 
 use std::collections::VecDeque;
 

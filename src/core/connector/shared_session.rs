@@ -13,25 +13,27 @@ use super::io::ConnectorIndex;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum News {
-    /// From an egress to the owner. The owner connects only after every egress has finished the separate
-    /// session that it had before.
+    /// An egress tells the ingress that owns the shared session whether it has finished the separate session
+    /// that it had before. The owner connects only after every egress has.
     FormerSession { of: ConnectorIndex, is_finished: bool },
-    /// The state of the session, which the owner sends to a member whenever it changes.
+    /// The state of the shared session. The ingress that owns it sends this to each connector that shares it,
+    /// whenever it changes.
     Session(SessionView),
 }
 
-/// The shared session, as far as it concerns one member. Counts are since the start.
+/// The state of a shared MQTT session, as far as it concerns one of the connectors that share it. Counts are
+/// since the start.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct SessionView {
     pub is_reached: bool,
     /// Whether the session may publish.
     pub is_ready: bool,
     pub incarnation: u64,
-    /// The member's results that the owner has received.
+    /// How much of this egress's output the owner of the shared session has received.
     pub taken: Amount,
-    /// The member's results in the outbox, including any from before the start.
+    /// This egress's results in the shared outbox, including any from before the start.
     pub unsent: Amount,
-    /// The number of the member's results that have left the outbox.
+    /// The number of this egress's results that have left the shared outbox.
     pub finished: u64,
 }
 
@@ -53,6 +55,6 @@ impl Amount {
     }
 }
 
-/// The type name of a result that is posted to the owner. The worker does not treat it as an incoming record
-/// of that ingress.
+/// The type name of a result that an egress passes to the ingress that owns their shared session, for
+/// publishing. The worker does not treat it as an incoming record of that ingress.
 pub const RESULT_TYPENAME: &str = "fogfun.mqtt/result";

@@ -28,7 +28,8 @@ use crate::value::{Address, TypeName, TypedValue};
 /// role.
 pub trait WorkerApi {
     /// Routes a record that its sender will not send again. If that fails, `undecoded` becomes a dead letter.
-    /// The connector must itself hold records back while the [intake](super::io::Intake) is not open.
+    /// The worker never refuses it, so the connector itself must hold records back while the
+    /// [intake](super::io::Intake) is not open.
     fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope);
 
     /// Accepts a record that is never acknowledged. Its commit may come late, so a crash may lose it.
@@ -59,11 +60,11 @@ pub trait WorkerApi {
     /// Counts something that needs no line in the log.
     fn count(&mut self, counter: Counter);
 
-    /// Passes a parcel to the kind's driver in the shell, once all changes so far are committed: at once
-    /// if there are none. A crash before then loses it.
+    /// Passes a message to the connector's socket driver once all changes so far are committed, or at once if
+    /// there are none. A crash before then loses the message.
     fn send_after_commit(&mut self, parcel: Parcel);
 
-    /// Passes a parcel to the kind's driver in the shell at once.
+    /// Passes a message to the connector's socket driver at once, without waiting for a commit.
     fn send_now(&mut self, parcel: Parcel);
 
     fn peer(&mut self) -> &mut dyn PeerApi;
@@ -79,38 +80,43 @@ pub trait WorkerApi {
     fn shared(&mut self) -> &mut dyn SharedApi;
 }
 
-/// For a connector that opens its own connections, and may have a session at its peer.
+/// The worker's interface for a connector that opens its own connections, and may have a session at its peer.
 pub trait PeerApi {
-    /// Passes a request to the shell at once.
+    /// Passes a socket request to the I/O shell at once, without waiting for a commit.
     fn request(&mut self, request: SocketRequest);
 
-    /// Appends a session entry to the log, apart from any frame; an empty value deletes the key. It is synced
-    /// by `deadline`, and then answered by `Synced` with its `number`.
+    /// Writes a key of the session to the log as a separate entry, outside any epoch; an empty value deletes
+    /// the key. The entry is synced by `deadline`, and the connector then gets `Synced` with this `number`.
     fn append(&mut self, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8>);
 
-    /// Like [`WorkerApi::dead_letter`], for a refusal that concerns all results of a topic. If the worker
-    /// holds the result, it keeps its message id, and later results
+    /// Like [`WorkerApi::dead_letter`], for a result whose whole topic the peer refuses. If there is no room
+    /// for the dead letter, the result waits with its message id, and later results
     /// [of its topic](super::Connector::topic_of) wait behind it.
     fn refuse_topic(&mut self, letter: Envelope, reason: Reason, topic: RefusedTopic<'_>);
 
-    /// Passes `GiveWay` to all connectors of the node that have the same peer as this one.
+    /// Tells all connectors of the node that have the same peer as this one to stay disconnected, by passing
+    /// them `GiveWay`.
     fn give_way(&mut self, until: Instant);
 
-    /// Asks the shell to delete these former sessions at their peers. Answered by `Left` on success.
+    /// Asks the I/O shell to delete sessions that the module no longer uses at their brokers. The connector
+    /// gets `Left` on success.
     fn leave(&mut self, formers: Parcel);
 }
 
-/// For a connector that stores more than it can hold in memory, and reads its keys when it needs them.
+/// The worker's interface for a connector that stores more than it can hold in memory, and reads its keys
+/// when it needs them.
 pub trait KeyApi {
-    /// Stores `data` until it has been unused for a month. Returns what the key held before, if anything.
+    /// Stores `data` under a key that expires after a month without use. Returns what the key held before, if
+    /// anything.
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8>;
 
-    /// Returns the first `count` remembered keys that have `prefix` and are greater than `after`, with their
-    /// data. Reading them this way does not postpone their expiry.
+    /// Returns the first `count` keys, of those stored by `remember`, that have `prefix` and are greater than
+    /// `after`, with their data. Reading them this way does not postpone their expiry.
     fn recall(&self, prefix: &[u8], after: &[u8], count: usize) -> Vec<(Vec<u8>, Vec<u8>)>;
 
-    /// Writes or deletes a key that the worker does not pass to the connector at the start. The change goes
-    /// into the next frame, but only [`commit`](PostApi::commit) causes a frame.
+    /// Writes or deletes a key that the connector reads on demand, instead of getting it at the start. The
+    /// change is stored with the next commit, but does not cause one: call [`commit`](PostApi::commit) for
+    /// that.
     fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>);
 
     /// Visits, in order, the newest values of the written keys that have `prefix` and are greater than
@@ -123,11 +129,11 @@ pub trait KeyApi {
     ) -> Result<(), BaseError>;
 }
 
-/// For an ingress that sends to all ids of a function or adapts its pace to the functions, and for an egress
-/// that answers their questions.
+/// The worker's interface for an ingress that sends to all ids of a function or adapts its pace to the
+/// functions, and for an egress that answers the functions' questions.
 pub trait FunctionApi {
-    /// Asks for a page of addresses. The input `Ids` answers once the functions have handled most of the
-    /// messages that were sent to the previous page.
+    /// Asks for the next page of a function type's addresses. It arrives as the input `Ids`, but only when
+    /// the functions have handled most of the messages that were sent to the previous page.
     fn list_ids(&mut self, query: IdQuery);
 
     /// The number of messages that wait for the worker's functions, in memory or on storage.
@@ -136,40 +142,40 @@ pub trait FunctionApi {
     /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
     fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd);
 
-    /// Whether functions can receive answers. It is false while the states are being moved to Flink. An
-    /// `Intake` input follows each change.
+    /// Whether functions can receive answers. It is false while the states are being moved to Flink. The
+    /// connector gets an `Intake` input whenever this changes.
     fn takes_answers(&self) -> bool;
 }
 
-/// For connectors that exchange records with each other. They have no ledger, so they must track the worker's
-/// epoch and its free memory themselves.
+/// The worker's interface for connectors that exchange records with each other. They have no `Ledger` that
+/// tracks commits, so they must watch the worker's epoch and free memory themselves.
 pub trait PostApi: WorkerApi {
-    /// Sends a value to another connector that has a home id, as a message without a caller. The receiver
-    /// gets it in `handle_posted`. If it is on this worker, that may happen before this call returns.
+    /// Sends a value to another connector, as a message to its `home_id` without a caller. The receiver gets
+    /// it in `handle_posted`. If the receiver is on this worker, that may happen before this call returns.
     fn post(&mut self, to: ConnectorIndex, value: TypedValue);
 
-    /// Passes news to all connectors of the node. A crash loses it.
+    /// Broadcasts a notice to all connectors of the node. It is not stored, so a crash loses it.
     fn notify(&mut self, notice: Notice);
 
     /// Asks for a commit of the working epoch.
     fn commit(&mut self);
 
-    /// The epoch whose commit makes all that has happened so far durable; `None` if it is durable.
+    /// The epoch whose commit will make all changes so far durable; `None` if they are already durable.
     fn uncommitted(&self) -> Option<Epoch>;
 
-    /// Returns the [uncommitted](Self::uncommitted) epoch for an output that will wait for its commit. The
-    /// coordinator then does not defer the cut of that epoch.
+    /// Returns the [uncommitted](Self::uncommitted) epoch, and notes that an output waits for its commit, so
+    /// that the node does not postpone that commit.
     fn await_commit(&mut self) -> Option<Epoch>;
 
-    /// Whether the worker has room for another record right now. If it has none, the connector later gets a
-    /// commit or an `Intake` input.
+    /// Whether the worker has room for another record right now. If not, the connector should ask again at
+    /// the next commit or `Intake` input.
     fn is_intake_open(&self) -> bool;
 
     /// Whether memory, epoch and log have room for writes that finish work which is already accepted.
     fn has_room(&self) -> bool;
 }
 
-/// For the connectors of a [shared session](super::shared_session).
+/// The worker's interface for the connectors of a [shared session](super::shared_session).
 pub trait SharedApi {
     /// Like [`PostApi::post`], but the value overtakes the messages that wait for room on the other worker.
     /// So the caller must bound what it posts.
@@ -184,13 +190,14 @@ pub trait SharedApi {
     fn is_supported(&self) -> bool;
 }
 
-/// For the gateway, through which an application [moves](super::moving).
+/// The worker's interface for the gateway, the connector through which an application [moves](super::moving)
+/// to Flink.
 pub trait GatewayApi {
-    /// Sends a query to the workers. The answer is a parcel with a [`Report`](super::moving::Report). The
-    /// gateway has one query at a time.
+    /// Sends a query about the move to Flink to the workers. The gateway later gets a
+    /// [`Report`](super::moving::Report) in `handle_parcel`, and sends no other query until then.
     fn ask(&mut self, query: Query);
 
-    /// Delivers a message for an egress or a waiting client, or one of type
+    /// Delivers a message from Flink: one for an egress or a waiting HTTP client, or one of type
     /// [`OPERATION`](super::moving::OPERATION) or [`FAILED`](super::moving::FAILED).
     fn deliver(&mut self, message: Message);
 }
@@ -254,8 +261,8 @@ pub struct RefusedTopic<'a> {
     pub message_id: MessageId,
 }
 
-/// The function type of clients that wait for a reply. The id names the client; only the shell knows whether
-/// it still waits.
+/// The function type to which functions send replies for waiting HTTP clients. The id identifies the client;
+/// only the I/O shell knows whether it still waits.
 pub const REPLY_TYPE: TypeName = TypeName::from_static("fogfun/http");
 
 /// The type name of the reply that tells a waiting client that its request has become a dead letter.
@@ -264,5 +271,6 @@ pub const FAILURE_TYPENAME: &str = "fogfun.types/request-failed";
 pub const REFUSAL_TYPENAME: &str = "fogfun.types/request-refused";
 /// The type name of an undecoded payload.
 pub const UNDECODED_TYPENAME: &str = "fogfun.types/payload";
-/// A remembered entry that is used but not changed is rewritten once in this period, to postpone its expiry.
+/// An expiring entry of a connector, such as its recent message ids, is rewritten once in this period if it
+/// is used but not changed. That postpones its expiry.
 pub const RENEWAL_MS: u64 = 24 * 60 * 60 * 1000;

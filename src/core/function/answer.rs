@@ -14,7 +14,7 @@ use crate::value::text::without_bom;
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Answer<T> {
-    /// The ticket that the function gave its question.
+    /// The ticket that the function passed to `ask`, which identifies the question.
     pub ticket: String,
     /// The HTTP status, if the service has answered.
     pub status: Option<u16>,
@@ -29,7 +29,8 @@ pub struct Answer<T> {
 pub struct Failed {
     /// What happened, as text for people.
     pub reason: String,
-    /// Whether the question is known to have had no effect. After a timeout that is unknown.
+    /// Whether the request is known to have had no effect at the service. It is false after a timeout,
+    /// because the service may have carried it out.
     pub is_rejected: bool,
     /// The HTTP status, if a web service has answered.
     pub status: Option<u16>,
@@ -38,14 +39,15 @@ pub struct Failed {
 }
 
 impl<T: DeserializeOwned> Answer<T> {
-    /// Reads a message, for a function without [`Handlers`](crate::Handlers). Returns `None` if it is not an
-    /// answer.
+    /// Decodes a message as an answer, for a function without [`Handlers`](crate::Handlers). Returns `None`
+    /// if it is not an answer.
     #[must_use]
     pub fn of(message: &TypedValue) -> Option<Self> {
         Some(Self::of_raw(RawAnswer::of(message)?, |_| ()))
     }
 
-    /// `on_unread` gets the reason if the body of a success does not fit the type.
+    /// Decodes a raw answer. If the body of a successful response is not a valid `T`, the result is a
+    /// failure, and `on_unread` is called with the reason.
     #[doc(hidden)]
     pub fn of_raw(answer: RawAnswer, on_unread: impl FnOnce(&str)) -> Self {
         let body = answer.body_bytes();
@@ -63,7 +65,8 @@ impl<T: DeserializeOwned> Answer<T> {
     }
 }
 
-/// Lets `?` pass a failure on. The error is terminal, because another attempt would get the same answer.
+/// Lets a handler return a failed question's error with `?`. The message then becomes a dead letter without a
+/// retry, because a retry would get the same answer.
 impl From<Failed> for FunctionError {
     fn from(failed: Failed) -> Self {
         Self::terminal(failed.reason)

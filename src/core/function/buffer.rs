@@ -48,7 +48,7 @@ impl<T: Value> PersistedAppendingBuffer<T> {
     /// Appends one element.
     ///
     /// # Errors
-    /// If it is longer than the board's limit, by default 256 KiB, or the base cannot be read.
+    /// If the element is larger than the board's limit, by default 256 KiB, or storage cannot be read.
     pub fn append(&self, context: &mut Context<'_>, element: T) -> Result<(), FunctionError> {
         self.append_all(context, [element])
     }
@@ -86,7 +86,7 @@ impl<T: Value> PersistedAppendingBuffer<T> {
     /// The elements, oldest first.
     ///
     /// # Errors
-    /// If an element is of another type or malformed, the base cannot be read, or the buffer is larger than a
+    /// If an element is of another type or malformed, storage cannot be read, or the buffer is larger than a
     /// worker's memory.
     pub fn view(&self, context: &mut Context<'_>) -> Result<Vec<T>, FunctionError> {
         let name = self.name(context)?;
@@ -117,7 +117,7 @@ impl<T: Value> PersistedAppendingBuffer<T> {
         Ok(())
     }
 
-    /// Returns the name, unless the function also uses it for another kind of state.
+    /// Returns the state's name. Fails if the function also uses that name for another kind of state.
     fn name(&self, context: &mut Context<'_>) -> Result<&SmolStr, FunctionError> {
         context.note_kind(&self.name, StateKind::Buffer)?;
         Ok(&self.name)

@@ -30,8 +30,8 @@ use crate::value::question::Question;
 use crate::value::{Address, TypeName};
 use crate::value::{TypedValue, UnknownFields};
 
-/// How many recent staged changes a write searches for one to replace. A state that is written in a loop
-/// becomes one change, and filling a table stays linear.
+/// A state write replaces an earlier change of the same entry only if that is among this many latest changes.
+/// So a state that is written in a loop becomes one change, and filling a table takes linear time.
 const REPLACE_LOOKBACK: usize = 8;
 
 /// The functions, egresses and operations that the application binds.
@@ -46,12 +46,12 @@ pub trait Directory {
     /// Whether an operation has this name.
     fn has_operation(&self, operation: &TypeName) -> bool;
 
-    /// The name of a function type that might have been meant.
+    /// Returns a bound function type with a similar name, to suggest for a misspelt one.
     fn nearest_function(&self, _function_type: &TypeName) -> Option<TypeName> {
         None
     }
 
-    /// The name of an egress that might have been meant.
+    /// Returns an egress with a similar name, to suggest for a misspelt one.
     fn nearest_egress(&self, _egress: &TypeName) -> Option<TypeName> {
         None
     }
@@ -72,22 +72,24 @@ pub struct Context<'a> {
     now_ms: u64,
     /// `None` in a context that only collects the effects of a call that ran elsewhere.
     clock: Option<CallClock<'a>>,
-    /// The invocation's only reading of `clock`.
+    /// Caches the first reading of `clock`, so that the time is constant within the invocation.
     wall_time: OnceCell<Timestamp>,
     effects: &'a mut Effects,
     effects_bytes: usize,
     sizes: SizeLimits,
     state: &'a mut dyn StateAccess,
     directory: &'a dyn Directory,
-    /// The function object lends this list to each invocation, to avoid an allocation per call.
+    /// Which kind of state (value, table or buffer) the function has used each name for. The function object
+    /// lends this list to each invocation, to avoid an allocation per call.
     pub(super) kinds: Option<StateKinds>,
     remark: Option<Remark>,
 }
 
-/// What a function says about its message, for the journal and `status`. It changes no effect.
+/// A function's note on how it handled its message. It appears in the journal and `status`, and does not
+/// change the call's effects.
 #[doc(hidden)]
 pub enum Remark {
-    /// The function could not read the answer of this egress or function type.
+    /// The function could not decode the answer that it got from `asked`, an egress or a function type.
     Unread { asked: String, reason: String },
     /// The task `asked` failed, or did not finish in time.
     Unanswered { asked: String, reason: String },
@@ -96,7 +98,8 @@ pub enum Remark {
 }
 
 impl<'a> Context<'a> {
-    /// An invocation of `self_address` that fills `effects`, which must be empty.
+    /// Creates the context for one invocation of `self_address`. It collects into `effects`, which must be
+    /// empty.
     #[must_use]
     #[doc(hidden)]
     pub fn new(
@@ -166,7 +169,8 @@ impl<'a> Context<'a> {
         Self { sizes, ..self }
     }
 
-    /// Fails if the function has used this name for another kind of state.
+    /// Records which kind of state (value, table or buffer) this name is used for. Fails if the function has
+    /// used it for another kind.
     #[inline]
     pub(super) fn note_kind(&mut self, name: &SmolStr, kind: StateKind) -> Result<(), FunctionError> {
         match &mut self.kinds {
@@ -301,8 +305,8 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Sends `value` to an HTTP egress with `answers: true`, which repeats its request until `timeout` has
-    /// passed. This address receives exactly one [`Answer`](crate::Answer), which has the `ticket`. An
+    /// Sends `value` to an HTTP egress with `answers: true`, which retries the HTTP request until `timeout`
+    /// has passed. This address receives exactly one [`Answer`](crate::Answer), identified by `ticket`. An
     /// [`HttpRequest`](crate::value::HttpRequest) as the value also fills the egress's named placeholders.
     ///
     /// # Errors
@@ -331,7 +335,8 @@ impl<'a> Context<'a> {
         request: impl Into<TypedValue>,
     ) -> Result<(), FunctionError> {
         let request = request.into();
-        // The result embeds the request.
+        // The request must fit the size limit of a value, because the operation's result message will contain
+        // it.
         check_size(&request, &self.sizes)?;
         if !self.directory.has_operation(operation) {
             return Err(unknown("operation", operation, None));
@@ -420,9 +425,9 @@ impl<'a> Context<'a> {
     }
 }
 
-/// State, for the persisted types of this module.
+/// State access, used by `PersistedValue`, `PersistedTable` and `PersistedAppendingBuffer`.
 impl Context<'_> {
-    /// Passes a persisted value of any type to `read`, if there is one.
+    /// Calls `read` with the persisted value `name`, whatever its type, if the value exists.
     #[doc(hidden)]
     #[inline]
     pub fn stored<T>(
@@ -502,7 +507,8 @@ impl Context<'_> {
         Ok(entries)
     }
 
-    /// The greatest subkey of a state whose entries are put and cleared, but never deleted one by one.
+    /// Returns the greatest subkey of a state, including this invocation's writes. It ignores deletes of
+    /// single entries, so it suits only appending buffers.
     pub(crate) fn last_subkey(&mut self, name: &SmolStr) -> Result<Option<Payload>, FunctionError> {
         let since_clear = after_clear(&self.effects.mutations, name);
         let last_staged = self.effects.mutations[since_clear.unwrap_or(0)..]
@@ -572,7 +578,7 @@ impl Context<'_> {
         self.effects_bytes = 0;
     }
 
-    /// Stages a change. It replaces a recent change of the same entry.
+    /// Adds a state change to the invocation's effects. It replaces a recent change of the same entry.
     pub(crate) fn stage(&mut self, name: &SmolStr, change: Change) -> Result<(), FunctionError> {
         let recent = recent_of_same_entry(&mut self.effects.mutations, name, &change);
         if let Some(mutation) = recent {

@@ -33,8 +33,8 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Lengthens each delay by the fraction that an SDK may have truncated, because the protocol has only
-    /// whole milliseconds.
+    /// Adds 999 µs to each delay of a remote function, so that no timer fires early. The protocol has only
+    /// whole milliseconds, so the SDK may have rounded the delay down.
     #[doc(hidden)]
     pub fn round_delays_up(&mut self) {
         for effect in &mut self.delayed {
@@ -102,7 +102,8 @@ pub enum DelayedEffect {
         delay: Duration,
         /// The message, with the sender as its caller.
         message: Message,
-        /// Lets the same id cancel the message. Unique among its pending messages.
+        /// A token by which functions with the same id can cancel the message. It is unique among that id's
+        /// pending messages.
         token: Option<SmolStr>,
     },
     /// Cancel the pending message with this token, if there is one.
@@ -159,18 +160,18 @@ pub trait StateAccess {
     /// One entry; a persisted value is the entry with an empty subkey.
     ///
     /// # Errors
-    /// If the base cannot be read.
+    /// If storage cannot be read.
     fn entry(&mut self, name: &str, subkey: &[u8]) -> Result<Option<&StateValue>, BaseError>;
 
     /// All entries of a table or buffer, by subkey.
     ///
     /// # Errors
-    /// If the base cannot be read, or the entries do not fit in memory.
+    /// If storage cannot be read, or the entries do not fit in memory.
     fn entries(&mut self, name: &str) -> Result<BTreeMap<Payload, StateValue>, FunctionError>;
 
     /// An upper bound of a buffer's subkeys. `None` implies that the buffer is empty.
     ///
     /// # Errors
-    /// If the base cannot be read.
+    /// If storage cannot be read.
     fn last(&mut self, name: &str) -> Result<Option<Payload>, BaseError>;
 }

@@ -125,7 +125,8 @@ impl fmt::Display for FunctionError {
 
 impl fmt::Debug for FunctionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The text includes that of the source. A test that returns the error prints it in this form.
+        // `Debug` prints the same text as `Display`, which includes the source, so that a test that returns
+        // this error prints a readable message.
         fmt::Display::fmt(self, f)
     }
 }
@@ -148,8 +149,8 @@ impl From<String> for FunctionError {
     }
 }
 
-/// A blanket implementation for every `Error` would overlap with `From<T> for T`, because `FunctionError` is
-/// itself an `Error`.
+/// Implements `From` for each listed error type. A blanket implementation for every `Error` would overlap
+/// with `From<T> for T`, because `FunctionError` is itself an `Error`.
 macro_rules! from_errors {
     ($($error:ty,)*) => {$(
         impl From<$error> for FunctionError {

@@ -65,12 +65,13 @@ type Call = dyn Fn(&mut Context<'_>, &TypedValue) -> Result<(), FunctionError> +
 pub struct Handlers {
     typed: Vec<Handler>,
     tick: Option<Arc<Call>>,
-    /// By the name of the windows.
+    /// The handlers for closed windows, by the name of the windows.
     windows: BTreeMap<&'static str, Arc<Call>>,
-    /// By the name of the egress.
+    /// The handlers for answers, by the name of the egress that was asked.
     answers: BTreeMap<String, Arc<Call>>,
     fallback: Option<Arc<Call>>,
-    /// Mistakes in the setup that make some messages always fail, for `check`.
+    /// Mistakes in registering the handlers, such as two for one type, that make some messages always fail.
+    /// `check` reports them.
     mistakes: Vec<String>,
 }
 
@@ -79,7 +80,7 @@ struct Handler {
     typename: &'static str,
     has_typename: fn(&str) -> bool,
     is_json: bool,
-    /// Reads a message as the handler's type, and discards it.
+    /// Tests whether a message can be decoded as the handler's type.
     check: fn(&TypedValue) -> Result<(), ValueError>,
     /// The names of the message's fields that the handler's type has.
     known_fields: fn(&TypedValue) -> BTreeSet<String>,
@@ -135,8 +136,9 @@ impl Handlers {
         self
     }
 
-    /// Adds the handler that gets each of these windows when it closes. Without it, the timer that closes the
-    /// windows fails too. If two handlers are added for windows of one name, their messages fail.
+    /// Adds the handler that is called with each of these windows when it closes. Without such a handler,
+    /// both the closed windows and the timer that closes them fail as messages. They also fail if two
+    /// handlers are added for windows of one name.
     #[must_use]
     pub fn on_window<A: Serialize + DeserializeOwned + 'static>(
         mut self,
@@ -299,7 +301,7 @@ impl StatefulFunction for Handlers {
     fn invoke(&mut self, context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         let typename = message.typename.as_str();
         match self.typed.iter().find(|handler| handler.typename == typename) {
-            // Plain JSON may be a tick.
+            // Plain JSON does not go straight to its handler, because it may be a schedule's tick.
             Some(handler) if !is_plain(typename) => (handler.call)(context, message),
             _ => self.choose(context, message)?(context, message),
         }
@@ -327,9 +329,11 @@ fn read<T: Value>(message: &TypedValue) -> Result<T, ValueError> {
     }
 }
 
-/// Returns the one handler whose type covers all of the message's fields that any of the handlers knows.
+/// Of several handlers that can decode a JSON message, returns the one whose type uses every field of the
+/// message that any of them uses. `None` unless there is exactly one.
 ///
-/// serde ignores unknown fields, so a record `{tool, days}` also fits a timer's struct with only `tool`.
+/// This is needed because serde ignores unknown fields: a record `{tool, days}` also fits a struct with only
+/// `tool`.
 fn most_specific<'a>(handlers: &[&'a Handler], message: &TypedValue) -> Option<&'a Handler> {
     let known: Vec<_> = handlers.iter().map(|handler| (handler.known_fields)(message)).collect();
     let all: BTreeSet<&String> = known.iter().flatten().collect();
@@ -340,8 +344,8 @@ fn most_specific<'a>(handlers: &[&'a Handler], message: &TypedValue) -> Option<&
     }
 }
 
-/// Fails if the message contains all fields of a type that is larger than the chosen type, but could not be
-/// read as that larger type.
+/// Fails if the JSON message has all fields of another handler's type, which has more fields than the chosen
+/// type, but could not be decoded as that larger type.
 ///
 /// Such a record is a malformed value of the larger type. Without this check, it would be handled as a
 /// different event.
@@ -364,7 +368,8 @@ fn refuse_faulty(
     Ok(())
 }
 
-/// The names of a message's fields that are still there after a `T` has read and written it.
+/// Returns the fields of a JSON message that `T` uses: those that remain after decoding it as `T` and
+/// encoding it again.
 fn known_fields<T: Value>(message: &TypedValue) -> BTreeSet<String> {
     let Ok(value) = read::<T>(message) else { return BTreeSet::new() };
     &field_names(message.bytes()) & &field_names(&value.encode())
@@ -377,13 +382,14 @@ fn field_names(json: &[u8]) -> BTreeSet<String> {
     }
 }
 
-/// Whether the JSON is `null`. A timer is usually a unit struct, which fits `null`, and a device must not be
-/// able to fire that timer.
+/// Whether the message is the JSON `null`. No handler accepts it: a timer's type is usually a unit struct,
+/// which `null` would fit, and a device must not be able to fire that timer.
 fn is_null(message: &TypedValue) -> bool {
     message.bytes().trim_ascii() == b"null"
 }
 
-/// The error is terminal, because another attempt would read the same bytes.
+/// Makes the error for a message that cannot be decoded. It is terminal, because a retry would read the same
+/// bytes.
 #[cold]
 fn unreadable(error: ValueError) -> FunctionError {
     FunctionError::from(error).into_terminal()

@@ -32,7 +32,8 @@ impl StateKinds {
     /// Notes that the function uses this state, and fails if it has used the name for another kind.
     #[inline]
     pub(super) fn note(&mut self, name: &SmolStr, kind: StateKind) -> Result<(), FunctionError> {
-        // Comparing the addresses of the names is cheaper than comparing their letters.
+        // Fast path: names are static, so comparing their pointers is usually enough, and cheaper than
+        // comparing text.
         let is_same = |known: &SmolStr| std::ptr::eq(known.as_str(), name.as_str());
         if self.0.iter().any(|(known, known_kind)| *known_kind == kind && is_same(known)) {
             return Ok(());

@@ -94,7 +94,8 @@ where
     }
 }
 
-/// A function object with the kinds of its states, which it lends to the context of each invocation.
+/// A function object, with the list of which kind of state (value, table or buffer) it uses each name for. It
+/// lends the list to the context of each invocation.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct WithKinds<F> {

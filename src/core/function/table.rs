@@ -54,7 +54,7 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
     /// The value of `key`, or `None` if there is none.
     ///
     /// # Errors
-    /// If the stored value is of another type or malformed, or the base cannot be read.
+    /// If the stored value is of another type or malformed, or storage cannot be read.
     pub fn get<Q>(&self, context: &mut Context<'_>, key: &Q) -> Result<Option<V>, FunctionError>
     where
         K: Borrow<Q>,
@@ -131,7 +131,7 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
         context.stage(name, Change::Clear)
     }
 
-    /// Returns the name, unless the function also uses it for another kind of state.
+    /// Returns the state's name. Fails if the function also uses that name for another kind of state.
     fn name(&self, context: &mut Context<'_>) -> Result<&SmolStr, FunctionError> {
         context.note_kind(&self.name, StateKind::Table)?;
         Ok(&self.name)

@@ -212,8 +212,8 @@ impl<F: StatefulFunction> Harness<F> {
         self.now_ms
     }
 
-    /// Returns the [`PersistedValue`](crate::function::PersistedValue) `name` of `address`, without extending
-    /// its life.
+    /// Returns the [`PersistedValue`](crate::function::PersistedValue) `name` of `address`, without
+    /// postponing its expiry.
     ///
     /// # Errors
     /// If it is of another type or malformed.
@@ -227,7 +227,7 @@ impl<F: StatefulFunction> Harness<F> {
     }
 
     /// Returns the entries of the [`PersistedTable`](crate::function::PersistedTable) `name` of `address`, in
-    /// the order of their keys, without extending their life.
+    /// the order of their keys, without postponing their expiry.
     ///
     /// # Errors
     /// If a key or value is of another type or malformed.
@@ -282,8 +282,8 @@ impl OwnMessages {
             if let DelayedEffect::Send { delay, message, token } = effect
                 && message.target == *sender
             {
-                // A timer takes at least 1 ms, so that one that renews itself without a delay cannot stop the
-                // clock.
+                // A timer is delayed by at least 1 ms. Otherwise a timer that renews itself without a delay
+                // would keep the test's clock from advancing.
                 let delay_ms_min = if is_of_windows(message) { 0 } else { 1 };
                 let due_ms = now_ms.saturating_add(milliseconds(*delay).max(delay_ms_min));
                 self.0.push(WaitingMessage { due_ms, token: token.clone(), message: message.clone() });
@@ -291,7 +291,7 @@ impl OwnMessages {
         }
     }
 
-    /// Forgets a message that a test delivers itself.
+    /// Removes a waiting message that the test has delivered by hand, so that it is not delivered twice.
     fn remove(&mut self, message: &Message) {
         if message.caller.is_some()
             && let Some(index) = self.0.iter().position(|waiting| waiting.message == *message)
@@ -358,7 +358,7 @@ impl StateAccess for MemoryState {
     }
 }
 
-/// A directory in which every function type and egress exists.
+/// A `Directory` for tests, which reports every function type and egress as existing.
 pub struct AnyDirectory {
     pub has_operations: bool,
 }

@@ -10,7 +10,7 @@ use crate::value::json::{JSON_TYPENAME, is_plain};
 use crate::value::message::{Headers, Message};
 use crate::value::{Address, TypedValue};
 
-/// The header that distinguishes a tick from a record.
+/// The header that distinguishes a schedule's tick from a record.
 const SCHEDULE: &str = "schedule";
 
 /// A tick of a schedule in `module.yaml`, for [`Handlers::on_tick`](crate::Handlers::on_tick).

@@ -33,7 +33,8 @@ pub struct PersistedValue<T> {
 
 impl<T: Value> PersistedValue<T> {
     /// Declares a state without expiration. Keep its name once it is in use: stored data depends on it. Its
-    /// type may change if the new one declares the [earlier form](crate::json_value#an-earlier-form).
+    /// type may change if the new one declares the old type as its
+    /// [earlier form](crate::json_value#an-earlier-form).
     ///
     /// # Panics
     /// If the name is empty or longer than 64 bytes. In a `const` this fails at compile time.
@@ -54,7 +55,7 @@ impl<T: Value> PersistedValue<T> {
     /// The value, or `None` if there is none.
     ///
     /// # Errors
-    /// If the stored value is of another type or malformed, or the base cannot be read.
+    /// If the stored value is of another type or malformed, or storage cannot be read.
     pub fn get(&self, context: &mut Context<'_>) -> Result<Option<T>, FunctionError> {
         let name = self.name(context)?;
         context.read(name, &Payload::EMPTY, self.expiration, |value| decode_state(name, value))
@@ -74,8 +75,8 @@ impl<T: Value> PersistedValue<T> {
     /// Sets the value.
     ///
     /// # Errors
-    /// If it is longer than the board's limit, by default 256 KiB. If it could not be read back, like JSON
-    /// with a number that is NaN.
+    /// If the value is larger than the board's limit, by default 256 KiB, or could not be decoded again, like
+    /// JSON with a number that is NaN.
     pub fn set(&self, context: &mut Context<'_>, value: T) -> Result<(), FunctionError> {
         self.put(context, &value)
     }
@@ -108,7 +109,7 @@ impl<T: Value> PersistedValue<T> {
         context.put(name, Payload::EMPTY, self.expiration, T::TYPENAME, encode(name, value)?)
     }
 
-    /// Returns the name, unless the function also uses it for another kind of state.
+    /// Returns the state's name. Fails if the function also uses that name for another kind of state.
     fn name(&self, context: &mut Context<'_>) -> Result<&SmolStr, FunctionError> {
         context.note_kind(&self.name, StateKind::Value)?;
         Ok(&self.name)
@@ -120,7 +121,8 @@ pub(crate) fn decode<T: Value>(value: &StateValue) -> Result<T, ValueError> {
     T::decode_named(&value.typename, &value.value).or_else(|error| widened(value).ok_or(error))
 }
 
-/// Reads a stored number as a wider type. Messages are not widened, because their type selects the handler.
+/// Reads a stored number as a wider type, such as an `i32` as an `i64`. This applies only to state, because
+/// the type of a message selects its handler.
 #[cold]
 fn widened<T: Value>(value: &StateValue) -> Option<T> {
     let bytes = &value.value;
@@ -140,7 +142,8 @@ pub(super) fn decode_state<T: Value>(name: &str, value: &StateValue) -> Result<T
     decode(value).map_err(|error| unreadable::<T>(name, error))
 }
 
-/// The usual cause is a struct that has changed, so the error of a serde type includes the remedy.
+/// Makes the error for a stored state that cannot be decoded. For a serde type it adds advice, because the
+/// usual cause is a struct that has changed.
 #[cold]
 fn unreadable<T: Value>(name: &str, error: ValueError) -> FunctionError {
     let remedy = if matches!(error, ValueError::OtherType { .. }) {

@@ -1,4 +1,4 @@
-//! [`Windows`] over the readings of an id, from one state and one timer.
+//! [`Windows`] aggregate the readings of an id over periods of time, using one state and one timer.
 //!
 //! ```text
 //! reading ─► add ─► state ─► a message to the same address for each closed window ─► on_window
@@ -6,14 +6,14 @@
 //!                   timer
 //! ```
 //!
-//! Each id has its own *clock*: the latest time of its readings, but no later than the node's time. A window
-//! closes when that clock reaches the window's end plus the lateness. While the id sends nothing, a timer
-//! advances the clock at the speed of real time. So a backlog, or a device with a slow clock, fills windows
-//! as live readings do.
+//! Each id has its own event-time *clock*: the latest timestamp of its readings, but no later than the node's
+//! time. A window closes when that clock reaches the window's end plus the lateness. While the id sends
+//! nothing, a timer advances the clock at the speed of real time. So a backlog, or a device with a slow
+//! clock, fills windows as live readings do.
 //!
-//! Two things do not advance the clock at once. Silence may be an outage, so the timer first waits for a
-//! grace period. A reading whose time jumps ahead may be an outlier, so the clock follows only when the next
-//! reading confirms the jump.
+//! Two things advance an id's event-time clock only after a delay. If the id falls silent, that may be an
+//! outage, so the timer first waits for a grace period. If a reading's timestamp jumps ahead, that may be an
+//! outlier, so the clock follows only when the next reading confirms the jump.
 //!
 //! A closed window is sent as a message, so that a failure of its handler blocks neither readings nor other
 //! windows. This file checks readings and makes the effects. `state` decides what closes, and `calendar`
@@ -46,13 +46,14 @@ use crate::value::{TypedValue, json};
 /// The type name of the timers and closed windows that an id sends to itself.
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 
-/// The longest size, step and lateness. Chosen.
+/// The upper limit of a window's size, step and lateness. Chosen.
 const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 
-/// The beginning of 2001. A clock that was never set shows 1970 or 2000.
+/// The earliest valid time of a reading: the beginning of 2001. A clock that was never set shows 1970 or
+/// 2000.
 const TIME_MS_MIN: i64 = 978_307_200_000;
 
-/// Adds up the readings of each id by time. Like [`PersistedValue`], this handle holds no data.
+/// Aggregates the readings of each id in time windows. Like [`PersistedValue`], this handle holds no data.
 ///
 /// The handler added with [`Handlers::on_window`](crate::Handlers::on_window) gets each window once, when it
 /// closes. `A` is what a window holds: a [`Summary`] of numbers, or a serde type of your own for
@@ -102,14 +103,15 @@ pub struct Window<A = Summary> {
     pub start: ZonedDateTime,
     /// When the window ended. A reading at this time belongs to the next window.
     pub end: ZonedDateTime,
-    /// What the readings add up to.
+    /// The aggregate of the window's readings.
     pub value: A,
     /// The mean over time, in which each reading counts until the next one. It is `None` unless the windows
     /// were [`weighted`](Windows::weighted) when they took their readings.
     pub weighted_mean: Option<f64>,
 }
 
-/// Why a reading was not counted. With `?`, a late or unusable reading becomes a dead letter at once.
+/// Why a reading was not added to its windows. If the handler returns this error with `?`, a late or unusable
+/// reading becomes a dead letter without retries.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WindowError {
@@ -124,7 +126,8 @@ pub enum WindowError {
     Failed(#[from] FunctionError),
 }
 
-/// What an id sends to itself: a closed window, or else its timer.
+/// A message that windows send to their own address: either a closed window, or the timer that closes
+/// windows.
 #[derive(Serialize, Deserialize)]
 struct Message<A> {
     windows: String,
@@ -135,16 +138,17 @@ struct Message<A> {
 }
 
 impl<A> Windows<A> {
-    /// Declares windows that follow each other. `name` is the name of a state.
+    /// Declares consecutive windows that do not overlap. They are stored in the state `name`.
     ///
     /// # Panics
-    /// As [`sliding`](Self::sliding) does for a step of this size.
+    /// In the same cases as [`sliding`](Self::sliding) with a step equal to `size`.
     #[must_use]
     pub const fn tumbling(name: &'static str, size: Duration) -> Self {
         Self::sliding(name, size, size)
     }
 
-    /// Declares windows of which one begins every `step`. `name` is the name of a state.
+    /// Declares windows of length `size`, of which one begins every `step`. They are stored in the state
+    /// `name`.
     ///
     /// # Panics
     /// Unless the name has 1 to 64 bytes, and the size is 1 to 300 steps and at most 366 days. The step must
@@ -207,7 +211,7 @@ impl Windows<Summary> {
         Self { is_weighted: true, ..self }
     }
 
-    /// Counts a number at the time of this call.
+    /// Adds a reading to each window that contains the time of this call.
     ///
     /// # Errors
     /// As [`add_at`](Self::add_at). The reading is late only if the node's clock was set back.
@@ -215,7 +219,7 @@ impl Windows<Summary> {
         self.count_number(context, None, number)
     }
 
-    /// Counts a number at the time at which the device measured it.
+    /// Adds a reading to each window that contains `time`, at which the device measured it.
     ///
     /// # Errors
     /// If the reading is late, or the number or its window's sum is not finite. If the time is before 2001,
@@ -241,7 +245,8 @@ impl Windows<Summary> {
 }
 
 impl<A: Serialize + DeserializeOwned + Default> Windows<A> {
-    /// Applies `change` to each window that contains the time of this call. A new window holds the default.
+    /// Applies `change` to each window that contains the time of this call. A new window starts with
+    /// `A::default()`.
     ///
     /// # Errors
     /// As [`reduce_at`](Self::reduce_at). The reading is late only if the node's clock was set back.
@@ -249,7 +254,7 @@ impl<A: Serialize + DeserializeOwned + Default> Windows<A> {
         self.count(context, None, None, |value, _| Ok(changed(value, &change)))
     }
 
-    /// Applies `change` to each window that contains `time`. A new window holds the default.
+    /// Applies `change` to each window that contains `time`. A new window starts with `A::default()`.
     ///
     /// # Errors
     /// If the reading is late, or the open windows together exceed 256 KiB. If the time is before 2001, or
@@ -265,7 +270,8 @@ impl<A: Serialize + DeserializeOwned + Default> Windows<A> {
 }
 
 impl<A: Serialize + DeserializeOwned> Windows<A> {
-    /// Reads a device's time, for [`add_at`](Windows::add_at) or [`reduce_at`](Windows::reduce_at).
+    /// Parses a timestamp that a device has sent as text, for [`add_at`](Windows::add_at) or
+    /// [`reduce_at`](Windows::reduce_at).
     ///
     /// A time without an offset is interpreted in the zone of [`Context::now`]. In the hour that repeats at
     /// the end of summer time, it means the occurrence that is nearer to the id's latest reading.
@@ -288,8 +294,9 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         }
     }
 
-    /// Replaces the value of each window that contains `time` with the result of `update`, which gets the old
-    /// value and the reading's time. `held` is the reading's number if the windows are weighted.
+    /// Adds a reading: replaces the value of each window that contains `time` with the result of `update`,
+    /// which gets the old value and the reading's time. `held` is the number for the time-weighted mean, if
+    /// there is one.
     fn count(
         &self,
         context: &mut Context<'_>,
@@ -324,8 +331,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         state.hold(held, time_ms);
         let waiting = state.timer();
         let clock_ms = state.believed_time_ms(time_ms.min(now_ms), self.calendar.step_ms(), now_ms);
-        // Delayed readings without timestamps count in later windows anyway, so there is no need to wait for
-        // them.
+        // The timer waits for delayed readings only if they have timestamps. A reading without one is counted
+        // at its arrival, so it could not enter an earlier window anyway.
         let grace_ms = if time.is_some() { self.silence_ms } else { 0 };
         let closed = state.advance(clock_ms, self.lateness_ms, now_ms + grace_ms);
         Ok(self.apply(context, state, closed, waiting)?)
@@ -345,7 +352,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         Err(WindowError::Unusable(format!("the time {} {mistake}", text(time_ms, zone))))
     }
 
-    /// Handles a message that these windows have sent. Returns the window, unless the message is a timer.
+    /// Handles a message that these windows have sent to their own address. Returns the closed window that it
+    /// carries, or `None` if it is the timer.
     #[doc(hidden)]
     pub fn handle(
         &self,
@@ -368,8 +376,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
         Ok(None)
     }
 
-    /// Stores the state and sends the closed windows. Sets the state's timer, unless it equals the `waiting`
-    /// timer.
+    /// Stores the state, and sends each closed window to this address as a message. Sets the timer for the
+    /// next window, unless the `waiting` timer is still right.
     fn apply(
         &self,
         context: &mut Context<'_>,
@@ -384,8 +392,8 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
             context.send(address.clone(), self.message(Some(window), None))?;
         }
         if let Some(Timer { due_ms, .. }) = new_timer {
-            // All function types share the tokens of an id, so the token must contain the type. It contains a
-            // hash, because the type's name may be too long.
+            // The timer's token must identify the function type, because all function types with one id share
+            // their tokens. It contains a hash of the type, whose name may be too long.
             let function = crc32c::crc32c(address.function_type().as_str().as_bytes());
             let token = format!("windows-{}-{function:08x}", self.name);
             let due = Timestamp::from_millisecond(due_ms)?;
@@ -404,7 +412,7 @@ impl<A: Serialize + DeserializeOwned> Windows<A> {
     }
 }
 
-// Deriving these traits would require `A` to implement them.
+// Implemented by hand, because deriving these traits would require `A` to implement them.
 impl<A> Clone for Windows<A> {
     fn clone(&self) -> Self {
         Self { holds: PhantomData, ..*self }

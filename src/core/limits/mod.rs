@@ -31,28 +31,29 @@ pub const BASE_KEY_BYTES_MAX: usize = 511;
 pub const MQTT_PAYLOAD_BYTES_MAX: usize = VALUE_BYTES_DEFAULT;
 
 /// Bytes that an MQTT ingress reserves for each PUBLISH of its Receive Maximum, if `packetBytesMax` is not
-/// less (chosen: far above a usual record). Larger ones use the reserve up sooner, and then wait in the
-/// broker.
+/// less (chosen: far above a usual record). Larger records use the reserve up sooner, and further records
+/// then wait in the broker.
 pub const PUBLISH_RESERVE_BYTES: u32 = 16 * 1024;
 
-/// Workers of one node at most: barriers and credits are kept in words of this many bits.
+/// The most workers that one node may have.
 pub const WORKERS_MAX: usize = 64;
 
-// group + kind + three length bytes + what they count + the longest tail (a table's key).
+// The longest storage key must fit LMDB's limit: group, kind, three length bytes, id, function type, state
+// name and table key.
 const _: () = assert!(
     2 + 1 + 3 + ID_BYTES_MAX + FUNCTION_TYPE_BYTES_MAX + STATE_NAME_BYTES_MAX + TABLE_KEY_BYTES_MAX
         <= BASE_KEY_BYTES_MAX
 );
-// A length is one byte in a key.
+// A storage key encodes each of these lengths in one byte.
 const _: () = assert!(ID_BYTES_MAX <= 255 && FUNCTION_TYPE_BYTES_MAX <= 255 && STATE_NAME_BYTES_MAX <= 255);
 const _: () = assert!(WORKERS_MAX <= KEY_GROUPS as usize);
 
-/// Bytes of the base that the store audits after each step of a fold. 64 pages take about 50 ms on a slow SD
-/// card (chosen), and cover a base of 100 MB in 400 steps. A larger value finds damage sooner but delays
-/// commits.
+/// Bytes of the LMDB base whose checksums the store verifies after each step of a log compaction (fold). 64
+/// pages take about 50 ms on a slow SD card (chosen), and cover a base of 100 MB in 400 steps. A larger value
+/// finds damage sooner but delays commits.
 pub const AUDIT_BYTES: usize = 256 * 1024;
-/// Bytes of keys and values after which a fold commits its transaction. LMDB copies them to the heap, rounded
-/// up to pages. A smaller bound costs more syncs, two per transaction (chosen).
+/// Bytes of keys and values after which a log compaction (fold) commits its LMDB transaction. LMDB copies
+/// them to the heap, rounded up to pages. A smaller bound costs more syncs, two per transaction (chosen).
 pub const FOLD_TRANSACTION_BYTES: usize = 1024 * 1024;
 
 /// Longest topic name or filter, in bytes of UTF-8: MQTT counts them with 16 bits.
@@ -61,13 +62,14 @@ pub const TOPIC_BYTES_MAX: usize = 65_535;
 pub const TOPIC_SLASHES_MAX: usize = 200;
 /// Longest message id that an ingress remembers, in bytes; a longer one makes its record a dead letter.
 pub const MESSAGE_ID_BYTES_MAX: usize = 128;
-/// Longest scope of a message id (a topic or a captured level), in bytes; it is part of a key of the base.
+/// Longest scope within which message ids are unique (a topic or a captured topic level), in bytes. The scope
+/// is part of an LMDB key.
 pub const SCOPE_BYTES_MAX: usize = 256;
-/// Message ids remembered per scope of an ingress. Each adds 8 bytes to the write of every record of the
-/// scope.
+/// The most message ids that an ingress remembers per scope, such as a topic, to detect duplicates. Each id
+/// adds 8 bytes to what is written for every record of that scope.
 pub const MESSAGE_IDS_REMEMBERED_MAX: u16 = 1_024;
-/// How long message ids, idempotency keys and announcements outlive the last record of their scope, in
-/// milliseconds. Chosen: 30 days, about four times the default session expiry.
+/// How long message ids, idempotency keys and Home Assistant announcements are stored after the last record
+/// that used them, in milliseconds. Chosen: 30 days, about four times the default session expiry.
 pub const REMEMBERED_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Largest `module.yaml`, board file or secret, in bytes. The node refuses a larger one without reading on.
 pub const MODULE_BYTES_MAX: usize = 1 << 20;
@@ -82,7 +84,7 @@ pub const LOAD_ERRORS_MAX: usize = 50;
 /// Topics of one ingress: every pair of them is checked for overlap.
 pub const INGRESS_TOPICS_MAX: usize = 256;
 
-// group + kind + length byte + session name + scope.
+// The key for remembered message ids must fit LMDB's limit: group, kind, length byte, session name and scope.
 const _: () = assert!(2 + 1 + 1 + FUNCTION_TYPE_BYTES_MAX + SCOPE_BYTES_MAX <= BASE_KEY_BYTES_MAX);
 /// Longest delay of a delayed message, in milliseconds (100 years). With it no due time can overflow.
 pub const DELAY_MS_MAX: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
@@ -96,8 +98,9 @@ pub const ZERO_AHEAD_BYTES: u64 = 128 * 1024;
 /// The log shrinks its buffer to this many bytes after an append, so that one large epoch does not hold
 /// memory.
 pub const APPEND_BUFFER_KEPT_BYTES: usize = 1024 * 1024;
-/// Bytes of superseded values that the store may keep among the unfolded changes, or up to as many as the
-/// newest values take. A larger bound costs memory; a smaller one makes appends merge more often.
+/// How many bytes of overwritten values the store may keep in memory among the changes that are not yet in
+/// the LMDB base. If the current values take more, their size is the limit. A larger bound costs memory; a
+/// smaller one makes appends merge more often.
 pub const UNFOLDED_BYTES_KEPT: Limit<usize> = Limit { real: 1024 * 1024, tiny: 8 * 1024 };
 /// How often an unreadable page of the log is read again before it counts as damaged.
 pub const READ_ATTEMPTS_MAX: u32 = 3;
@@ -112,20 +115,21 @@ pub const ENDPOINT_HEADERS_MAX: usize = 16;
 /// Longest value of an endpoint's header field, in bytes. A token has a few hundred; servers accept 8 KiB in
 /// all.
 pub const HEADER_BYTES_MAX: usize = 4_096;
-/// Topics of a playground's egress; each is a queue.
+/// The most topics of an egress of StateFun's playground kind. Each topic has its own queue.
 pub const PLAYGROUND_TOPICS_MAX: usize = 256;
 /// Dead letters that one worker keeps per group: a function type, or an ingress and a kind of reason. Beyond
 /// this, the first [`DEAD_LETTERS_FIRST`] and the newest stay. It is more than an operator reads, and costs
 /// about 100 KB of memory, and 500 KB of storage at 500 bytes each.
 pub const DEAD_LETTERS_MAX: usize = 1_000;
 /// Stored bytes of the dead letters that one worker keeps per group. Enforced like [`DEAD_LETTERS_MAX`]. A
-/// letter counts with at most [`VALUE_BYTES_DEFAULT`], so that the bound does not depend on the board.
+/// dead letter counts with at most [`VALUE_BYTES_DEFAULT`], so that the bound does not depend on the board.
 pub const DEAD_LETTER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The oldest dead letters of a group, which newer ones never displace: they show how the problem began.
+/// How many of a group's oldest dead letters are never displaced by newer ones. They show how the problem
+/// began.
 pub const DEAD_LETTERS_FIRST: usize = 10;
 
 // The byte limit must hold the oldest dead letters, the newest one, and one more.
 const _: () = assert!((DEAD_LETTERS_FIRST + 2) * VALUE_BYTES_DEFAULT <= DEAD_LETTER_BYTES_MAX);
 
-/// A board that is missing at most this many entries counts as up to date.
+/// A board that is missing at most this many committed log entries counts as up to date.
 pub const ENTRIES_UNDER_WAY: u64 = 100;

@@ -19,23 +19,26 @@ pub struct SizeLimits {
     /// The value of a state, the argument of a message, or the payload of a record.
     #[n(0)]
     pub value_bytes: usize,
-    /// The reply of a remote function, and all states of one of its ids, unless the endpoint sets its own.
+    /// The size limit for a remote function's reply, and for all states of one of its ids together, unless
+    /// the endpoint sets its own limit.
     #[n(1)]
     pub body_bytes: usize,
-    /// The memory for the effects of one invocation. So a function that sends in an endless loop fails before
-    /// the board runs out of memory.
+    /// The most memory that the effects of one invocation may use. So a function that sends in an endless
+    /// loop fails before the board runs out of memory.
     #[n(2)]
     pub effects_bytes: usize,
 }
 
 impl SizeLimits {
-    /// The limits of the smallest boards, and of a release that does not gossip its memory.
+    /// The size limits of the smallest boards. They are also assumed for a board whose older release does not
+    /// report its memory.
     pub const DEFAULT: Self = Self {
         value_bytes: VALUE_BYTES_DEFAULT,
         body_bytes: 2 * VALUE_BYTES_DEFAULT,
         effects_bytes: EFFECTS_BYTES_DEFAULT,
     };
-    /// The limits of the board `server`. Formats and links must carry what these allow.
+    /// The highest size limits, which the board profile `server` has. Storage formats and cluster links must
+    /// support data of these sizes.
     pub const HIGHEST: Self = Self::of_memory(MEMORY_BYTES_HIGHEST as u64);
 
     /// The limits of a worker with this share of `memory_bytes`.
@@ -57,7 +60,8 @@ impl SizeLimits {
         self.effects_bytes as u64 * 16
     }
 
-    /// Lowers the limit on effects to what a memory account of this size can always make room for.
+    /// Lowers the limit on an invocation's effects to half of the worker's memory limit, so that the worker
+    /// can always make room for them.
     #[must_use]
     pub fn within(self, account_bytes: usize) -> Self {
         Self { effects_bytes: self.effects_bytes.min(account_bytes / 2), ..self }
@@ -68,8 +72,8 @@ impl SizeLimits {
         TooLarge::check(bytes, self.value_bytes, Self::HIGHEST.value_bytes)
     }
 
-    /// Checks the argument of a message. It allows extra bytes, because the node may have wrapped a valid
-    /// value.
+    /// Checks the size of a message's argument. It may exceed the value limit a little, because the node may
+    /// have wrapped a valid value, as in an operation's result.
     #[inline]
     pub fn check_argument(&self, bytes: usize) -> Result<(), TooLarge> {
         if bytes <= self.value_bytes + WRAPPING_BYTES { Ok(()) } else { self.check_value(bytes) }
@@ -108,18 +112,20 @@ impl fmt::Display for TooLarge {
     }
 }
 
-/// What an operator must raise for higher limits.
+/// Names the setting that an operator must raise to get higher size limits, for error messages.
 pub const MEMORY_SETTING: &str =
     "`memory_bytes` per worker in each board's profile, as `--board server` does";
 
-/// 256 KiB: a memory account of 64 MiB holds many such values, and no sensor sends more.
+/// The default size limit of a value, 256 KiB. A worker with 64 MiB holds many such values, and no sensor
+/// sends more.
 pub const VALUE_BYTES_DEFAULT: usize = 256 * 1024;
-/// 4 MiB: 16 of the largest values.
+/// The default size limit of one invocation's effects, 4 MiB: 16 of the largest values.
 pub const EFFECTS_BYTES_DEFAULT: usize = 16 * VALUE_BYTES_DEFAULT;
-/// The memory from which the limits rise. It is twice the default of `memory_bytes`, so that small changes to
-/// a board file change no limit.
+/// The memory per worker from which the size limits grow beyond their defaults. It is twice the default of
+/// `memory_bytes`, so that small changes to a board file change no limit.
 const MEMORY_BYTES_RAISING: u64 = 128 * 1024 * 1024;
-/// With this memory, a body may have StateFun's default of 32 MiB.
+/// The memory per worker at which the size limits stop growing. A remote function's reply may then have 32
+/// MiB, which is StateFun's default.
 const MEMORY_BYTES_HIGHEST: usize = 1024 * 1024 * 1024;
 /// An upper bound of the bytes that a text's encoding, or an operation's result, adds to a value.
 const WRAPPING_BYTES: usize = 4096;

@@ -7,26 +7,28 @@ use super::SizeLimits;
 /// A worker's bounds. A node divides the bounds of its board profile among its workers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerLimits {
-    /// Bytes of memory for everything that is queued or cached. As they run out, the worker spills, then
-    /// closes the intake, then suspends addresses.
+    /// Bytes of memory for everything that is queued or cached. As they run out, the worker first moves
+    /// waiting messages to storage, then stops accepting records, and then stops invoking addresses.
     pub memory_bytes: usize,
-    /// Bytes that an epoch may write. At this bound the epoch is cut. If another epoch is still in flight,
-    /// invocations pause until it is committed. The intake pauses until the cut.
+    /// Bytes that an epoch may write. At this bound the worker ends the epoch, and accepts no records until
+    /// it has ended. If the previous epoch is not committed yet, invocations pause until it is.
     pub epoch_bytes: usize,
-    /// In a cluster, these are the limits of its smallest member.
+    /// The size limits of values, replies and effects. In a cluster, they are those of the member with the
+    /// least memory.
     pub sizes: SizeLimits,
-    /// Bytes that the calls of remote functions share.
+    /// Bytes of memory for all of this worker's calls to remote functions together.
     pub calls_bytes: usize,
-    /// Bytes by which any reply may be longer than its request, without a second call.
+    /// Bytes that each remote call reserves for its reply, in addition to the size of its request. A longer
+    /// reply may require a second call.
     pub usual_reply_bytes: usize,
-    /// Capacity of a channel between two workers. All channels into one worker together hold at most 12 % of
-    /// `memory_bytes`.
+    /// The bytes that the queue from one worker to another may hold. All such channels into one worker
+    /// together hold at most 12 % of `memory_bytes`.
     pub channel_bytes: u32,
-    /// Messages that may wait in this worker's mailboxes. At this bound the intake closes.
+    /// Messages that may wait in this worker's mailboxes. At this bound the worker stops accepting records.
     pub messages_max: u64,
     /// Dead letters kept per function type, or per ingress and kind of reason. The module chooses what
-    /// happens at the bound: either the worker keeps the first and the newest and counts the rest, or the
-    /// intake closes and addresses keep retrying.
+    /// happens at the bound: either the worker keeps the first and the newest and counts the rest, or it
+    /// stops accepting records and keeps retrying the failed messages.
     pub dead_letters_max: usize,
     /// Bytes of keys and values in one dead-letter group, with the policy of `dead_letters_max`.
     pub dead_letter_bytes_max: usize,
@@ -40,11 +42,11 @@ pub struct WorkerLimits {
     pub backoff_max: Duration,
 }
 
-/// The share of a worker's account that all channels into it may hold together.
+/// The percentage of a worker's memory that the message queues from all other workers may hold together.
 pub const CHANNELS_PERCENT: usize = 12;
 
-/// The largest capacity of a channel, in bytes. A full account must still have room for the contents of all
-/// incoming channels.
+/// The largest capacity of the message queue from one worker to another, in bytes. A worker whose memory is
+/// full must still have room for the contents of all its incoming queues.
 pub fn channel_bytes_max(memory_bytes: usize, workers: usize) -> u32 {
     let all = memory_bytes / 100 * CHANNELS_PERCENT;
     u32::try_from(all / workers.saturating_sub(1).max(1)).unwrap_or(u32::MAX)

@@ -14,48 +14,53 @@ use super::config::RetryPolicy;
 use super::health::Health;
 use super::outcome::AttemptResult;
 
-/// Who made the call. The rule is the same for both, except where this module matches on the caller.
+/// Who called the remote function. Both callers assign blame for a failure alike, except where this module
+/// matches on this enum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caller {
-    /// A node keeps a message and its count of attempts for as long as it needs.
+    /// A node's worker made the call. It can keep a message and its count of attempts for as long as it
+    /// needs.
     Node,
-    /// `fogfun serve` must answer Flink's request in time, and restarts its count when Flink repeats the
-    /// request.
+    /// `fogfun serve` made the call for Flink. It must answer Flink's request in time, and its count of
+    /// attempts restarts when Flink repeats the request.
     Serve,
 }
 
-/// What a probe shows to be at fault.
+/// What caused a failed call, as shown by a probe: a following request without messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// The endpoint is down. The messages wait, and no attempt counts.
+    /// The endpoint is down. The messages wait, and the failure does not use up one of their attempts.
     Endpoint,
     /// The function also fails on a request without messages. The messages wait, but not forever.
     Function,
-    /// The attempt counts against the messages.
+    /// The messages are to blame for the failure, so it uses up one of their attempts.
     Messages,
 }
 
 impl Caller {
-    /// Judges a failed call by the probe that followed it.
+    /// Decides what caused a failed call, from the result of the probe, a request without messages, that
+    /// followed it.
     pub fn fault(self, failure: CallFailure, probe: &AttemptResult) -> Fault {
         let Err(probe) = probe else { return Fault::Messages };
         let is_probe_lost = probe.kind.is_down() || probe.kind == CallFailure::Broken;
         match self {
-            // The endpoint just answered the call, so it is up. A failed probe may only mean that it drops
-            // probes.
+            // The endpoint has just responded to the failed call, so it is not down. Its failure on the empty
+            // probe request may only mean that it drops such requests.
             Self::Node if failure.has_response() => Fault::Function,
             _ if is_probe_lost => Fault::Endpoint,
-            // Any response shows that the endpoint is back, and that the probe does not crash it.
+            // The endpoint has responded to the empty probe request, although with an error. So it is up
+            // again, and the messages have probably crashed or hung it.
             Self::Node => Fault::Messages,
             Self::Serve => Fault::Function,
         }
     }
 
-    /// The number of attempts that count against a message before it is given up.
+    /// How many failed attempts of this kind a message gets before it is given up.
     pub fn attempts_max(self, failure: CallFailure, retry: &RetryPolicy) -> u32 {
         match (failure, self) {
             (CallFailure::Broken, Self::Node) => retry.attempts_max.max(ENDS_MIN),
-            // Each restart of the endpoint uses up time of Flink's request, as a hang does.
+            // A crash gets as few attempts as a hang, because waiting for the endpoint's restart uses up the
+            // time limit of Flink's request.
             (CallFailure::Broken, Self::Serve) | (CallFailure::Hung, _) => {
                 retry.attempts_max.clamp(ENDS_MIN, HANGS_MAX)
             }
@@ -69,8 +74,8 @@ pub fn fails_for_all(health: &Health, others_fail: bool, since: Instant) -> bool
     others_fail && !health.has_answered_since(since)
 }
 
-/// The fewest attempts at a message whose endpoint crashed, because another address may have caused the
-/// crash.
+/// A message gets at least this many attempts if its endpoint crashed during the call, because another
+/// address may have caused the crash.
 const ENDS_MIN: u32 = 2;
 /// The most attempts at a message that hangs its program. Chosen: each attempt may block all the program's
 /// functions for the `call` timeout.

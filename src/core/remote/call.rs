@@ -1,4 +1,4 @@
-//! The calls that a worker asks the shell to make, and how each of them ended.
+//! The calls to remote functions that a worker asks the I/O shell to make, and their outcomes.
 
 use std::sync::Arc;
 
@@ -14,8 +14,9 @@ pub struct EndpointIndex(pub usize);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CallNumber(pub u64);
 
-/// One attempt at a request. The shell answers it exactly once, within the endpoint's `call` timeout. For a
-/// program that time starts when the request is sent, and again whenever the supervisor repeats it.
+/// One attempt to send a request to a remote function. The I/O shell reports its outcome exactly once, within
+/// the endpoint's `call` timeout. For a program, that time starts when the request is sent, and again
+/// whenever it is resent.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub number: CallNumber,
@@ -28,20 +29,23 @@ pub struct Call {
     pub reply_bytes_max: Option<usize>,
 }
 
-/// What a call can reveal about a program that hangs. Calls to a URL ignore it.
+/// Classifies a call by what its timeout would say about whether the program hangs. Calls to a URL ignore it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallKind {
     Ordinary,
     /// The request has no messages, so only a program that hangs leaves it unanswered.
     Probe,
-    /// The request has several messages, and its address has had a timeout since its last success.
+    /// The request has several messages, and a call to its address has timed out since the last success. One
+    /// of the messages may hang the program.
     Suspects,
-    /// The request has one message, and its address has had a timeout since its last success.
+    /// The request has one message, and a call to its address has timed out since the last success. The
+    /// message may hang the program.
     Suspect,
 }
 
 impl CallKind {
-    /// Whether a timeout of the call shows that its process hangs, so that the supervisor replaces it.
+    /// Whether a timeout of this call shows that the program's process hangs, so that the node replaces the
+    /// process.
     pub fn timeout_replaces_process(self) -> bool {
         matches!(self, Self::Probe | Self::Suspect)
     }
@@ -76,8 +80,8 @@ pub enum CallFailure {
     Refused,
     /// The response was not complete in time.
     TimedOut,
-    /// A [`CallKind::Suspect`] timed out in a program that was healthy before, and the node replaces the
-    /// program.
+    /// A single message that is suspected of hanging the program ([`CallKind::Suspect`]) timed out, although
+    /// the program was healthy before. The node replaces the program's process.
     Hung,
     /// The connection broke before the response was complete. The message may have crashed the endpoint.
     Broken,

@@ -17,7 +17,8 @@ pub struct EndpointConfig {
     pub url: UrlTemplate,
     pub batch: BatchLimits,
     pub transport: Transport,
-    /// Whether the module sets `payload_max_bytes`, which otherwise follows the [`SizeLimits`].
+    /// Whether the module sets `payload_max_bytes` for this endpoint. If not, the limit is taken from the
+    /// [`SizeLimits`].
     pub sets_payload: bool,
     pub retry: RetryPolicy,
     pub on_failure: OnFailure,
@@ -53,7 +54,7 @@ impl EndpointConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServedTypes {
     Function(TypeName),
-    /// Every function type of this namespace that has no separate endpoint or binding.
+    /// The endpoint serves every function type of this namespace that has no separate endpoint or binding.
     Namespace(String),
 }
 
@@ -116,7 +117,8 @@ impl UrlTemplate {
 /// The size limits of one request. An SDK runs the whole batch, which succeeds or fails as a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimits {
-    /// The most invocations. Too small: a round trip per message. Too large: one failing message delays many.
+    /// The most messages per request. A small limit costs more round trips. With a large one, a failing
+    /// message delays many others.
     pub invocations_max: u32,
     /// The most argument bytes. A batch always has at least one invocation.
     pub bytes_max: usize,
@@ -155,13 +157,13 @@ impl Transport {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// How often a message that the function fails on is attempted before it becomes a dead letter.
+    /// How often a failing message is attempted before it becomes a dead letter.
     pub attempts_max: u32,
     /// The wait before the second attempt. It doubles each time, and jitter shortens it by up to half.
     pub backoff_first: Duration,
     pub backoff_max: Duration,
-    /// Statuses that mean the endpoint is down, not that the message is bad. Addresses then wait
-    /// indefinitely.
+    /// HTTP statuses that mean that the endpoint is down, not that the message is bad. Messages then wait for
+    /// the endpoint without a time limit.
     pub down_statuses: Vec<u16>,
 }
 
@@ -179,5 +181,5 @@ pub enum OnFailure {
 /// timeout.
 pub const DOWN_STATUSES: [u16; 5] = [408, 429, 502, 503, 504];
 
-/// StateFun's only placeholder.
+/// The placeholder for the function's name in an endpoint's URL. StateFun has no other placeholder.
 pub const PLACEHOLDER: &str = "{function.name}";

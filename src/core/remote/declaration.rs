@@ -34,8 +34,9 @@ impl Declaration {
         body.into()
     }
 
-    /// Returns `None` if the reply declares nothing. A program without an SDK may ask for its states only
-    /// when it gets a message.
+    /// Decodes a program's answer to the request for a function's states. Returns `None` if the reply
+    /// declares nothing, as from a program without an SDK that asks for its states only when it gets a
+    /// message.
     pub fn decode(reply: &[u8]) -> Option<Self> {
         let mut fields = Reader::new(reply);
         let field = fields.next()?.ok()?;

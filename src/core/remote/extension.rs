@@ -29,7 +29,8 @@ pub struct NamedZone {
     pub rules: Vec<u8>,
 }
 
-/// The encoded field that is appended to each request to an endpoint. It is empty by default.
+/// FogFun's extension of StateFun's protocol, encoded as a protobuf field that is appended to each request to
+/// an endpoint. It is empty by default.
 #[derive(Clone, Default, Debug)]
 pub struct Extension {
     /// The fields that never change.
@@ -38,7 +39,8 @@ pub struct Extension {
     encoded: Vec<u8>,
 }
 
-/// The most bytes of one state, and of all states of an id. A class keeps its open questions within them.
+/// The most bytes of one state, and of all states of an id together. A Python class needs them to limit the
+/// unanswered questions that it stores.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StateLimits {
     pub value_bytes: usize,
@@ -53,7 +55,8 @@ impl Extension {
         Self::with_zone(fields, zone)
     }
 
-    /// A URL gets StateFun's fields only, unless the module names a zone.
+    /// The extension for an endpoint at a URL. It is empty, so requests are plain StateFun, unless the module
+    /// sets a time zone.
     pub fn for_url(zone: Option<&NamedZone>) -> Self {
         Self::with_zone(Vec::new(), zone)
     }
@@ -69,7 +72,7 @@ impl Extension {
         Self { fields, limits: None, encoded }
     }
 
-    /// Tells a program the limits that are in force.
+    /// Adds the current size limits for states to the requests that a program gets.
     pub fn set_limits(&mut self, limits: StateLimits) {
         if self.limits.replace(limits) == Some(limits) {
             return;
@@ -86,25 +89,25 @@ impl Extension {
     }
 }
 
-/// Where and why a function has stopped within a batch.
+/// Where and why a remote function stopped handling a batch of messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stop {
-    /// The leading messages that have succeeded. The batch has at least one more.
+    /// How many messages at the start of the batch succeeded. The batch has at least one more.
     pub handled: u32,
-    /// The error of the next message, as one printable line.
+    /// The error of the first message that did not succeed, as one printable line.
     pub error: String,
     pub cause: StopCause,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StopCause {
-    /// The message has used one of its attempts.
+    /// The message failed. This uses up one of its attempts.
     Failure,
     /// The function wants the message to become a dead letter at once.
     Rejection,
 }
 
-/// A partial reply is invalid, so none of it is applied.
+/// Why a reply that covers only part of its batch is invalid. None of its effects are applied.
 #[derive(Debug, thiserror::Error)]
 pub enum StopError {
     #[error("the reply is not a valid FromFunction message: in its `stop` field: {0}")]
@@ -114,7 +117,8 @@ pub enum StopError {
 }
 
 impl Stop {
-    /// Reads the stop in the reply to a request with `sent` messages. A complete reply has none.
+    /// Reads from a reply where the function stopped in a batch of `sent` messages. Returns `None` if it
+    /// handled all of them.
     pub fn read(body: &[u8], sent: u32) -> Result<Option<Self>, StopError> {
         let mut encoded = None;
         for field in Reader::new(body) {
@@ -146,15 +150,15 @@ impl Stop {
     }
 }
 
-/// Reads how many of the `handled` messages the function has skipped, because a field that it needs is
-/// missing.
+/// Reads from a reply how many of the `handled` messages the function skipped, because they lack a field that
+/// it needs.
 pub fn skipped(body: &[u8], handled: u32) -> u32 {
     let field = Reader::new(body).map_while(Result::ok).find(|field| field.number == SKIPS);
     let count = field.and_then(|field| u32::try_from(field.varint().ok()?).ok());
     count.unwrap_or(0).min(handled)
 }
 
-/// Why a class has not run a method for a record. Each text is one printable line.
+/// Why a Python class skipped a record instead of running a method. Each text is one printable line.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Skip {
     pub method: SmolStr,
@@ -188,7 +192,8 @@ pub fn unused_attributes(body: &[u8]) -> impl Iterator<Item = (String, String)> 
     repeats(body, UNUSED_ATTRIBUTE).map(|encoded| (text(encoded, STATE), text(encoded, ATTRIBUTE)))
 }
 
-/// An answer that arrived but could not be read, so that the function got a failure instead.
+/// An answer to a function's question that arrived but could not be decoded, so the function got a failure
+/// instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unread {
     /// The position of the message in its batch.
@@ -198,7 +203,7 @@ pub struct Unread {
     pub reason: String,
 }
 
-/// Reads the answers that a class could not read, because of their type or their size.
+/// Reads from a reply the answers that a Python class could not use, because of their type or their size.
 pub fn unread_answers(body: &[u8]) -> Vec<Unread> {
     let read = |encoded| {
         let position = Reader::new(encoded).map_while(Result::ok).find(|field| field.number == POSITION);
@@ -217,7 +222,8 @@ fn text(message: &[u8], number: u32) -> String {
     repeats(message, number).last().map(printable).unwrap_or_default()
 }
 
-/// Reads how much later than the first message each further one began, if the function says so.
+/// Reads from a reply when the handling of each further message of the batch began, in microseconds after the
+/// first. Empty if the reply has no such times.
 pub fn elapsed_us(body: &[u8]) -> Vec<u64> {
     let field = Reader::new(body).map_while(Result::ok).find(|field| field.number == ELAPSED);
     let (numbers, _) = field.and_then(|field| field.bytes().ok()).unwrap_or_default().as_chunks();

@@ -20,7 +20,7 @@ pub struct Health {
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since: Instant,
-    /// The earliest time at which the next message may be given up.
+    /// The earliest time at which another failing message may become a dead letter during this outage.
     patient_until: Instant,
 }
 
@@ -45,8 +45,8 @@ impl Health {
         self.outage(now);
     }
 
-    /// Returns whether one message of a broken function may be given up now: the first after [`PATIENCE`],
-    /// later ones at growing intervals.
+    /// Returns whether one message may become a dead letter now, although the function fails for all
+    /// addresses. The first may after [`PATIENCE`], and later ones at growing intervals.
     #[must_use]
     pub fn gives_one_up(&mut self, now: Instant) -> bool {
         let outage = self.outage(now);
@@ -62,8 +62,8 @@ impl Health {
     }
 }
 
-/// How long a function may be broken before a message is given up (chosen: longer than a restart or a quick
-/// fix).
+/// How long a function may fail for all addresses before one of its messages becomes a dead letter (chosen:
+/// longer than a restart or a quick fix).
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -15,7 +15,8 @@ use crate::value::question::QUESTION_TYPENAME;
 
 pub const CALL_TYPENAME: &str = "fogfun.types/call";
 
-/// Returns the method of a record. A record from Kafka has no method, so its topic is used instead.
+/// Returns the name of the Python method to which a record is routed. A record from Kafka has no `method`
+/// header, so its topic is returned instead.
 pub fn of_record(record: &Envelope) -> Option<&str> {
     let headers = record.headers.as_ref()?;
     match headers.text("method") {
@@ -24,7 +25,8 @@ pub fn of_record(record: &Envelope) -> Option<&str> {
     }
 }
 
-/// Returns the method of a record, a tick, a call, a timer or a question.
+/// Returns the name of the Python method that a message is for. The message may be a record, a schedule's
+/// tick, a method call, a timer or a question.
 pub fn of_message(message: &Envelope) -> Option<SmolStr> {
     #[derive(Deserialize)]
     struct Call {
@@ -45,7 +47,8 @@ pub fn of_message(message: &Envelope) -> Option<SmolStr> {
     of_record(message).or_else(|| message.headers.as_ref()?.text("schedule")).map(SmolStr::new)
 }
 
-/// Adds the token to a timer that names no method, because it was set before its function became a class.
+/// Adds a timer's cancellation token as a header, unless the timer is a method call. A timer that was set
+/// before its function became a class names no method, so the class identifies it by the token.
 pub fn pass_token(timer: &mut Envelope, token: &str) {
     if timer.value.typename != CALL_TYPENAME {
         Arc::make_mut(timer.headers.get_or_insert_default()).push("token", token.as_bytes());

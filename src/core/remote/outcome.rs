@@ -37,7 +37,7 @@ pub fn judge(outcome: &CallOutcome, retry: &RetryPolicy) -> AttemptResult {
     }
 }
 
-/// Puts the kind of a transport's failure before its cause.
+/// Formats a transport failure as text: what kind of failure it is, then its cause.
 fn describe(failure: CallFailure, cause: &str) -> String {
     match failure {
         CallFailure::Unreachable => format!("no connection: {cause}"),
@@ -50,7 +50,7 @@ fn describe(failure: CallFailure, cause: &str) -> String {
     }
 }
 
-/// Fails unless the response has a reply.
+/// Fails unless the response's status and content type show that its body is a function's reply.
 fn check_response(
     status: u16,
     content_type: Option<&str>,
@@ -71,7 +71,8 @@ fn check_response(
             format!("status {status} without a content type; expected `{CONTENT_TYPE}`{}", excerpt(body))
         }
         (300..400, _) => format!("status {status}, a redirection that is not followed{}", excerpt(body)),
-        // A function's exception. Its text comes first, because `status` quotes only the beginning.
+        // A 500 with a text body is a function's exception. Its text comes first, because `fogfun status`
+        // shows only the beginning of an error.
         (500, Some(content_type)) if content_type.starts_with("text/plain") && !body.is_empty() => {
             format!("{} (status 500)", printable(body))
         }

@@ -22,8 +22,8 @@ pub struct Program {
 pub struct ProcessIndex(pub usize);
 
 impl ProcessIndex {
-    /// Which of `count` processes serves a key group. A worker owns adjacent groups, so it uses all
-    /// processes.
+    /// Returns which of a program's `count` processes serves a key group. Adjacent groups go to different
+    /// processes, so each worker uses all processes.
     pub fn of(group: KeyGroup, count: usize) -> Self {
         Self(group.index() % count)
     }

@@ -69,7 +69,8 @@ fn apply(body: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<Reply,
     Ok(Reply::Done)
 }
 
-/// Returns the result of each message, if the reply has one for each of its `handled` messages.
+/// Splits a reply into one encoded result per message. Returns `None` unless it has exactly one for each of
+/// the `handled` messages.
 pub fn results_by_message(body: &[u8], handled: u32) -> Option<impl Iterator<Item = &[u8]>> {
     let results = Reader::new(body).map_while(Result::ok).filter(|field| field.number == INVOCATION_RESULT);
     (results.clone().count() == handled as usize).then(|| results.map(|field| field.raw))
@@ -91,8 +92,8 @@ fn mutate_all(parts: &[u8], specs: &Specs, context: &mut Context<'_>) -> Result<
     each(parts, INVOCATION_RESULT, STATE_MUTATIONS, |message| mutate(message, specs, context))
 }
 
-/// The `oneof` member of a `FromFunction` that applies, which is the last one in the message. The slice
-/// starts at its first occurrence after any other member.
+/// Which member of a `FromFunction`'s `oneof` applies: the last one in the message, as in protobuf. A member
+/// may occur in several parts, so the slice starts at its first part after any other member.
 enum Arm<'a> {
     Neither,
     Result(&'a [u8]),
@@ -114,7 +115,7 @@ fn arm(body: &[u8]) -> Result<Arm<'_>, WireError> {
     Ok(arm)
 }
 
-/// Walks over the messages in field `number` of every part of field `arm`.
+/// Calls `take` with each nested message in field `number`, in all occurrences of the `oneof` member `arm`.
 fn each<'a>(
     parts: &'a [u8],
     arm: u32,
@@ -299,7 +300,7 @@ pub enum ReplyError {
     StateType { name: SmolStr, declared: SmolStr, found: String },
     #[error("state `{name}` has the unknown mutation type {kind}")]
     UnknownMutation { name: SmolStr, kind: u64 },
-    /// A state cannot be read from the base, or cannot be written: its value is too large, or there are too
+    /// A state cannot be read from storage, or cannot be written: its value is too large, or there are too
     /// many effects.
     #[error("state `{name}`: {source}")]
     State { name: SmolStr, source: FunctionError },

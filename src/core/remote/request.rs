@@ -29,7 +29,7 @@ use crate::value::protobuf::{bytes_length, message_length, put_bytes, put_length
 /// Who reads a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Recipient {
-    /// Any server.
+    /// Any HTTP server at a URL. It does not get the headers of records.
     Url,
     /// A program that the node has started. It also gets the headers of records.
     Program,
@@ -145,7 +145,7 @@ fn put_headers(headers: &Headers, out: &mut Vec<u8>) {
 /// The initial capacity of a request, in bytes (chosen: less causes reallocations, more is seldom needed).
 const REQUEST_BYTES_FIRST: usize = 1_024;
 
-/// Two bytes of tag and ten of length at most.
+/// The room reserved before a batch for its protobuf tag (two bytes) and its length (at most ten).
 const BEFORE_BATCH_BYTES_MAX: usize = 12;
 
 // Fields of ToFunction.

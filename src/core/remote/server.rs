@@ -57,13 +57,15 @@ impl<'a> Request<'a> {
         self.invocations.len()
     }
 
-    /// The message at this position. A caller whose name exceeds FogFun's limits is left out.
+    /// Decodes the message at this position in the batch. Its `caller` is `None` if that address exceeds
+    /// FogFun's limits.
     pub fn message(&self, position: usize) -> Option<Envelope> {
         let (caller, argument) = read_invocation(self.invocations.get(position)?).ok()?;
         Some(Envelope { caller: caller.to_address().ok(), value: argument.to_typed_value(), headers: None })
     }
 
-    /// `None` if the caller does not know the state.
+    /// Returns the value of a state in the request. The outer `None` means that the request does not list the
+    /// state, and the inner one that it has no value.
     pub fn state(&self, name: &str) -> Option<Option<&StateValue>> {
         self.states.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_ref())
     }
@@ -97,7 +99,8 @@ fn read_invocation(message: &[u8]) -> Result<(WireAddress<'_>, WireValue<'_>), W
     Ok((caller, argument))
 }
 
-/// The effects of a batch. The caller applies those of each kind in the order in which they were added.
+/// Builds the reply with the effects of a batch. The caller of the function applies the effects of each kind
+/// in the order in which they were added.
 #[derive(Default)]
 pub struct Response {
     fields: Vec<u8>,
@@ -131,8 +134,8 @@ impl Response {
         put_bytes(2, &field, &mut self.fields);
     }
 
-    /// Sends a delayed message. It first cancels any message with the same token, because a duplicate token
-    /// would fail Flink's job.
+    /// Adds a delayed message to the reply. A cancellation of the same token is added first, because a
+    /// duplicate token would fail Flink's job.
     pub fn send_after(
         &mut self,
         delay_ms: u64,
@@ -150,7 +153,7 @@ impl Response {
         put_bytes(3, &field, &mut self.fields);
     }
 
-    /// Cancels a delayed message. An empty token stands for none.
+    /// Adds the cancellation of a delayed message to the reply. An empty token cancels nothing.
     pub fn cancel(&mut self, token: &str) {
         let mut field = Vec::new();
         put_bool(10, !token.is_empty(), &mut field);
@@ -182,7 +185,7 @@ impl Response {
     }
 }
 
-/// Appends a target, and its argument under the following number.
+/// Appends the target address as protobuf field `number`, and the argument as field `number + 1`.
 fn put_message(number: u32, target: &Address, argument: &TypedValue, out: &mut Vec<u8>) {
     put_length(number, address_length(target), out);
     put_address(target, out);
@@ -201,5 +204,6 @@ fn put_number(number: u32, value: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// The most messages in one request; each uses 16 bytes here. Flink sends all that are queued for an address.
+/// The most messages that a request may have; indexing each takes 16 bytes. The limit is high because Flink
+/// sends all messages that are queued for an address at once.
 const INVOCATIONS_MAX: usize = 1_000_000;

@@ -47,8 +47,8 @@ impl BatchSize {
     }
 }
 
-/// How many messages of one address a call handles well within its timeout. It is per address, because the
-/// ids of one function may differ in speed.
+/// How many messages of one address fit into a call that finishes well within its timeout. It is tracked per
+/// address, because the ids of one function may differ in speed.
 #[derive(Clone, Copy, Debug)]
 pub struct TimedSize(u16);
 
@@ -76,7 +76,7 @@ impl TimedSize {
 /// After a batch has failed, makes the worker resend its messages in smaller batches.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Split {
-    /// The messages that are not consumed yet.
+    /// How many messages of the failed batch remain to be sent in smaller batches.
     left: u32,
     size: u32,
 }
@@ -87,8 +87,8 @@ impl Split {
         (self.left > 0).then_some(self.size)
     }
 
-    /// Splits the first `messages` into batches of `size`. The same size applies to the rest of an earlier
-    /// split.
+    /// Limits batches to `size` until the next `messages` messages are consumed. If an earlier split covers
+    /// more messages, the new size applies to those too.
     pub fn begin(&mut self, messages: u32, size: u32) {
         *self = Self { left: self.left.max(messages), size };
     }
@@ -101,11 +101,11 @@ impl Split {
 /// A call should take a quarter of its timeout, and at most this long. Chosen: a batch's results appear only
 /// at its end, and `status` reports a call that takes 10 s.
 const AIM_MAX: Duration = Duration::from_secs(5);
-/// The most that a batch grows per call, because one quick message says little about the next thousand.
-/// Chosen: the fifth call may have 1,000 messages.
+/// The largest factor by which the batch size grows per call, because one quick message says little about the
+/// next thousand. Chosen: the fifth call may have 1,000 messages.
 const GROWTH: u64 = 8;
-/// Full batches before the size grows (chosen: wastes one invocation in sixteen if only single messages fit,
-/// and far fewer otherwise).
+/// After this many full batches in a row whose replies fit the size limit, the batch size grows. Chosen: the
+/// retries then waste one invocation in sixteen if only single messages fit, and far fewer otherwise.
 const FITTING_TO_GROW: u32 = 32;
 
 #[cfg(test)]

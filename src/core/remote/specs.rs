@@ -42,8 +42,9 @@ pub struct Spec {
 impl Specs {
     /// Registers all declared states, or none after an error. Returns how many were new.
     ///
-    /// Zero means that the function asked for known states. If they were already known when the request was
-    /// built ([`version`](Self::version) is the same), repeating the request would loop forever.
+    /// A result of zero means that the function asked only for states that are already known. If they were
+    /// already known when the request was built ([`version`](Self::version) is the same), repeating the
+    /// request would loop forever.
     pub fn register(&mut self, declared: Vec<Spec>) -> Result<usize, SpecError> {
         let mut new = BTreeMap::new();
         for spec in declared {
@@ -74,7 +75,7 @@ impl Specs {
         Ok(count)
     }
 
-    /// Makes the function declare its states again.
+    /// Omits all known states from the next requests, so that the function declares them again.
     pub fn outdate(&mut self) {
         self.outdated = self.by_name.keys().cloned().collect();
         self.version += 1;

@@ -44,7 +44,8 @@ impl<'a> WireValue<'a> {
         Ok(())
     }
 
-    /// Converts to the value for a function or egress. Like the SDKs, ignores bytes without `has_value`.
+    /// Converts to the value that a function or egress gets. If `has_value` is false, any bytes are ignored,
+    /// as in StateFun's SDKs.
     pub fn to_typed_value(&self) -> TypedValue {
         TypedValue {
             typename: self.typename.into(),

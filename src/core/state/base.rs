@@ -1,20 +1,22 @@
-//! How a worker reads the base. The store writes it.
+//! How a worker reads the base, the LMDB database of compacted state. Only the store writes it.
 
 use std::ops::ControlFlow;
 
 use crate::limits::KEY_GROUPS;
 use crate::value::key_group::KeyGroup;
 
-/// A worker's read access to the base: committed state, without the changes that are still in the log.
+/// A worker's read access to the LMDB base: committed state, without the changes that are still in the log.
 ///
-/// From the worker's point of view, the results change only when the node notifies it of a fold. A read
-/// returns what was committed or fails: it first [checks](Self::check) each key group that it enters, and a
-/// group with any damage fails every read with [`BaseError::GroupDamaged`].
+/// From the worker's point of view, the results change only when the node notifies it that the log was
+/// compacted into the base. A read returns what was committed or fails: it first [checks](Self::check) the
+/// checksum of each key group that it reads from, and a group with any damage fails every read with
+/// [`BaseError::GroupDamaged`].
 pub trait BaseRead {
     /// Clears `value`, copies the value of `key` into it, and returns whether the key exists.
     fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BaseError>;
 
-    /// Visits entries in order, from the first key not below `from`, until `visit` breaks or the base ends.
+    /// Visits entries in order, from the first key not below `from`, until `visit` breaks or there are no
+    /// more entries.
     ///
     /// If the seek reaches a later key group that is damaged, `visit` gets the group's number as a key, with
     /// an empty value. The seek fails only if `visit` then continues.
@@ -45,9 +47,9 @@ pub trait BaseRead {
         false
     }
 
-    /// Like [`seek`](Self::seek), but may omit the check, and may stop after the keys with the group and kind
-    /// of `from`. So entries may be missing or old: the caller must not act on them before the group has
-    /// passed its check.
+    /// Like [`seek`](Self::seek), but may skip the key group's checksum check, and may stop after the keys
+    /// with the group and kind of `from`. So entries may be missing or old: the caller must not act on them
+    /// before the group has passed that check.
     fn peek(&self, from: &[u8], visit: &mut Visit<'_>) -> Result<(), BaseError> {
         self.seek(from, visit)
     }
@@ -60,16 +62,16 @@ pub trait BaseRead {
 /// Takes a key and its value.
 pub type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 
-/// An operation on the base failed because of the storage, and changed nothing.
+/// An operation on the LMDB base failed because of the storage, and changed nothing.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BaseError {
     #[error("the base is damaged: the value of key {key} fails its checksum")]
     Damaged { key: String },
-    /// Nothing can be read from a key group until the base is repaired.
+    /// The key group is damaged. Nothing can be read from it until the LMDB base is repaired.
     #[error("the base is damaged: key group {group}: {why}")]
     GroupDamaged { group: u16, why: String },
-    /// The map or the disk is full. A transaction that only deletes may still fit.
+    /// LMDB's memory map or the disk is full. A transaction that only deletes may still fit.
     #[error("the base is full: {0}")]
     Full(String),
     #[error("the base failed: {0}")]
@@ -79,7 +81,8 @@ pub enum BaseError {
     Conflict(String),
 }
 
-/// The group in a key's first two bytes, clamped to the last group so that every key belongs to one.
+/// Returns the key group in a key's first two bytes. A number that is too high counts as the last group, so
+/// that every key belongs to a group.
 pub fn group_in(key: &[u8]) -> KeyGroup {
     let number = u16::from_be_bytes([0, 1].map(|at| key.get(at).copied().unwrap_or(0)));
     let Some(group) = KeyGroup::from_number(number.min(KEY_GROUPS - 1)) else {

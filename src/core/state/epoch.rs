@@ -18,7 +18,8 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// The time stamp of a frame. After a restart, time continues from the latest one.
+/// The time stamp that is stored with each epoch in the log. After a restart, runtime time continues from the
+/// latest one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TimeStamp {
     /// Runtime time in milliseconds. It never goes back, even across restarts.
@@ -28,8 +29,8 @@ pub struct TimeStamp {
     pub proven: Option<(u64, u64)>,
 }
 
-/// Formats Unix milliseconds as `2026-12-22 16:20:04 UTC`, by Howard Hinnant's `civil_from_days`. Its years
-/// begin in March, and an era has 400 of them.
+/// Formats Unix milliseconds as `2026-12-22 16:20:04 UTC`, by Howard Hinnant's `civil_from_days`. In that
+/// algorithm, years begin in March, and an era is 400 years.
 pub fn utc(wall_ms: u64) -> String {
     let days = wall_ms / 86_400_000 + 719_468;
     let seconds = wall_ms / 1000 % 86_400;

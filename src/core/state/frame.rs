@@ -19,10 +19,10 @@ pub struct FrameBuilder {
     records: Vec<Record>,
 }
 
-/// One record in the arena: the key, then the value.
+/// One put or delete in the builder's buffer, where its key is followed by its value.
 #[derive(Clone, Copy, Debug)]
 struct Record {
-    /// The key's first bytes, big-endian. They decide most comparisons.
+    /// The key's first eight bytes as a big-endian number, so that sorting seldom has to compare whole keys.
     head: u64,
     key_start: usize,
     value_start: usize,
@@ -66,8 +66,8 @@ impl FrameBuilder {
         self.arena.len() + of_sections + RECORD_HEAD_BYTES_MAX * self.records.len()
     }
 
-    /// Appends the sections to `out` in key order, and empties the builder, which keeps some of its capacity.
-    /// Panics if a key was written twice.
+    /// Appends the puts and deletes, in one section per key group, to `out` in key order, and empties the
+    /// builder, which keeps some of its capacity. Panics if a key was written twice.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         let Self { arena, records } = self;
         records.sort_unstable_by(|a, b| {
@@ -98,7 +98,7 @@ impl FrameBuilder {
     }
 }
 
-/// Bytes of a section's group and length.
+/// The size of a section's header: its key group and its length.
 const SECTION_HEAD_BYTES: usize = 6;
 /// The most bytes of a record's key length, value flag and value length.
 const RECORD_HEAD_BYTES_MAX: usize = 2 + 1 + 5;
@@ -139,7 +139,8 @@ fn encode_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// The first eight bytes of a key, padded with zeros. Heads that differ sort like their keys.
+/// Returns the first eight bytes of a key as a number, padded with zeros. If two such numbers differ, they
+/// sort like their keys.
 fn head_of(key: &[u8]) -> u64 {
     let mut head = [0; 8];
     let length = key.len().min(head.len());
@@ -216,7 +217,7 @@ fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
             break;
         }
         shift += 7;
-        // A section's length fits in 32 bits.
+        // Reject a varint of more than five bytes: no length in a frame exceeds 32 bits.
         if shift >= 35 {
             return None;
         }

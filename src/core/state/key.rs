@@ -31,8 +31,8 @@
 use crate::value::key_group::KeyGroup;
 use crate::value::{Address, TypeName};
 
-/// The kind of a key: see the module's table. Only session entries write `Session` and `Progress`, except for
-/// sessions that `module.yaml` no longer names.
+/// The kind of a storage key: see the module's table. Keys of kind `Session` and `Progress` are written by
+/// separate log entries outside the epochs, except for sessions that were removed from `module.yaml`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Kind {
@@ -104,7 +104,7 @@ pub enum Key<'a> {
     State { id: &'a str, function_type: &'a str, name: &'a str, subkey: &'a [u8] },
     Dropped { group: KeyGroup, of: &'a str, kind: &'a str },
     Announced { id: &'a str, topic: u64 },
-    // Only the listener knows the layout of `rest`.
+    // A key of the MQTT listener. Only the listener knows the layout of `rest`.
     Listener { kind: Kind, rest: &'a [u8] },
 }
 
@@ -119,25 +119,28 @@ pub enum Direction {
 }
 
 /// The kind of connector that wrote a key. Connectors of two kinds may have had the same name, so each kind
-/// uses a separate range of incarnation numbers.
+/// uses a separate range of the key's `incarnation` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writer {
-    /// Incarnation 0: a kind whose peer cannot lose a session, such as a schedule.
+    /// A connector whose peer cannot lose a session, such as a schedule. Its keys have the incarnation number
+    /// 0.
     Plain,
-    /// Incarnations from 1 on, and the keys of kind `Session` and `Progress`.
+    /// An MQTT session. It writes the keys with incarnation numbers from 1 on, and those of kind `Session`
+    /// and `Progress`.
     Mqtt,
-    /// Incarnations from [`HASHED_INCARNATIONS`] on.
+    /// A Kafka connector. Its keys have incarnation numbers from [`HASHED_INCARNATIONS`] on.
     Kafka,
-    /// The `Outbox` keys with the incarnation [`HTTP_OUTBOX`].
+    /// An HTTP egress. Its `Outbox` keys have the incarnation number [`HTTP_OUTBOX`].
     Http,
 }
 
-/// The incarnation in the outbox of an HTTP egress. It is not 0, because an MQTT egress uses that until its
-/// first connection. Versions without this egress treat its keys as Kafka's, and keep them without reading
-/// them.
+/// The value of the `incarnation` field in the outbox keys of an HTTP egress. It is not 0, because an MQTT
+/// egress uses that until its first connection. Versions without the HTTP egress treat these keys as Kafka's,
+/// and keep them without reading them.
 pub const HTTP_OUTBOX: u64 = u64::MAX - 1;
 
-/// The first incarnation that is a hash instead of a count. `Accepted` keys from here on may be offsets.
+/// From this value on, a key's `incarnation` field is a hash, as Kafka connectors write it, instead of a
+/// count of MQTT sessions. Such `Accepted` keys may hold Kafka offsets.
 pub const HASHED_INCARNATIONS: u64 = 1 << 63;
 
 impl<'a> Key<'a> {
@@ -275,7 +278,8 @@ impl<'a> Key<'a> {
         session.or_else(|| self.address().map(of_address))
     }
 
-    /// The kind of connector that wrote the key. `None` unless a connector receives the key when it opens.
+    /// The kind of connector that wrote the key. `None` unless the key is one that a connector is given at
+    /// its start: `Session`, `Progress`, `Outbox` or `Accepted`.
     pub fn writer(&self) -> Option<Writer> {
         match *self {
             Key::Session { .. } | Key::Progress { .. } => Some(Writer::Mqtt),
@@ -338,8 +342,8 @@ impl<'a> Key<'a> {
     }
 }
 
-/// Describes the entry with this key for an operator. An id that does not belong to the key's group is
-/// damaged, so it is not shown.
+/// Describes the stored entry with this key for an operator. If the key's id does not hash to its key group,
+/// the id is damaged and is not shown.
 pub fn describe(bytes: &[u8]) -> String {
     let Some(key) = Key::decode(bytes) else { return "an entry with a damaged key".to_owned() };
     let what = match key {
@@ -430,7 +434,7 @@ fn short(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Begins a key that lies in the group of an id.
+/// Writes the start of a key that belongs to an id: its key group, the kind and the id.
 fn of_id(out: &mut Vec<u8>, kind: Kind, id: &str) {
     head(out, KeyGroup::of(id), kind);
     short(out, id);

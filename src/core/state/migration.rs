@@ -1,4 +1,4 @@
-//! The stored form of an unfinished migration that has begun to change data, and of former names.
+//! The stored form of an unfinished state migration, and of the old names of renamed states and functions.
 
 use minicbor::{Decode, Encode};
 
@@ -6,24 +6,25 @@ use super::key::Key;
 use super::value::to_cbor;
 use crate::admin::{Action, MIGRATION_ID, Migration, Rename};
 
-/// The key of the migration. It also keeps older versions, which know no migrations, from running the
-/// functions on partly migrated states. They read the key as an operation of an invalid function type, so
-/// their start fails with an error that quotes it.
+/// The key under which an unfinished state migration is stored. It also keeps older versions, which know no
+/// migrations, from running the functions on partly migrated states. They read the key as an operation of an
+/// invalid function type, so their start fails with an error that quotes it.
 pub const MIGRATION_KEY: Key<'static> = Key::AsyncOperation {
     id: MIGRATION_ID,
     function_type: " has an unfinished state rename or delete: run a newer FogFun ",
     number: 0,
 };
 
-/// The key of all former names. It also keeps older versions from starting, because they would run old code
-/// under a former name.
+/// The key that stores the old names of all renamed states and function types. It also keeps older versions
+/// of FogFun from starting, because they would run old code under an old name.
 pub const FORMER_NAMES_KEY: Key<'static> = Key::AsyncOperation {
     id: MIGRATION_ID,
     function_type: " has states that module.yaml has renamed: run a newer FogFun ",
     number: 0,
 };
 
-/// Whether this is the key of the migration or of the former names, which every worker reads.
+/// Whether this key stores the unfinished migration, or the old names of renamed states. Every worker reads
+/// these two keys.
 #[inline]
 pub fn is_migration_key(key: &[u8]) -> bool {
     key.ends_with(b"FogFun \0\0\0\0\0\0\0\0")
@@ -37,7 +38,8 @@ pub enum Stage {
     /// Counts the states and their conflicts. This stage changes nothing, and is never stored.
     #[n(0)]
     Check,
-    /// Makes room under the new name, and readdresses timers.
+    /// Deletes the states under the new name if the rename replaces them, and redirects timers to the new
+    /// name.
     #[n(1)]
     Prepare,
     /// Moves or deletes what is stored under the old name.
@@ -54,7 +56,7 @@ struct MigrationOnDisk {
     function_type: String,
     #[n(2)]
     name: Option<String>,
-    /// `None` for a deletion.
+    /// The new name of a rename. `None` for a deletion.
     #[n(3)]
     to: Option<String>,
     #[n(4)]
@@ -77,7 +79,7 @@ pub fn decode_migration(bytes: &[u8]) -> Option<(Migration, Stage)> {
     Some((Migration { function_type, name, action }, stage))
 }
 
-/// A rename that a module has declared, and whose migration has begun.
+/// A rename of a state or function type that a module has declared, and whose data migration has begun.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FormerName {
     pub rename: Rename,

@@ -81,7 +81,8 @@ impl Envelope {
     }
 }
 
-/// Marks a message in a mailbox as a timer that its address has set for itself under a token.
+/// Marks a message in a mailbox as a timer that its address has set for itself with a token, so that it can
+/// still be cancelled there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TimerMark {
     /// The XXH3-64 of the token.
@@ -136,10 +137,10 @@ pub fn encode_marked_envelope(letter: &Envelope, mark: Option<TimerMark>, out: &
     encode(&EnvelopeOnDisk { timer_mark, ..letter.into() }, out);
 }
 
-/// Returns the mark of an encoded message, if it has one.
+/// Returns the `TimerMark` of an encoded mailbox message, which it has only if it is a cancellable timer.
 pub fn decode_timer_mark(bytes: &[u8]) -> Option<TimerMark> {
-    // Recovery calls this for every waiting message. The number of fields rules out most of them without
-    // decoding.
+    // Fast path, because recovery calls this for every waiting message: most messages have too few fields to
+    // contain a timer mark, and need no decoding.
     let fields = minicbor::Decoder::new(bytes).array().ok()??;
     if fields <= TIMER_MARK_FIELD {
         return None;
@@ -199,7 +200,8 @@ pub fn decode_dead_letter(bytes: &[u8]) -> Option<DeadLetter> {
     })
 }
 
-/// Encodes the value of a `Seen` or `Announced` key.
+/// Encodes an expiry time and data as the value of a `Seen` key (recent message ids) or an `Announced` key (a
+/// Home Assistant announcement).
 pub fn encode_remembered(expires_at_ms: u64, data: &[u8]) -> Vec<u8> {
     [&expires_at_ms.to_be_bytes()[..], &EXPIRY_MARK, data].concat()
 }
@@ -211,9 +213,9 @@ pub fn decode_remembered(bytes: &[u8]) -> (Option<u64>, &[u8]) {
     marked.map_or((None, bytes), |(time, data)| (Some(u64::from_be_bytes(*time)), data))
 }
 
-/// Marks that a value begins with an expiry time, which values of released versions do not have. Those
-/// versions read the time and the mark as two old ids or as an outdated announcement, so they can share a
-/// cluster with this version.
+/// These bytes follow the expiry time at the start of a `Seen` or `Announced` value; values of released
+/// versions have neither. Those versions read the 16 bytes as two old message ids or as an outdated
+/// announcement, so they can share a cluster with this version.
 const EXPIRY_MARK: [u8; 8] = [0xFF; 8];
 
 pub fn encode_counter(next: u64, out: &mut Vec<u8>) {
@@ -404,7 +406,7 @@ struct DeadLetterOnDisk<'a> {
     attempts: u32,
     #[n(3)]
     at_ms: u64,
-    /// Absent in base format 1.
+    /// The category of the reason. Dead letters stored in storage format 1 do not have it.
     #[b(4)]
     kind: Option<&'a str>,
 }

@@ -15,7 +15,8 @@ const TAG_FIXED64: u8 = 0x09;
 const TAG_BYTES: u8 = 0x0a;
 const TAG_FIXED32: u8 = 0x0d;
 
-/// Longest string whose wrapper fits into a payload without an allocation; its length takes one byte.
+/// The longest string whose protobuf encoding fits into a `Payload` without an allocation. Its length takes
+/// one byte.
 const SHORT_STRING_BYTES_MAX: usize = 36;
 
 impl Value for bool {
@@ -30,7 +31,8 @@ impl Value for bool {
     }
 }
 
-/// A number of fixed width: nothing if all its bits are zero, else its tag and its bytes, little-endian.
+/// Implements StateFun's encoding of a fixed-width number: no bytes if all its bits are zero, else the
+/// protobuf tag and the little-endian bytes.
 macro_rules! fixed {
     ($number:ty, $typename:literal, $tag:ident, $field:path) => {
         impl Value for $number {
@@ -64,7 +66,8 @@ fixed!(i64, "io.statefun.types/long", TAG_FIXED64, Field::fixed64);
 fixed!(f32, "io.statefun.types/float", TAG_FIXED32, Field::fixed32);
 fixed!(f64, "io.statefun.types/double", TAG_FIXED64, Field::fixed64);
 
-/// StateFun has no unsigned type. Decimal digits are a valid text and valid JSON, so every SDK can read them.
+/// Encodes a `u64` as decimal digits, because StateFun has no unsigned type. Digits are valid text and valid
+/// JSON, so every SDK can read them.
 ///
 /// A `long` that is not negative is read too, so a state may change from `i64` to `u64`.
 impl Value for u64 {

@@ -8,8 +8,8 @@ pub fn call_text(bytes: &[u8]) -> Option<String> {
     text_of_built_in(&call).or_else(|| text_of_call(&call))
 }
 
-/// Describes an operator's message to an object. A check contains other objects' values, so they are not
-/// shown.
+/// Describes an operator's request to an object. The arguments of a `check` request are not shown, because
+/// they contain other objects' values.
 fn text_of_built_in(call: &Value) -> Option<String> {
     let argument = |name: &str| call["kwargs"][name].as_str();
     Some(match call["method"].as_str()?.strip_prefix("fogfun.")? {

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 
 use super::text::{utf8_or_windows_1252, without_bom};
 
-/// What becomes of `nan` and `inf`.
+/// Whether `nan` and `inf` in a device's JSON are replaced by `null` or rejected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NoNumbers {
     Null,

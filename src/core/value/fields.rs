@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 /// Returns the fields of a struct, or none if `T` is another kind of type.
 pub fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut names: &[&str] = &[];
-    // The probe has no data, so this always fails.
+    // This deserializer only captures the field names and has no data, so the call always fails.
     let _ = T::deserialize(Probe { names: &mut names });
     names
 }

@@ -72,8 +72,8 @@ const HTTP_TYPENAME: &str = "application/json";
 /// # Ok::<(), fogfun::FunctionError>(())
 /// ```
 ///
-/// If both forms have the same type name, only JSON that does not fit the new form is read as the earlier
-/// one.
+/// If the new and the earlier type have the same type name, JSON is read as the earlier type only if it does
+/// not fit the new one.
 #[macro_export]
 macro_rules! json_value {
     ($type:ty, $typename:expr $(, from $earlier:ty)? $(,)?) => {
@@ -157,7 +157,8 @@ pub fn decode_named<T: Value + DeserializeOwned>(typename: &str, bytes: &[u8]) -
     decode(T::TYPENAME, bytes)
 }
 
-/// Reads a value in its earlier form, after reading it in the current form has failed with `error`.
+/// Decodes a value as the `Earlier` version of its type and converts it, after decoding it as `Current` has
+/// failed with `error`.
 pub fn convert<Earlier: Value, Current: From<Earlier>>(
     typename: &str,
     bytes: &[u8],

@@ -5,8 +5,8 @@
 
 use crate::limits::KEY_GROUPS;
 
-/// One of the [`KEY_GROUPS`] parts of all ids; big-endian in keys, so a group is a contiguous range of the
-/// base.
+/// One of the [`KEY_GROUPS`] partitions of all ids. Storage keys begin with it in big-endian, so a group's
+/// keys are contiguous in LMDB.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct KeyGroup(u16);
 

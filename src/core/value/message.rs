@@ -87,7 +87,7 @@ impl Headers {
         self.text(TIME)?.parse().ok()
     }
 
-    /// Records when the node accepted the record.
+    /// Adds the header `time`, which says when the node accepted the record.
     #[doc(hidden)]
     pub fn stamp(headers: &mut Option<Arc<Self>>, time_ms: u64) {
         let headers = Arc::make_mut(headers.get_or_insert_default());
@@ -132,7 +132,7 @@ const TIME: &str = "time";
 pub const QUEUED: &str = "queued";
 #[doc(hidden)]
 pub const METHOD: &str = "method";
-/// Marks a record that a hub received from one of its sites.
+/// The header that marks a record which a hub received from one of its sites.
 #[doc(hidden)]
 pub const OF_SITE: &str = "site";
 

@@ -19,31 +19,32 @@ use crate::limits::{DELAY_MS_MAX, TOKEN_BYTES_MAX, VALUE_BYTES_DEFAULT};
 pub const QUESTION_TYPENAME: &str = "fogfun.types/question";
 pub const ANSWER_TYPENAME: &str = "fogfun.types/answer";
 
-/// The longest body of an answer. Chosen: escaping it in JSON may double its size, and it must still fit into
-/// a message on the smallest board.
+/// The size limit for the body of a web service's answer. Chosen: escaping it in JSON may double its size,
+/// and it must still fit into a message on the smallest board.
 pub const BODY_BYTES_MAX: usize = 120 * 1024;
-/// How much of a question and of a failure an answer repeats, in bytes.
+/// An answer quotes at most this many bytes of its question, and of the reason for a failure.
 const QUOTE_BYTES_MAX: usize = 120;
 const FAILURE_BYTES_MAX: usize = 1_000;
-/// The most bytes of an answer's ticket, quote and failure. JSON may escape one byte as six.
+/// The most bytes that an answer's JSON needs for its ticket, its quote of the question and its failure text.
+/// JSON may escape one byte as six.
 const TEXTS_BYTES_MAX: usize = 6 * (TOKEN_BYTES_MAX + QUOTE_BYTES_MAX + FAILURE_BYTES_MAX);
 const _: () = assert!(2 * BODY_BYTES_MAX + TEXTS_BYTES_MAX + 1024 < VALUE_BYTES_DEFAULT);
 
 #[derive(Serialize, Deserialize, Default, Debug)]
 pub struct Question {
-    /// The asker's own name for the question, which the answer repeats.
+    /// The identifier that the asking function gave the question. The answer repeats it.
     pub ticket: String,
-    /// Only a question for an egress has this.
+    /// How long the egress may try to get an answer. `None` in a question to an object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// How the node decodes the body of the answer. The default is text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer_format: Option<AnswerFormat>,
-    /// serde cannot read raw JSON in a flattened field, so [`parse`](Self::parse) reads this field
-    /// separately.
+    /// The HTTP request to send. serde cannot read raw JSON in a flattened field, so [`parse`](Self::parse)
+    /// reads this field separately.
     #[serde(flatten, skip_deserializing)]
     pub request: HttpRequest,
-    /// Only a question for an object has this.
+    /// The method call, in a question to an object. `None` in a question to an egress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     call: Option<Box<RawValue>>,
 }
@@ -55,11 +56,11 @@ pub enum AnswerFormat {
     Raw,
     #[default]
     Text,
-    /// JSON, with the same corrections as for a device's JSON.
+    /// JSON, with the corrections that devices' JSON gets, such as `null` for `nan`.
     Json,
 }
 
-/// Why an egress cannot ask a question.
+/// Why a value is not a valid question for an HTTP egress.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidQuestion {
     #[error("the question is malformed: {0}")]
@@ -73,7 +74,7 @@ pub enum InvalidQuestion {
 }
 
 impl Question {
-    /// Makes a question for an egress, of a body or of an [`HttpRequest`].
+    /// Makes a question for an HTTP egress. `value` is either the body, or an [`HttpRequest`].
     pub fn new(ticket: &str, timeout_ms: u64, value: &TypedValue) -> Result<Self, InvalidQuestion> {
         let request = HttpRequest::of(value)?;
         let question =
@@ -82,7 +83,8 @@ impl Question {
         Ok(question)
     }
 
-    /// Reads the parts of a question that its answer needs. Returns `None` if the value is not a question.
+    /// Decodes a question, even if its HTTP request is malformed, so that it can still be answered. Returns
+    /// `None` if the value is not a question, or its ticket is too long.
     pub fn of(value: &TypedValue) -> Option<Self> {
         if value.typename != QUESTION_TYPENAME {
             return None;
@@ -96,7 +98,7 @@ impl Question {
         Some(Self { request: HttpRequest::parse(json).unwrap_or_default(), ..question })
     }
 
-    /// Reads a question that an egress can ask.
+    /// Decodes a question for an HTTP egress, and validates its request, ticket and timeout.
     pub fn for_egress(json: &[u8]) -> Result<Self, InvalidQuestion> {
         let question: Self = serde_json::from_slice(json)?;
         question.check()?;
@@ -117,7 +119,8 @@ impl Question {
         json_value(QUESTION_TYPENAME, self)
     }
 
-    /// Says what is asked: a call, a request without its secrets, or nothing.
+    /// Describes the question for the operator: its method call, or its HTTP request without the secrets. The
+    /// text may be empty.
     pub fn text(&self) -> String {
         match &self.call {
             Some(call) => call_text(call.get().as_bytes()).unwrap_or_default(),
@@ -125,14 +128,15 @@ impl Question {
         }
     }
 
-    /// Begins the answer, which has neither a result nor a failure yet.
+    /// Creates the answer to this question, still without a result or a failure.
     pub fn answer(&self) -> RawAnswer {
         let question = beginning(&self.text(), QUOTE_BYTES_MAX);
         RawAnswer { ticket: self.ticket.clone(), question, ..RawAnswer::default() }
     }
 }
 
-/// An answer whose body is not decoded. The long fields come last, because lists truncate long values.
+/// An answer to a question, with its body not decoded. The long fields come last, because the operator's
+/// lists truncate long values.
 #[derive(Serialize, Deserialize, Default, Debug)]
 #[serde(default)]
 pub struct RawAnswer {
@@ -148,7 +152,7 @@ pub struct RawAnswer {
     pub status: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
-    /// Replaces `body` if the body is not text.
+    /// The body in base64, used instead of `body` if it is not text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
     /// The egress that answered. This field and `bytes` are set only for an answer stored in an object's
@@ -240,7 +244,7 @@ pub fn is_refusal_status(status: u16) -> bool {
     (400..=499).contains(&status) && !matches!(status, 408 | 409 | 425)
 }
 
-/// The failure of an answer whose body exceeds [`BODY_BYTES_MAX`].
+/// The failure text for an answer whose body exceeds [`BODY_BYTES_MAX`].
 pub fn body_too_long() -> String {
     format!("the body of the answer has more than {BODY_BYTES_MAX} bytes: ask for less")
 }

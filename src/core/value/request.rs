@@ -35,7 +35,7 @@ pub struct HttpRequest {
     secrets: BTreeMap<String, Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Box<RawValue>>,
-    /// Replaces `value` if the body is binary.
+    /// The body in base64, used instead of `value` if it is binary.
     #[serde(skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
 }
@@ -44,7 +44,8 @@ pub struct HttpRequest {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parameter {
     pub name: String,
-    /// `None` leaves out the header, or the part of the query.
+    /// The placeholder's value. `None` omits the header, or the part of the query, that contains the
+    /// placeholder.
     pub text: Option<Secret>,
     pub is_secret: bool,
 }
@@ -82,8 +83,8 @@ impl HttpRequest {
         self
     }
 
-    /// Reads a value that is a request, and uses any other value as the body. A built-in value becomes JSON,
-    /// and JSON stays as it is.
+    /// Decodes a value that is an `HttpRequest`. Any other value becomes the body of a new request: a
+    /// built-in value is converted to JSON, and JSON stays as it is.
     pub(super) fn of(value: &TypedValue) -> Result<Self, InvalidRequest> {
         let Some(bytes) = &value.value else { return Ok(Self::default()) };
         if value.typename == REQUEST_TYPENAME {

@@ -4,7 +4,7 @@
 /// ignored.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let plain_word = plain(word);
-    // At least one letter must match.
+    // The allowed edit distance is below the word's length, so that at least one letter must match.
     let distance_max = (plain_word.len() / 3).max(1).min(plain_word.len().saturating_sub(1));
     candidates
         .into_iter()
@@ -15,7 +15,8 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         .map(|(_, candidate)| candidate)
 }
 
-/// ``did you mean `x`?``, or the whole list if nothing is near.
+/// Returns a hint for a misspelt name: ``did you mean `x`?``, or the list of all candidates if none is
+/// similar.
 pub fn help<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str> + Clone) -> String {
     if let Some(near) = nearest(word, candidates.clone()) {
         return format!("did you mean `{near}`?");

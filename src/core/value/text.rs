@@ -33,12 +33,13 @@ pub(crate) fn utf8_or_windows_1252(bytes: &[u8]) -> String {
 /// Reads a code unit of UTF-16 in one byte order.
 type ReadUnit = fn([u8; 2]) -> u16;
 
-/// Returns the bytes after the mark and their order, if they are UTF-16.
+/// If the bytes are UTF-16, returns them without the byte order mark, and a reader for their byte order.
 fn utf16_order(bytes: &[u8]) -> Option<(&[u8], ReadUnit)> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => Some((rest, u16::from_le_bytes)),
         [0xfe, 0xff, rest @ ..] => Some((rest, u16::from_be_bytes)),
-        // Without a byte order mark, YAML detects the encoding from the first character, which is ASCII.
+        // Without a byte order mark, UTF-16 is recognised as in YAML: the first character is ASCII, so one of
+        // its two bytes is zero.
         [1..=0x7f, 0, ..] => Some((bytes, u16::from_le_bytes)),
         [0, 1..=0x7f, ..] => Some((bytes, u16::from_be_bytes)),
         _ => None,
@@ -51,7 +52,7 @@ fn utf16(bytes: &[u8], unit: ReadUnit) -> Option<String> {
 }
 
 fn windows_1252(byte: u8) -> char {
-    /// The bytes from 0x80 on in which Windows-1252 differs from Unicode.
+    /// The characters of the Windows-1252 bytes 0x80 to 0x9F. Only in this range does it differ from Latin-1.
     const DIFFERING: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
     byte.checked_sub(0x80).and_then(|at| DIFFERING.chars().nth(at.into())).unwrap_or(byte.into())
 }

@@ -5,7 +5,7 @@
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 
-/// A number with fewer digits is not Unix seconds, because eight digits are a date.
+/// A number needs at least this many digits to be read as Unix seconds, because eight digits are a date.
 const UNIX_DIGITS_MIN: usize = 9;
 
 /// What the text of a time says.

@@ -1,4 +1,4 @@
-//! The values for an egress that name their own topic.
+//! The types of values that specify their own topic when they are sent to an egress.
 
 use super::protobuf::{Reader, WireError, put_bytes};
 
@@ -13,7 +13,7 @@ pub const NOTHING_AT: &str = "fogfun.types/nothing-at";
 /// StateFun's record for Kafka egresses: `1 key · 2 value_bytes · 3 topic`.
 #[derive(Default)]
 pub struct KafkaRecord<'a> {
-    /// Text in most SDKs; any bytes in Java's.
+    /// The record's key. Most SDKs write text, but Java's may write any bytes.
     pub key: &'a [u8],
     pub value: &'a [u8],
     pub topic: &'a str,

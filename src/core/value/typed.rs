@@ -81,7 +81,8 @@ impl TypedValue {
         }
     }
 
-    /// Whether the type name is that of `T` or of an earlier form of `T`, even if the value is absent.
+    /// Whether the type name is that of `T` or of an earlier version of `T` that it converts from, even if
+    /// the value is absent.
     #[must_use]
     pub fn is<T: Value>(&self) -> bool {
         T::has_typename(&self.typename)
@@ -180,16 +181,16 @@ pub trait Value: Sized {
     /// [`ValueError::Malformed`] if the bytes are not an encoding of this type.
     fn decode(bytes: &[u8]) -> Result<Self, ValueError>;
 
-    /// Whether values with this type name are of this type. A type with an earlier form also accepts the name
-    /// of that form.
+    /// Whether values with this type name can be read as this type. A type that declares an earlier version
+    /// of itself also accepts that version's name.
     #[must_use]
     #[inline]
     fn has_typename(typename: &str) -> bool {
         typename == Self::TYPENAME
     }
 
-    /// Decodes a value that was stored or sent under `typename`. A type with an earlier form converts it
-    /// here.
+    /// Decodes a value that was stored or sent under `typename`. A type that declares an earlier version of
+    /// itself converts such values here.
     ///
     /// # Errors
     /// [`ValueError::OtherType`] if the name is that of another type; else as [`decode`](Self::decode).

@@ -1,7 +1,7 @@
 //! Remembers roughly when the items of a queue arrived, for queues whose items have no timestamp.
 //!
 //! An item is identified by its number in the order of arrival. Its reported age is too high by at most one
-//! second or one eighth. So a queue that has not been empty for a year needs about 200 marks.
+//! second or one eighth. So a queue that has not been empty for a year needs about 200 stored times.
 
 use embassy_time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ pub struct Arrivals {
     count: u64,
 }
 
-/// The items from the number `first` up to the next mark have arrived at `at`, or later.
+/// A stored arrival time: the items from the number `first` up to the next `Mark` arrived at `at` or later.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     at: Instant,
@@ -38,12 +38,13 @@ impl Arrivals {
         self.count
     }
 
-    /// Returns `None` if the queue is empty.
+    /// Returns roughly when the item with this number arrived. `None` if the queue is empty.
     pub fn time_of(&self, number: u64) -> Option<Instant> {
         Some(self.marks.iter().rfind(|mark| mark.first <= number)?.at)
     }
 
-    /// Removes the oldest mark whose two neighbours are at most an eighth of their age apart.
+    /// Thins out the stored arrival times: removes the oldest one whose two neighbours are at most an eighth
+    /// of their age apart.
     fn merge_one(&mut self, now: Instant) {
         let is_close = |marks: &[Mark]| marks[2].at - marks[0].at <= (now - marks[2].at) / 8;
         if let Some(before) = self.marks.windows(3).position(is_close) {

@@ -1,6 +1,6 @@
 //! Measures the symptoms by which `status` judges a node: how late a queue is, and what share is refused.
 //!
-//! Each queue, ingress and egress has one of these watches. They use only counts and times, so they detect a
+//! Each queue, ingress and egress has one of these monitors. They use only counts and times, so they detect a
 //! problem whatever its cause. docs/reference/alarms.md describes the rules for users.
 
 mod arrivals;

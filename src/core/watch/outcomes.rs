@@ -30,8 +30,8 @@ impl Outcomes {
         }
     }
 
-    /// Counts refused items. They need not have been passed to `count`: the reported total is never below
-    /// them.
+    /// Counts refused items. The caller need not pass them to `count` too, because the reported total is
+    /// raised to at least the number of refusals.
     pub fn refuse(&mut self, now: Instant, items: u64, reason: &str) {
         self.period(now).refused += items;
         reason.clone_into(&mut self.reason);
@@ -69,11 +69,11 @@ impl Outcomes {
 
 const PERIOD: Duration = Duration::from_secs(15);
 const WINDOW_MIN: Duration = Duration::from_secs(60);
-/// The longest period that is summed up. Chosen: a device that sends once a minute is refused at least ten
-/// times in it.
+/// The longest period over which a refusal rate is computed. Chosen: even a device that sends once a minute
+/// can be refused at least ten times in it.
 const WINDOW_MAX: Duration = Duration::from_secs(900);
 const PERIODS_MAX: usize = 60;
-/// The items that are enough for a refusal rate: twice the refusals that an alarm needs.
+/// The number of items that is enough to compute a refusal rate: twice the refusals that an alarm needs.
 const ITEMS_MIN: u64 = 20;
 
 #[cfg(test)]

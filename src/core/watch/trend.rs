@@ -6,7 +6,8 @@ use embassy_time::{Duration, Instant};
 
 use crate::admin::{QueueKind, QueueStatus};
 
-/// Observes a queue after each change. A queue that empties within seconds costs no allocation.
+/// Tracks a queue's length over the last minute, to tell whether it is falling behind. A queue that empties
+/// within seconds costs no allocation.
 #[derive(Default, Debug)]
 pub struct Trend {
     /// Since when the queue has not been empty, and the current period.
@@ -53,14 +54,16 @@ impl Trend {
         self.current.map(|(began, _)| began)
     }
 
-    /// Whether the item that came at `oldest` is a minute late, and the queue has not become shorter.
+    /// Whether the queue is falling behind: its oldest item, which arrived at `oldest`, has waited for a
+    /// minute, and the queue has not become shorter.
     pub fn is_behind(&self, now: Instant, oldest: Instant) -> bool {
         let Some((began, current)) = self.current else { return false };
         let from = began.max(oldest);
         if now < from + LATE {
             return false;
         }
-        // Ignores the first half minute, in which a burst may still be arriving.
+        // Picks the earlier time with whose queue length to compare: a minute ago, but not within the first
+        // half minute of the wait, in which a burst may still be arriving.
         let then = (now - LATE).max(from + LATE / 2);
         let periods = self.past.iter().chain([&current]);
         let period = periods.take_while(|period| period.begin <= then).last().unwrap_or(&current);
@@ -68,7 +71,7 @@ impl Trend {
         current.last >= length_then
     }
 
-    /// Describes a queue whose oldest item came at `oldest`, if it has one.
+    /// Returns the queue's entry for `status`. `oldest` is when its oldest item arrived, if it has one.
     pub fn status(
         &self,
         now: Instant,
@@ -87,7 +90,8 @@ impl Trend {
 }
 
 const LATE: Duration = Duration::from_secs(60);
-/// The observations within each such period are reduced to the shortest length and the last length (chosen).
+/// A queue's length history has one entry per period of this length, with the shortest and the last length in
+/// it (chosen).
 const PERIOD: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub(super) struct Calendar {
     step_ms: i64,
     /// How many steps a window lasts.
     steps: i64,
-    /// Less than a step.
+    /// The offset of the window boundaries in local time. It is less than a step.
     shift_ms: i64,
 }
 
@@ -96,7 +96,8 @@ impl Calendar {
         (-self.reach()..self.reach()).map(move |steps| boundary_ms + steps * self.step_ms)
     }
 
-    /// How many steps to search on each side. A change of the UTC offset may remove a boundary, or move one.
+    /// How many steps before and after a time to search for window boundaries. It exceeds a window's length,
+    /// because a change of the UTC offset may remove or move a boundary.
     fn reach(self) -> i64 {
         self.steps + 3
     }

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The unit of durations. It is longer than any window, so no sum overflows. As a power of two it adds no
-/// rounding error.
+/// The unit in which the time-weighted mean measures durations. It is longer than any window, so no weighted
+/// sum overflows. As a power of two it adds no rounding error.
 const UNIT_MS: f64 = (1_u64 << 36) as f64;
 
 /// A window with its readings so far.
@@ -20,12 +20,13 @@ pub(super) struct Open<A> {
     pub(super) weight: Option<Weight>,
 }
 
-/// The weighted sum of a window, and the duration that it covers. A pair keeps the state small.
+/// The sum of a window's readings, each multiplied by how long it applied, and the total of those durations.
+/// It is a tuple to keep the stored JSON small.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Weight(f64, f64);
 
 impl<A> Open<A> {
-    /// Counts a number for the part of `span` that lies in this window.
+    /// Adds `number` to the time-weighted mean, weighted by the part of `span` that lies in this window.
     pub(super) fn weigh(&mut self, number: f64, span: Range<i64>) {
         let overlap = (span.end.min(self.end_ms) - span.start.max(self.start_ms)) as f64 / UNIT_MS;
         if overlap > 0.0 {

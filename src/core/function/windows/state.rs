@@ -16,8 +16,9 @@ use crate::function::windows::weights::Recent;
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError, json};
 
-/// How many steps the size and the lateness may span together, and how many a reading may be ahead. So an id
-/// has at most about 600 open windows, whose summaries take 160 KB of the 256 KiB that a state may have.
+/// The most window steps that size and lateness may span together, and that a reading's time may be in the
+/// future. So an id has at most about 600 open windows, whose summaries take 160 KB of the 256 KiB that a
+/// state may have.
 pub(super) const STEPS_MAX: i64 = 300;
 
 /// How far a reading may be ahead of the node's time. A device that sends local time as UTC stays within
@@ -27,10 +28,12 @@ pub(super) const AHEAD_MS_MAX: i64 = DAY_MS;
 /// A timer that fires more than this late is assumed to have waited through a downtime. Chosen.
 const OVERDUE_MS: i64 = 10_000;
 
-/// How long a timer waits for a backlog. It covers a broker's restart and the 30 s until the node reconnects.
+/// How long a window's timer waits for delayed readings before it closes the window. It covers a broker's
+/// restart and the 30 s until the node reconnects.
 pub(super) const GRACE_MS: i64 = 120_000;
 
-/// A timer is kept if it fires at most this much too late. That saves a new timer for most readings.
+/// A window's pending timer is not replaced if it would fire at most this much too late. That avoids setting
+/// a new timer for most readings.
 const TIMER_SLACK_MS: i64 = 1_000;
 
 /// If the node's clock is set back by at most this much, readings without a timestamp do not become late.
@@ -44,13 +47,13 @@ pub(super) struct State<A> {
     clock_ms: i64,
     #[serde(rename = "closed_until")]
     closed_until_ms: i64,
-    /// How far the previous reading was behind the node's time.
+    /// How far the previous reading's timestamp was behind the node's clock.
     #[serde(rename = "lag")]
     lag_ms: i64,
-    /// In the order of their ends.
+    /// The open windows, sorted by their end.
     open: Vec<Open<A>>,
     timer: Option<Timer>,
-    /// Empty unless the windows are weighted.
+    /// The latest readings, for the time-weighted mean. Empty unless the windows are weighted.
     #[serde(default, skip_serializing_if = "Recent::is_empty")]
     recent: Recent,
 }
@@ -58,7 +61,7 @@ pub(super) struct State<A> {
 /// The timer of an id with open windows.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct Timer {
-    /// What the id's clock shows when the timer fires.
+    /// The event time to which the id's clock advances when the timer fires.
     #[serde(rename = "clock")]
     clock_ms: i64,
     /// When the timer fires, by the node's clock.
@@ -75,8 +78,8 @@ impl<A> State<A> {
         self.timer
     }
 
-    /// Whether the id's clock was last advanced by the timer. If a reading had advanced it, a window would
-    /// have opened within the last step.
+    /// Whether the id's event-time clock was last advanced by the timer, not by a reading. A reading would
+    /// have opened a window within the last step.
     pub(super) fn has_run_on(&self, step_ms: i64) -> bool {
         self.open.iter().all(|window| window.start_ms <= self.clock_ms - step_ms)
     }
@@ -86,17 +89,20 @@ impl<A> State<A> {
         if self.clock_ms - now_ms <= SET_BACK_MS_MAX { self.clock_ms.max(now_ms) } else { now_ms }
     }
 
-    /// Returns the occurrence of a local time that is nearer to the id's clock.
+    /// Resolves a local time that occurs twice, at the end of summer time: returns whichever of `first` and
+    /// `last` is nearer to the id's event-time clock.
     pub(super) fn nearer_occurrence(&self, first: Timestamp, last: Timestamp, now_ms: i64) -> Timestamp {
         let half_ms = (last.as_millisecond() - first.as_millisecond()) / 2;
-        // Without an open window no timer moves the clock, so it may be far behind a live reading.
+        // Without an open window, no timer advances the id's event-time clock, so it may be far behind.
+        // `last` is then also chosen if it matches the node's time minus the device's usual lag.
         let is_live = self.open.is_empty() && (now_ms - self.lag_ms - last.as_millisecond()).abs() < half_ms;
         if is_live || self.clock_ms >= first.as_millisecond() + half_ms { last } else { first }
     }
 
     /// Updates each open window that contains `time_ms`, and opens those of `spans` that are missing.
     ///
-    /// This includes the windows that were opened with another size, so that they are complete too.
+    /// Open windows that were created with a different size setting are updated too, so that they miss no
+    /// reading.
     pub(super) fn with_reading<E>(
         self,
         mut spans: Vec<Range<i64>>,
@@ -119,7 +125,8 @@ impl<A> State<A> {
         Ok(Self { open, ..self })
     }
 
-    /// Counts `held` towards the weighted mean from `time_ms` on. `None` discards the earlier numbers.
+    /// Records that the reading `held` applies from `time_ms` on, for the time-weighted mean. `None` means
+    /// that the windows are not weighted, and discards the recent readings.
     pub(super) fn hold(&mut self, held: Option<f64>, time_ms: i64) {
         match held {
             Some(number) => self.recent.insert(time_ms, number, &mut self.open),
@@ -127,18 +134,20 @@ impl<A> State<A> {
         }
     }
 
-    /// Records a reading's lag, and returns its time. If the time jumps ahead, returns the expected time
-    /// instead.
+    /// Returns the time to which a reading advances the id's event-time clock. That is its timestamp, unless
+    /// it is more than a step later than the previous reading's lag predicts; then it is the predicted time.
+    /// Stores the new lag.
     pub(super) fn believed_time_ms(&mut self, time_ms: i64, step_ms: i64, now_ms: i64) -> i64 {
         let expected_ms = now_ms - self.lag_ms;
         self.lag_ms = now_ms - time_ms;
-        // Each distrusted reading leaves a window open, so jumps are trusted once too many windows are open.
+        // A reading whose timestamp jumps ahead is ignored as an outlier, but still opens a window. To bound
+        // the open windows, jumps are accepted once there are too many.
         let has_room = i64::try_from(self.open.len()).is_ok_and(|open| open <= STEPS_MAX);
         if time_ms - expected_ms > step_ms && has_room { expected_ms } else { time_ms }
     }
 
-    /// Returns the windows that the state's timer closes. An overdue timer closes none, and is set again so
-    /// that readings from the downtime can arrive first.
+    /// Handles the timer, and returns the windows that it closes. An overdue timer closes none, and is set
+    /// again so that readings from the downtime can arrive first.
     pub(super) fn on_timer(
         &mut self,
         timer: Timer,
@@ -154,9 +163,11 @@ impl<A> State<A> {
         self.advance(timer.clock_ms, lateness_ms, now_ms)
     }
 
-    /// Moves the id's clock, returns the windows that it has passed, and plans the timer for the next one.
+    /// Advances the id's event-time clock, returns the windows that this closes, and plans the timer for the
+    /// next open window.
     ///
-    /// If the id stays silent, its clock runs on from the node's time `runs_from_ms`.
+    /// If no further reading arrives, the id's clock advances in real time, starting at the node's time
+    /// `runs_from_ms`.
     pub(super) fn advance(&mut self, clock_ms: i64, lateness_ms: i64, runs_from_ms: i64) -> Vec<Open<A>> {
         let has_moved = clock_ms > self.clock_ms;
         self.clock_ms = self.clock_ms.max(clock_ms);
@@ -168,7 +179,8 @@ impl<A> State<A> {
         }
         self.timer = self.open.first().map(|earliest| {
             let clock_ms = earliest.end_ms + lateness_ms;
-            // After a jump that was not trusted, the id's clock may be years before the window.
+            // After a timestamp that jumped ahead was ignored, the id's clock may be years before the window.
+            // `max` keeps the timer from waiting that long.
             let due_ms = runs_from_ms + clock_ms - self.clock_ms.max(earliest.start_ms - AHEAD_MS_MAX);
             let is_on_time = |waiting: &Timer| (0..=TIMER_SLACK_MS).contains(&(waiting.due_ms - due_ms));
             let fits = |waiting: &Timer| waiting.clock_ms == clock_ms && (!has_moved || is_on_time(waiting));
@@ -178,7 +190,7 @@ impl<A> State<A> {
     }
 }
 
-// Deriving this trait would require `A` to implement it.
+// Implemented by hand, because deriving this trait would require `A` to implement it.
 impl<A> Default for State<A> {
     fn default() -> Self {
         Self {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::function::windows::WindowError;
 
-/// What the numbers of a window add up to. All of its numbers are finite.
+/// Statistics of the readings in a window. All of its numbers are finite.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Summary {
     /// The number of readings, at least 1.

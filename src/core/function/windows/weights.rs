@@ -4,7 +4,8 @@
 //! reading shortens the span of the previous reading, so an id stores its latest readings separately from its
 //! windows.
 //!
-//! Invariant: the weight of an open window covers only the time before the oldest [`Recent`] reading.
+//! Invariant: an open window's weighted sum covers only the time before the oldest [`Recent`] reading. The
+//! recent readings are added when the window closes.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +24,8 @@ impl Recent {
         self.0.is_empty()
     }
 
-    /// Keeps a reading, and adds the one that it displaces to the open windows.
+    /// Inserts a reading by its time. If the list is then too long, its oldest reading is removed and added
+    /// to the weighted sums of the open windows.
     pub(super) fn insert<A>(&mut self, time_ms: i64, number: f64, windows: &mut [Open<A>]) {
         let place = self.0.partition_point(|(other_ms, _)| *other_ms <= time_ms);
         if place == 0 && self.0.len() >= RECENT_MAX {
@@ -39,7 +41,7 @@ impl Recent {
         }
     }
 
-    /// Adds the recent readings to a window that closes.
+    /// Adds the recent readings to the weighted sum of a window that is closing.
     pub(super) fn complete<A>(&self, window: &mut Open<A>) {
         let mut until_ms = window.end_ms;
         for &(since_ms, number) in self.0.iter().rev() {

@@ -14,8 +14,10 @@ mod writer;
 pub use self::reader::{Answer, ReplyReader, UnknownKind};
 pub use self::writer::FrameWriter;
 
-/// The environment variable in which a node offers a program the [`VERSION`] of its frames.
+/// The environment variable by which a node offers a program this binary transport instead of HTTP. It holds
+/// the transport's [`VERSION`].
 pub const VARIABLE: &str = "FOGFUN_FRAMES";
 pub const VERSION: &str = "1";
-/// A program accepts the offer by listening on a second socket, whose path has this extension.
+/// A program accepts the offered binary transport by listening on a second socket, whose path has this
+/// extension.
 pub const SOCKET_EXTENSION: &str = "fast";

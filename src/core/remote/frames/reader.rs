@@ -15,7 +15,7 @@ use crate::remote::outcome::CONTENT_TYPE;
 
 #[derive(Default)]
 pub struct ReplyReader {
-    /// The part of the current head that has arrived.
+    /// The bytes of the current reply's header that have arrived so far.
     head: Vec<u8>,
     /// The bytes of the current body that have not arrived.
     missing: usize,
@@ -39,8 +39,8 @@ struct Reply {
 pub struct UnknownKind(u8);
 
 impl ReplyReader {
-    /// Consumes `input` up to the next answer. `bytes_max` returns the size limit for the reply to a waiting
-    /// call.
+    /// Consumes `input` until one call's reply is complete, and returns it. `bytes_max` returns the size
+    /// limit for a call's reply, or `None` if that call no longer waits.
     pub fn read(
         &mut self,
         input: &mut &[u8],
@@ -72,7 +72,8 @@ impl ReplyReader {
         }
     }
 
-    /// Prepares for the body that follows `head`. Returns the call's failure if that body is too long.
+    /// Parses a reply's header, and prepares to read its body. Returns the call's failure if the body is too
+    /// long.
     fn begin(
         &mut self,
         head: [u8; HEAD_BYTES],

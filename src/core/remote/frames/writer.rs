@@ -14,7 +14,7 @@
 
 use crate::value::protobuf::{FieldValue, Reader};
 
-/// Builds one frame.
+/// Builds one frame: a Python pickle that carries a batch of calls to a program.
 pub struct FrameWriter<'a> {
     out: Vec<u8>,
     /// The opcode and the content of each object in the pickle's memo.
@@ -53,7 +53,7 @@ impl<'a> FrameWriter<'a> {
         self.out.push(TUPLE);
     }
 
-    /// Whether further calls belong in the next frame.
+    /// Whether this frame has reached its size limit, so that further calls belong in the next frame.
     pub fn is_full(&self) -> bool {
         self.out.len() >= FRAME_BYTES_FULL
     }
@@ -110,10 +110,12 @@ impl<'a> FrameWriter<'a> {
         self.out.push(TUPLE);
     }
 
-    /// Adds an object that other calls are likely to have too.
+    /// Writes a string or bytes that other calls in the frame are likely to repeat. A repeat is written as a
+    /// reference to the pickle's memo.
     fn shared(&mut self, opcode: u8, content: &'a [u8]) {
         let known = self.memo.iter().position(|known| *known == (opcode, content));
-        // An index into the memo has one byte.
+        // An index into the pickle's memo has one byte, so an object that does not fit into the memo is
+        // written in full.
         let Ok(index) = u8::try_from(known.unwrap_or(self.memo.len())) else {
             return self.sized(opcode, content);
         };
@@ -139,7 +141,8 @@ impl<'a> FrameWriter<'a> {
     }
 }
 
-/// The fields of a canonical message, which has them in ascending order and leaves default values out.
+/// Reads the fields of a canonical protobuf message, which has them in ascending order and omits default
+/// values.
 struct Fields<'a> {
     /// The number and the bytes of the next field. A boolean has no bytes.
     next: Option<(u32, &'a [u8])>,
@@ -175,9 +178,10 @@ impl<'a> Fields<'a> {
 /// No further call is added to a frame of this size. Chosen: each side holds a copy, and the frame fits into
 /// the socket's buffer.
 const FRAME_BYTES_FULL: usize = 64 * 1024;
-/// The initial capacity of a frame. Chosen: enough for one small call on each of a function's permits.
+/// The initial capacity of a frame. Chosen: enough for as many small calls as one function may have in
+/// flight.
 const FRAME_BYTES_FIRST: usize = 8 * 1024;
-/// Two opcodes, the protocol, and the length of the rest.
+/// The size of a pickle's header: two opcodes, the protocol number, and the length of the rest.
 const HEAD_BYTES: usize = 11;
 
 const PROTO: u8 = 0x80;
