@@ -79,7 +79,8 @@ pub struct Connect {
     pub clean_start: bool,
     pub keep_alive_seconds: u16,
     pub session_expiry_seconds: u32,
-    /// 65,535 if absent.
+    /// How many unacknowledged QoS 1 and 2 records the client accepts. It is 65,535 if an MQTT 5 packet omits
+    /// it.
     pub receive_maximum: u16,
     pub packet_bytes_max: Option<u32>,
     pub topic_alias_maximum: u16,
@@ -113,8 +114,8 @@ pub struct ConnAck {
     pub keep_alive_seconds: Option<u16>,
     /// Whether the server is a hub that accepts this client's reports, on [`REPORT_TOPIC`].
     pub wants_reports: bool,
-    /// Whether the server is a hub that declares this session, and so tells its records apart by their
-    /// message ids.
+    /// Whether the server is a hub whose module.yaml declares this session. Such a hub distinguishes records
+    /// with the same packet id by their message ids.
     pub is_declared: bool,
 }
 
@@ -201,7 +202,7 @@ pub fn read(stream: &mut BytesMut, protocol: Protocol, bytes_max: u32) -> Result
 /// Returns the protocol version of a client's CONNECT, or `None` until enough bytes have arrived.
 pub fn protocol_of_connect(stream: &[u8]) -> Option<Protocol> {
     let head = 1 + stream.iter().skip(1).take(4).take_while(|byte| **byte >= 0x80).count() + 1;
-    // The length and text of `MQTT`, then the level.
+    // Skip the protocol name (2 length bytes and `MQTT`) to read the protocol level.
     match stream.get(head + 6)? {
         5 => Some(Protocol::V5),
         _ => Some(Protocol::V311),
@@ -309,11 +310,12 @@ fn version_of(protocol: Protocol) -> Version {
     }
 }
 
-/// The in-flight window for MQTT 3.1.1, which announces none. Mosquitto acknowledges and drops any excess.
+/// How many unacknowledged records are sent under MQTT 3.1.1, which announces no limit. Mosquitto
+/// acknowledges and drops any beyond 20.
 pub const RECEIVE_MAXIMUM_V311: u16 = 20;
 
-/// Appends a packet. Appends nothing if rumqttc cannot encode it, which takes a string above 65,535 bytes;
-/// such strings are rejected on input.
+/// Appends a packet to `out`. Appends nothing if rumqttc cannot encode it, which happens only for a string
+/// above 65,535 bytes. Such strings are rejected on input.
 pub fn write(packet: &Packet, protocol: Protocol, out: &mut BytesMut) {
     match packet {
         Packet::Publish(publish) => write_publish(&publish.borrowed(), protocol, out),

@@ -29,7 +29,7 @@ pub struct SessionConfig {
     /// The largest accepted packet, in bytes. The session skips the payload of a larger PUBLISH.
     pub packet_bytes_max: u32,
     pub role: Role,
-    /// Set if the broker has one session for all its ingresses and egresses.
+    /// Set if all ingresses and egresses at this broker share one MQTT session.
     pub shared: Option<SharedSession>,
     /// Whether the broker has `report: true`, and so is known to be a hub.
     pub is_at_hub: bool,
@@ -40,9 +40,11 @@ pub struct SharedSession {
     /// The ingress that owns the session. The session settings of the other ingresses and egresses are
     /// ignored.
     pub owner: TypeName,
-    /// The spacing of the egress with the lowest `rate`, since a broker limits a connection.
+    /// The least time between two PUBLISHes. It comes from the egress with the lowest `rate`, because a
+    /// broker's rate limit applies to the whole connection.
     pub spacing: Duration,
-    /// Whether an egress has QoS 2, whose packet ids the broker remembers.
+    /// Whether any egress of the session publishes with QoS 2. The broker then remembers unfinished packet
+    /// ids.
     pub has_qos_2: bool,
 }
 
@@ -59,7 +61,8 @@ impl SessionConfig {
         if let Role::Ingress { subscriptions } = &self.role { subscriptions } else { &[] }
     }
 
-    /// The egress's `giveUpAfter`. It is `None` at the listener, where results never wait for a broker.
+    /// The egress's `giveUpAfter`: the age at which an unsent result becomes a dead letter. It is `None` for
+    /// an egress at the node's own listener, where results never wait for a broker.
     pub fn give_up_after(&self) -> Option<Duration> {
         match &self.role {
             Role::Egress(egress) if !self.broker.is_listener() => egress.give_up_after,
@@ -105,7 +108,8 @@ pub struct MetricsConfig {
     pub keep_alive: Duration,
     /// The minimum time between two readings of the metrics.
     pub interval: Duration,
-    /// Stored in the data directory, not in module.yaml.
+    /// Whether the topics begin with `$fogfun` or `fogfun`. It is stored in the data directory, not in
+    /// module.yaml.
     pub root: MetricsRoot,
 }
 
@@ -157,7 +161,8 @@ pub enum Protocol {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
     Ingress {
-        /// Under MQTT 3.1.1, no two of their [filters](crate::routes::filters) overlap, except shared ones.
+        /// The ingress's topics. Under MQTT 3.1.1, no two of their [filters](crate::routes::filters) overlap,
+        /// except shared ones.
         subscriptions: Vec<Subscription>,
     },
     Egress(EgressConfig),
@@ -198,7 +203,7 @@ pub struct Subscription {
     /// The function types that receive every record, in order (StateFun's auto-routing). May be empty if
     /// routers are bound.
     pub targets: Vec<TypeName>,
-    /// The method of the targets that takes the record. It travels as a header.
+    /// The method to call on the target functions for each record. Its name is passed in a message header.
     pub method: Option<SmolStr>,
     /// Where the target's id comes from.
     pub id: IdSource,
@@ -273,7 +278,8 @@ pub struct EgressConfig {
     pub format: Format,
     /// How Home Assistant displays the values published to [`topic`](Self::topic).
     pub home_assistant: Vec<Entity>,
-    /// A Kafka record for one of these topics is published to `<topic>/<key>`.
+    /// If a function sends a `KafkaProducerRecord` for one of these topics, it is published to
+    /// `<topic>/<key>`.
     pub keyed_topics: Vec<String>,
     /// The age at which a result that waits for the broker becomes a dead letter.
     pub give_up_after: Option<Duration>,
@@ -286,7 +292,7 @@ pub struct EgressConfig {
 pub struct Entity {
     /// The kind of entity, such as `sensor`.
     pub component: String,
-    /// The first levels of the announcement's topic, if they are not Home Assistant's default.
+    /// The discovery prefix of the announcement's topic, if it is not the default `homeassistant`.
     pub prefix: Option<String>,
     /// Distinguishes the entity from others on the same topic.
     pub suffix: Option<String>,

@@ -134,13 +134,14 @@ struct MqttConnector {
     session: Session,
     current: CurrentSessions,
     results: Results,
-    /// Set if the connector owns a shared session.
+    /// Set if this ingress owns a session that other ingresses and egresses share. Tracks those other
+    /// connectors.
     members: Option<Box<Members>>,
-    /// The report that the shell has offered since the last flush.
+    /// The site's latest status report for its hub, until the next flush passes it to the session.
     report: Option<Box<SiteReport>>,
     /// The time of the last flush.
     now: Instant,
-    /// Whether the shell reads the session's sockets.
+    /// Whether the host was last told to read the session's socket, rather than to pause reading.
     is_read: bool,
     /// Since when the session reaches its broker, as last reported to the shell.
     reached_since: Option<Instant>,
@@ -148,7 +149,8 @@ struct MqttConnector {
 }
 
 impl MqttConnector {
-    /// The client id of `config` must have its placeholder filled in.
+    /// Creates the connector from its stored state. The client id of `config` must have its placeholder
+    /// filled in.
     fn new(config: SessionConfig, now: Instant, recovered: RecoveredSession, opening: &Opening<'_>) -> Self {
         let Opening { start, identity, seed, module, .. } = *opening;
         let mut members = Members::of(&config, module);
@@ -160,7 +162,8 @@ impl MqttConnector {
         session.mark_queued_records();
         if let Some(members) = &mut members {
             members.recover(&session);
-            // The session counts as away until a flush starts it.
+            // A shared session starts in a later flush, once the connectors that share it are ready. This
+            // call makes `status` count it as disconnected from now on.
             session.handle_timeout(now);
         } else {
             session.start(now);
@@ -234,8 +237,9 @@ impl Connector for MqttConnector {
         let News::FormerSession { of, is_finished } = news else { return };
         let Some(members) = self.members.as_mut().filter(|members| !members.are_ready()) else { return };
         if !is_finished {
-            // Report the broker as unreached, so that the node becomes ready without waiting for this
-            // session.
+            // An egress is still sending its last results through its former session, so this one cannot
+            // connect yet. Report the broker as unreachable, so that the node becomes ready without waiting
+            // for it.
             return worker.peer().request(SocketRequest::Reached { is_reached: false });
         }
         members.on_finished(of);
@@ -335,8 +339,8 @@ impl Connector for MqttConnector {
         Ok(())
     }
 
-    /// Handles a result from a member, or a post left over from when this connector was at the listener or
-    /// was a member itself.
+    /// Handles a message from another connector: a result of an egress that shares this session, or a
+    /// leftover from when this connector was at the listener or used another connector's session.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
         match Post::of(posted) {
             Some(Post::Result(record)) => {
@@ -362,12 +366,14 @@ impl Connector for MqttConnector {
         let session = &self.session;
         let all = session.memory_bytes();
         let held = session.held_bytes();
-        // The members of a shared session bound their parts of its outbox.
+        // Only an egress reports its outbox. In a shared session, each egress limits its own part of the
+        // outbox.
         let outbox = if self.config.is_egress() { session.outbox_bytes() } else { 0 };
         Condition {
             bytes: MemoryUse { all, held, outbox },
             is_dirty: session.is_dirty(),
-            // The results that a `rate` holds up wait on storage, and pause no function.
+            // An egress with a `rate` counts as disconnected, so that its delayed results wait on storage and
+            // do not pause the functions that send them.
             is_away: self.reached_since.is_none() || self.config.is_paced(),
             is_closed: self.results.expire()
                 && (!session.is_ready() || self.results.held_until(self.now).is_some()),
@@ -406,7 +412,7 @@ impl Connector for MqttConnector {
     }
 }
 
-/// The time that a broker gets after a connect to resend its unacknowledged records, which it does first.
+/// For this long after a connect, the broker may still be resending its unacknowledged records.
 const RESENT_WITHIN: Duration = Duration::from_secs(60);
 /// The type names of all values that the listener and the connectors of a shared session post.
 const ALL_POSTED_TYPES: [&str; 7] = {

@@ -58,7 +58,8 @@ pub fn announcement(
     if let Some((key, template)) = state_template(entity, *format) {
         set(key, template.into());
     }
-    // Home Assistant refuses an entity that has both keys.
+    // Omit `availability_topic` if the user has set `availability`: Home Assistant refuses an entity with
+    // both.
     if let Some(topic) = &entity.availability_topic
         && !entity.discovery.contains_key("availability")
     {
@@ -80,13 +81,15 @@ fn discovery_topic(entity: &Entity, topic: &str) -> String {
     format!("{}/{}/fogfun/{object}/config", prefix_of(entity), entity.component)
 }
 
-/// Identifies an entity among those of its component. No topic contains `#`, so the ids are distinct.
+/// Returns an id that is unique among the entities of one kind: the topic, plus `#` and the entity's suffix
+/// if it has one. No topic contains `#`, so two ids cannot collide.
 pub fn entity_id(entity: &Entity, topic: &str) -> String {
     entity.suffix.as_ref().map_or_else(|| topic.to_owned(), |suffix| format!("{topic}#{suffix}"))
 }
 
-/// Returns the topics on which Home Assistant may publish [`BIRTH`]. Its default does not follow the
-/// discovery prefix, but users who change one often change both.
+/// Returns the topics on which Home Assistant may publish [`BIRTH`]: `homeassistant/status`, and the same
+/// under a custom discovery prefix. The two settings are independent, but users who change one often change
+/// both.
 pub fn birth_topics(egress: &EgressConfig) -> BTreeSet<String> {
     let prefixes = egress.home_assistant.iter().flat_map(|entity| [PREFIX, prefix_of(entity)]);
     prefixes.map(|prefix| format!("{prefix}/status")).collect()
@@ -95,7 +98,8 @@ pub fn birth_topics(egress: &EgressConfig) -> BTreeSet<String> {
 /// The payload with which Home Assistant reports that it has started or reconnected.
 pub const BIRTH: &[u8] = b"online";
 
-/// A retained birth message is old, and may arrive on each connection.
+/// Whether this record says that Home Assistant has just come online. A retained one does not count, because
+/// it is old and may arrive on each connection.
 pub(crate) fn is_birth(status: &ReceivedPublish) -> bool {
     status.payload == BIRTH && !status.retain
 }
@@ -104,7 +108,8 @@ fn prefix_of(entity: &Entity) -> &str {
     entity.prefix.as_deref().unwrap_or(PREFIX)
 }
 
-/// Adds the user's keys. A mapping, such as `device`, is merged key by key.
+/// Merges the user's discovery settings into the derived ones. A mapping, such as `device`, is merged key by
+/// key.
 fn merge(discovery: &mut Map<String, Value>, given: &Map<String, Value>, caller: Option<&Address>) {
     for (key, value) in given {
         if let (Some(Value::Object(derived)), Value::Object(given)) = (discovery.get_mut(key), value) {
@@ -122,7 +127,7 @@ fn merge(discovery: &mut Map<String, Value>, given: &Map<String, Value>, caller:
 /// Replaces the placeholders in all texts. Other braces stay, because templates and JSON have them.
 fn fill(value: &mut Value, caller: &Address) {
     match value {
-        // The id is last, so that nothing inside it is replaced.
+        // Replace `{caller.id}` last, so that an id that itself contains a placeholder stays unchanged.
         Value::String(text) => {
             *text = text
                 .replace("{caller.namespace}", caller.function_type().namespace())

@@ -21,10 +21,11 @@ pub struct OutboxRecord {
     pub properties: Vec<(String, String)>,
 }
 
-/// Reserved names among a record's properties.
+/// The property names that stand for MQTT 5's Response Topic and Correlation Data, not for user properties.
 pub(crate) const RESPONSE_TOPIC: &str = "response-topic";
 pub(crate) const CORRELATION_DATA: &str = "correlation-data";
-/// The last property of a record in a shared session names its egress. It is not published.
+/// The internal property that names the egress of a record in a shared session. It comes last, and is not
+/// published.
 const EGRESS: &str = "fogfun-egress";
 
 impl OutboxRecord {
@@ -34,7 +35,7 @@ impl OutboxRecord {
         self
     }
 
-    /// The egress of a record in a shared session.
+    /// The name of the egress that sent this record, if the record is in a shared session's outbox.
     #[inline]
     pub(crate) fn egress(&self) -> Option<&str> {
         self.properties.last().filter(|(name, _)| name == EGRESS).map(|(_, egress)| egress.as_str())
@@ -62,7 +63,8 @@ pub struct ReceivedPublish {
     pub payload: Bytes,
     pub qos: Qos,
     pub retain: bool,
-    /// Whether the record may have waited for the node, at the broker or in its client.
+    /// Whether the record may be old, because it was queued at the broker or in its client while the node was
+    /// offline.
     pub is_queued: bool,
     pub user_properties: Vec<(String, String)>,
     pub response_topic: Option<String>,

@@ -52,7 +52,8 @@ fn widest<'a>(topics: impl Iterator<Item = (usize, &'a Subscription)>) -> Vec<Wi
     filters
 }
 
-/// Depends only on the filter, because a broker's queue outlasts a change of the module.
+/// Derives a filter's subscription identifier from its text alone. It must stay the same when the module
+/// changes, because records queued at the broker still carry it.
 fn identifier_of(pattern: &TopicPattern) -> u32 {
     let below_max = xxh3_64(pattern.filter.as_bytes()) % u64::from(IDENTIFIER_MAX);
     u32::try_from(below_max).unwrap_or(0) + 1
@@ -61,9 +62,11 @@ fn identifier_of(pattern: &TopicPattern) -> u32 {
 /// The greatest Variable Byte Integer.
 const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
 
-/// One copy of a record, which some of the filters that match it have brought.
+/// One received copy of a record, with the subscription identifiers that say for which filters the broker
+/// sent it.
 pub(crate) struct Delivery<'a> {
-    /// The filters that match. The list is empty if the copy names none of them, and so is the only one.
+    /// The subscribed filters that match the record. It is empty if the copy has the identifier of none of
+    /// them, and so counts as the only copy.
     filters: Vec<WidestFilter<'a>>,
     identifiers: &'a [u32],
 }
@@ -75,7 +78,8 @@ impl<'a> Delivery<'a> {
             let is_match =
                 |topic: &Subscription| !topic.pattern.is_shared() && topic.pattern.filter_matches(name);
             filters = widest(topics.iter().enumerate().filter(|(_, topic)| is_match(topic)));
-            // The record was queued for a filter that a wider or a narrower one has replaced.
+            // If no current filter has one of these identifiers, the record was queued for a filter that has
+            // since been replaced. Treat it as the only copy.
             if !filters.iter().any(|filter| identifiers.contains(&identifier_of(filter.pattern))) {
                 filters.clear();
             }
@@ -83,16 +87,17 @@ impl<'a> Delivery<'a> {
         Self { filters, identifiers }
     }
 
-    /// Whether a matching topic gets this copy. The first filter that contains the topic serves it.
+    /// Whether this copy of the record is meant for `topic`. It is if it has the identifier of the first
+    /// subscribed filter that covers the topic, or has no known identifier.
     pub(crate) fn is_for(&self, topic: &Subscription) -> bool {
         let serving = self.filters.iter().find(|filter| filter.pattern.contains(&topic.pattern));
         serving.is_none_or(|filter| self.identifiers.contains(&identifier_of(filter.pattern)))
     }
 }
 
-/// Returns the ingress's topics that get a record published on `name`. The broker delivers separately for a
-/// shared filter, but a record does not show which filter it was delivered for. So the first matching topic
-/// decides.
+/// Returns the ingress's topics that get a record published on `name`. A record does not show whether it was
+/// delivered for a `$share/` filter. So if the first matching topic is shared, only topics with that filter
+/// get it; otherwise only unshared ones do.
 pub(crate) fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Iterator<Item = &'a Subscription> {
     let mut first: Option<&TopicPattern> = None;
     topics.iter().filter(move |topic| topic.pattern.matches(name)).filter(move |topic| match first {
@@ -106,7 +111,8 @@ pub(crate) fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Itera
 }
 
 impl Subscription {
-    /// Tells this topic from the others of its ingress, even after its format or its id was corrected.
+    /// Returns a name that identifies this topic entry within its ingress: its pattern, targets and method.
+    /// It omits the format and the id, so that a dead letter still finds the entry after those are corrected.
     pub fn route_name(&self) -> String {
         let mut words = vec![self.pattern.text.as_str()];
         words.extend(self.targets.iter().map(|target| target.as_str()));

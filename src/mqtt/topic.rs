@@ -60,8 +60,8 @@ impl TopicPattern {
         self.filter.starts_with(SHARE)
     }
 
-    /// The filter for a client that only watches. As a member of a shared subscription's group, that client
-    /// would take records away from the other members.
+    /// Returns the filter without `$share/group/`, for a client that only monitors the topic. As a member of
+    /// the shared subscription's group, that client would take records away from the other members.
     pub fn unshared_filter(&self) -> &str {
         if self.is_shared() { self.filter.splitn(3, '/').last().unwrap_or_default() } else { &self.filter }
     }
@@ -84,7 +84,8 @@ impl TopicPattern {
         self.compare(topic) == Match::Pattern
     }
 
-    /// Returns whether a broker delivers this topic, though it may lack the text around a capture.
+    /// Returns whether the MQTT filter matches this topic, so that a broker delivers it. The pattern may
+    /// still reject it, if a level lacks the prefix or suffix around a capture.
     pub fn filter_matches(&self, topic: &str) -> bool {
         self.compare(topic) != Match::Nothing
     }
@@ -157,7 +158,7 @@ impl TopicPattern {
     }
 }
 
-/// What a topic name matches.
+/// Whether a topic name matches the whole pattern, only its MQTT filter, or neither.
 #[derive(PartialEq)]
 enum Match {
     Nothing,

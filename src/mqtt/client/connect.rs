@@ -8,7 +8,7 @@ use crate::codec::Connect;
 use crate::config::{Protocol, SessionConfig};
 
 impl Connect {
-    /// A clean start without a login. The session ends with its connection.
+    /// Builds a CONNECT with Clean Start and no login. The broker discards its session at the disconnect.
     pub fn new(protocol: Protocol, client_id: String) -> Self {
         Self {
             protocol,
@@ -27,7 +27,8 @@ impl Connect {
         }
     }
 
-    /// Resumes the session of `client_id`, with the settings and the login of an ingress or egress.
+    /// Builds a CONNECT that resumes the session of `client_id`, with the settings and the login of an
+    /// ingress or egress.
     pub fn of_session(config: &SessionConfig, client_id: String) -> Self {
         Self { receive_maximum: config.receive_maximum, ..Self::new(config.broker.protocol, client_id) }
             .with_login(config.user.as_deref(), config.password.as_ref())
@@ -51,13 +52,13 @@ impl Connect {
         Self { keep_alive_seconds: u16::try_from(keep_alive.as_secs()).unwrap_or(u16::MAX), ..self }
     }
 
-    /// Keeps the broker's session, also for `expiry` after the connection.
+    /// Asks the broker to resume the existing session, and to keep it for `expiry` after the disconnect.
     pub fn resuming(self, expiry: Duration) -> Self {
         let session_expiry_seconds = u32::try_from(expiry.as_secs()).unwrap_or(u32::MAX);
         Self { clean_start: false, session_expiry_seconds, ..self }
     }
 
-    /// Discards the broker's session, and leaves none after the connection.
+    /// Asks the broker to discard the existing session, and to keep none after the disconnect.
     pub fn clean(self) -> Self {
         Self { clean_start: true, session_expiry_seconds: 0, ..self }
     }

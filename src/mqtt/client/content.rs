@@ -1,8 +1,8 @@
 //! Distinguishes a record that a broker resends from a new record with the same packet id.
 //!
-//! A broker that returns from an older save, or a hub from an image of its disk, uses its packet ids again.
-//! A new record may then equal an old one in topic and payload. If FogFun has published both, their message
-//! ids still differ.
+//! A broker that restarts from an older save, or a hub that is restored from a disk image, reuses its packet
+//! ids. A new record may then equal an old one in packet id, topic and payload. If FogFun published both,
+//! their message ids still differ.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -38,7 +38,7 @@ impl MessageIdHash {
     }
 }
 
-/// Half a hash is enough to tell two records under one packet id apart.
+/// Returns the upper 32 bits of a hash. They suffice to distinguish two records with the same packet id.
 pub(super) fn upper_half(hash: u64) -> u32 {
     u32::try_from(hash >> 32).unwrap_or(0)
 }

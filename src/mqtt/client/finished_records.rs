@@ -17,17 +17,18 @@ use fogfun_core::limits::Limit;
 use super::content::{Content, MessageIdHash, upper_half};
 use super::stored_values::AcceptedValue;
 
-/// Finished QoS 2 records of one incarnation.
+/// The QoS 2 records received in the current broker session whose handshakes are complete.
 #[derive(Debug)]
 pub(super) struct FinishedRecords {
     /// The records, in the order in which they finished.
     records: VecDeque<Record>,
-    /// The records for the next page, in the order of
+    /// The finished records that are not yet merged into a stored page, in the order of
     /// [`ProgressRecorder::deletable`](super::window::ProgressRecorder).
     loose: VecDeque<Record>,
-    /// The entry number of each stored page, with the place of its last record.
+    /// For each stored page of finished records: its entry number, and the 32-bit packet id of its last
+    /// record.
     pages: VecDeque<(u64, u32)>,
-    /// The broker's position in its count of packet ids. The low 16 bits are the newest id.
+    /// The newest packet id that the broker has used, extended to 32 bits by counting its wraparounds.
     place: u32,
     is_counting: bool,
 }
@@ -52,12 +53,14 @@ impl Default for FinishedRecords {
 }
 
 impl FinishedRecords {
-    /// Starts recovery. `newest` is the packet id of the last accepted entry in the store.
+    /// Creates an empty set, to be filled from the store. `newest` is the packet id of the last stored
+    /// record.
     pub(super) fn new(newest: u16) -> Self {
         Self { place: u32::from(newest), ..Self::default() }
     }
 
-    /// Loads a finished entry from the store, in any order. Returns whether it is a page.
+    /// Loads a finished entry from the store, in any order. Returns whether it is a page of many merged
+    /// records.
     pub(super) fn recover(&mut self, number: u64, value: &AcceptedValue) -> bool {
         let message_id = value.message_id(value.earlier.len() / RECORD_BYTES);
         let record = self.record_of(value.packet_id, Content { hash: value.hash, message_id });
@@ -88,8 +91,9 @@ impl FinishedRecords {
         self.loose = VecDeque::new();
     }
 
-    /// Notes a new record with packet id `id`. An older id means a rollback if the record is the first of its
-    /// connection, and otherwise that the broker does not assign packet ids in sequence.
+    /// Notes the packet id of a new record. An id behind the newest one means that the broker restarted from
+    /// an older save if this is the connection's first record, and otherwise that it does not assign ids in
+    /// sequence.
     pub(super) fn give(&mut self, id: u16, is_first: bool) {
         if self.pass(id) {
             return;
@@ -103,7 +107,8 @@ impl FinishedRecords {
         self.records.retain(|record| record.place != place && is_near(record.place, place));
     }
 
-    /// Notes that the broker has used `id` for any packet. Returns whether the id is ahead of the newest.
+    /// Advances the newest packet id to `id`, which the broker has just used. Returns false, and changes
+    /// nothing, if `id` is not ahead of the newest.
     pub(super) fn pass(&mut self, id: u16) -> bool {
         let step = id.wrapping_sub(low(self.place));
         if step == 0 || step > BEHIND_MAX {
@@ -150,7 +155,8 @@ impl FinishedRecords {
         self.records.is_empty()
     }
 
-    /// Deletes obsolete entries at a cut. Returns a new page and its number if `done` has enough entries.
+    /// Deletes obsolete stored entries at the end of an epoch. Once `done` lists enough finished entries,
+    /// merges them into one page, and returns the page with the entry number under which to store it.
     pub(super) fn cut(
         &mut self,
         done: &mut Vec<u64>,
@@ -170,7 +176,8 @@ impl FinishedRecords {
         if done.len() < PAGE_RECORDS.get() {
             return None;
         }
-        // The page takes the highest number, so that recovery finds the newest packet id in it.
+        // The page is stored under the highest of the merged entry numbers, because recovery reads the newest
+        // packet id from the last stored entry.
         let records = self.loose.drain(..done.len());
         let mut entries: Vec<(u64, Record)> = done.drain(..).zip(records).collect();
         entries.sort_unstable_by_key(|(number, _)| *number);
@@ -199,19 +206,22 @@ impl FinishedRecords {
         Record { place: self.place_of(id), hash: upper_half(hash), message_id }
     }
 
-    /// Returns the latest place with this packet id that is not ahead of the newest.
+    /// Extends a packet id to 32 bits: returns the latest value that ends in `id` and is not ahead of the
+    /// newest.
     fn place_of(&self, id: u16) -> u32 {
         self.place.wrapping_sub(u32::from(low(self.place).wrapping_sub(id)))
     }
 }
 
-/// Returns whether `place` is in the remembered range that ends at `newest`.
+/// Returns whether the 32-bit packet id `place` is at most 32,767 behind `newest`, and so is still
+/// remembered.
 fn is_near(place: u32, newest: u32) -> bool {
     newest.wrapping_sub(place) <= u32::from(BEHIND_MAX)
 }
 
-/// Returns whether `place` is before the remembered range. After a rollback of the broker it may be ahead of
-/// `newest` instead; other records of its page are then still needed.
+/// Returns whether the 32-bit packet id `place` is too far behind `newest` to be remembered. An id that is
+/// ahead of `newest`, as after a broker's rollback, is not old: other records in its stored page are still
+/// needed.
 fn is_old(place: u32, newest: u32) -> bool {
     newest.wrapping_sub(place).cast_signed() > i32::from(BEHIND_MAX.cast_signed())
 }
@@ -220,11 +230,13 @@ fn low(place: u32) -> u16 {
     u16::try_from(place & 0xFFFF).unwrap_or(0)
 }
 
-/// Half of all packet ids. An id further behind cannot be distinguished from one that is ahead.
+/// How far a remembered packet id may be behind the newest: half of all ids. An id further behind cannot be
+/// distinguished from one that is ahead.
 const BEHIND_MAX: u16 = 32_767;
-/// The size of a record in a page: packet id and half a hash.
+/// The bytes of one finished record in a stored page: 2 for its packet id and 4 for its hash.
 const RECORD_BYTES: usize = 6;
-/// Finished entries per page (chosen: 1.5 KB). Recovery reads at most this many unmerged entries.
+/// How many finished entries are merged into one stored page (chosen: 1.5 KB). Recovery reads at most this
+/// many unmerged entries.
 const PAGE_RECORDS: Limit<usize> = Limit { real: 256, tiny: 8 };
 
 #[cfg(test)]

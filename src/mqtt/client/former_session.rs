@@ -8,7 +8,7 @@ use fogfun_core::value::credentials::Secret;
 use crate::codec::Connect;
 use crate::config::Broker;
 
-/// A session to end, and how to reach its broker.
+/// A broker session that the module no longer uses and the node must discard, and how to reach its broker.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Former {
     /// The ingress or egress that owned the session.
@@ -21,8 +21,8 @@ pub struct Former {
 }
 
 impl Former {
-    /// The CONNECT that resumes the session. It may be in use, so it never expires, as in MQTT 3.1.1; its
-    /// owner's next CONNECT sets the expiry again.
+    /// Builds the CONNECT that resumes this session. It asks for no expiry, because a current ingress or
+    /// egress may be using the same session; that one's next CONNECT sets its own expiry again.
     pub fn connect(&self) -> Connect {
         let (user, password) = self.login.as_ref().map(|(user, password)| (user.as_str(), password)).unzip();
         let connect = Connect::new(self.broker.protocol, self.client_id.clone());

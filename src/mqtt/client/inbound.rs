@@ -39,17 +39,18 @@ use crate::config::Qos;
 pub(super) struct Inbound {
     pub(super) window: Window<AcceptedPublish>,
     by_packet: BTreeMap<u16, u64>,
-    /// QoS 1: accepted and not yet acknowledged.
+    /// The QoS 1 records that are accepted and not yet acknowledged, by packet id.
     once: BTreeMap<u16, Once>,
     once_order: VecDeque<(u64, u16)>,
     /// PUBCOMPs sent on this connection that the broker is not yet known to have received.
     unproven: VecDeque<(u64, Instant)>,
-    /// How many entries of `unproven` precede the outstanding PINGREQ.
+    /// How many entries of `unproven` were sent before the unanswered PINGREQ. Its PINGRESP confirms those.
     probed: Option<usize>,
     /// Packet ids in flight on this connection. The broker may have up to `receive_maximum`.
     outstanding: BTreeSet<u16>,
     finished: FinishedRecords,
-    /// While the broker is catching up, the time of the next PINGREQ that checks whether it has finished.
+    /// Set while the broker may still be resending old records after a connect. Holds the time of the next
+    /// PINGREQ, which checks whether it has finished.
     catching_up: Option<Instant>,
     /// Whether no record has been in flight since the last PINGREQ.
     is_quiet: bool,
@@ -59,7 +60,7 @@ pub(super) struct Inbound {
     pub(super) duplicates_filtered: u64,
 }
 
-/// A PUBLISH with QoS 2, accepted and not yet finished.
+/// A received QoS 2 PUBLISH that the node has accepted, and whose handshake is not complete.
 #[derive(Debug, Default)]
 pub(super) struct AcceptedPublish {
     packet_id: u16,
@@ -91,13 +92,14 @@ pub(super) enum DuplicateCheck {
 enum PacketIdMatch {
     /// The packet id is not in use.
     Nothing,
-    /// A repeat of this accepted entry.
+    /// The PUBLISH repeats the record with this entry number, whose PUBREL has not arrived.
     Accepted(u64),
-    /// A repeat of this entry, whose PUBREL has already arrived.
+    /// The PUBLISH repeats the record with this entry number, whose PUBREL has already arrived.
     Released(u64),
-    /// A repeat of a finished record.
+    /// The PUBLISH repeats a record whose handshake is complete.
     FinishedRecords,
-    /// A new record that reuses this entry's packet id, so the broker has finished with the entry.
+    /// The PUBLISH is a new record. It reuses the packet id of the entry with this number, so the broker has
+    /// finished that entry's handshake.
     Other(u64),
 }
 
@@ -119,7 +121,8 @@ impl Inbound {
             if of != incarnation || forget {
                 forgotten.push((of, number));
                 if of == incarnation {
-                    // Never reuse this number: one frame may both delete this entry and put the next one.
+                    // Mark the entry as done, so that its number is not reused. Otherwise one log frame could
+                    // both delete this entry and store a new one under the same key.
                     progress.advance(number, Mark::Done);
                 }
             } else if progress.mark(number) == Mark::Done {
@@ -156,7 +159,8 @@ impl Inbound {
         }
     }
 
-    /// Handles CONNACK. From now on a PINGREQ can clear released records from the duplicate filter.
+    /// Handles CONNACK. Schedules a PINGREQ, whose answer shows that the broker will not resend the records
+    /// whose PUBREL has already arrived. They can then leave the duplicate filter.
     pub(super) fn connected(&mut self, now: Instant) {
         self.disconnected();
         if self.finished.is_counting() && !(self.finished.is_empty() && self.by_packet.is_empty()) {
@@ -262,8 +266,8 @@ impl Inbound {
         }
     }
 
-    /// A QoS 1 PUBLISH is a repeat only if it has DUP or arrives twice on one connection. In doubt, a
-    /// duplicate does less harm than a loss.
+    /// Returns whether a QoS 1 PUBLISH repeats an unacknowledged record. Equal id and content are not enough:
+    /// it must also have DUP or arrive twice on one connection, since a duplicate does less harm than a loss.
     fn is_known_once(
         &self,
         publish: &Publish,
@@ -292,7 +296,8 @@ impl Inbound {
         DuplicateCheck::Repeat
     }
 
-    /// Returns whether the PUBLISH is certainly a repeat, which need not wait for the intake to open.
+    /// Returns whether the PUBLISH is certainly a repeat. A repeat is answered even while new records must
+    /// wait.
     pub(super) fn is_repeat(&self, publish: &Publish, wire: &Wire) -> bool {
         let content = Content::of(publish);
         match publish.qos {
@@ -305,7 +310,8 @@ impl Inbound {
         }
     }
 
-    /// Adds a new PUBLISH to the working epoch.
+    /// Starts the handshake of a new PUBLISH in the current epoch. It is acknowledged after that epoch's
+    /// commit.
     pub(super) fn accept(&mut self, publish: &Publish, wire: &Wire) {
         let content = Content::of(publish);
         match publish.qos {
@@ -343,13 +349,14 @@ impl Inbound {
         if self.finished.holds_anywhere(hash) || open().any(|(_, entry)| entry.of.content.hash == hash) {
             return Some(true);
         }
-        // If older records have been forgotten, this may be one of them.
+        // Answer "no" only if all records of this session are still remembered. Otherwise this record may be
+        // one of the forgotten ones.
         let remembered = self.finished.count() + open().count();
         (remembered as u64 == self.window.next()).then_some(false)
     }
 
-    /// Acknowledges a PUBLISH that is not applied. Nothing has to become durable, so the answer goes out at
-    /// once.
+    /// Acknowledges a PUBLISH without passing it to any function. Nothing has to become durable, so the
+    /// acknowledgement is sent at once.
     pub(super) fn decline(&mut self, publish: &Publish, wire: &mut Wire) {
         let id = publish.id;
         let reason = 0;
@@ -397,8 +404,8 @@ impl Inbound {
         }
     }
 
-    /// Handles a repeated PUBREL: the broker lacks the PUBCOMP, so an earlier PINGREQ cannot prove its
-    /// receipt.
+    /// Handles a repeated PUBREL, which shows that the broker did not get the PUBCOMP. Removes that PUBCOMP
+    /// from the list of those that the next PINGRESP confirms.
     fn forget_proof(&mut self, number: u64) {
         let Some(at) = self.unproven.iter().position(|(unproven, _)| *unproven == number) else { return };
         self.unproven.remove(at);
@@ -449,8 +456,9 @@ impl Inbound {
         self.is_quiet = self.outstanding.is_empty();
     }
 
-    /// Handles PINGRESP, which proves that the broker has read everything before the PINGREQ. `holds_none`
-    /// means that no PUBLISH waits for the intake. Returns whether no record was in flight meanwhile.
+    /// Handles PINGRESP, which proves that the broker has read everything sent before the PINGREQ.
+    /// `holds_none` means that no received PUBLISH waits to be accepted. Returns whether no record was in
+    /// flight or waiting.
     pub(super) fn on_pong(&mut self, now: Instant, holds_none: bool) -> bool {
         let is_caught_up = self.is_quiet && holds_none;
         self.catching_up = if is_caught_up { None } else { self.catching_up.map(|_| now + PROBE_DELAY) };
@@ -571,9 +579,10 @@ fn log_redelivery(publish: &Publish, wire: &mut Wire) {
     }
 }
 
-/// The longest time that a release waits for a sync, while less than half the window awaits PUBCOMP.
+/// The longest delay of the disk sync that a PUBCOMP waits for. Once half of Receive Maximum awaits PUBCOMP,
+/// the sync is due at once.
 const PUBCOMP_WAIT: Duration = Duration::from_millis(50);
-/// The delay from a PUBCOMP to the PINGREQ that proves its receipt.
+/// The delay from a PUBCOMP to the PINGREQ whose answer proves that the broker has received the PUBCOMP.
 const PROBE_DELAY: Duration = Duration::from_millis(500);
 /// MQTT 5: packet identifier not found.
 pub(super) const PACKET_ID_NOT_FOUND: u8 = 0x92;

@@ -17,7 +17,8 @@ pub enum SessionOutput {
     Transmit { connection: ConnectionNumber, bytes: Bytes },
     /// Close the socket once all transmitted bytes are written.
     Close { connection: ConnectionNumber },
-    /// A PUBLISH was accepted in the working epoch and must be routed now. Each is output once.
+    /// The session accepted this PUBLISH in the current epoch, and the caller must route it now. A repeated
+    /// PUBLISH is not output again.
     Publish(ReceivedPublish),
     /// An accepted PUBLISH exceeds the size limit and becomes a dead letter. Its payload was skipped; `bytes`
     /// is the size of the whole packet.
@@ -33,12 +34,14 @@ pub enum SessionOutput {
         /// The new value. An empty value deletes the key.
         value: Vec<u8>,
     },
-    /// The broker permanently refused an outbox entry. The worker takes it back in the working epoch.
+    /// The broker permanently refused this outgoing record. The worker makes it a dead letter in the current
+    /// epoch.
     Refused { record: OutboxRecord, reason: String, scope: RefusalScope },
-    /// Another node appears to use this client id, so the session stays away until `until`. Pass this to all
-    /// sessions at the same broker; otherwise each node might keep some of them.
+    /// Another node appears to use this client id, so the session stays disconnected until `until`. Pass this
+    /// to all of this node's sessions at the same broker, or the two nodes might each keep some of the
+    /// sessions.
     GiveWay { until: Instant },
-    /// End the session at these brokers, where it was before.
+    /// Discard the sessions at these former brokers or client ids, which module.yaml no longer names.
     Leave { locations: Vec<Location> },
     /// An event to count and possibly log.
     Event(SessionEvent),
@@ -46,12 +49,12 @@ pub enum SessionOutput {
     Stopped,
 }
 
-/// What a refusal concerns.
+/// Whether the broker's refusal of a PUBLISH applies to that record only, or to its whole topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RefusalScope {
-    /// The record's size or content, or something unknown.
+    /// The refusal is due to the record's size or content, or its cause is unknown.
     Record,
-    /// Every record of the topic.
+    /// The broker would refuse every record on this topic.
     Topic,
 }
 
@@ -66,7 +69,7 @@ impl RefusalScope {
 /// An event of a session. Events are counted by kind, and logged at most once per kind and minute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SessionEvent {
-    /// A short kebab-case name, which is also the name of the counter.
+    /// The kind of event. Its kebab-case name is also the name of its counter.
     pub kind: AlarmKind,
     pub text: String,
 }

@@ -1,7 +1,7 @@
-//! The topics of metrics, one retained value each: `$fogfun/<node>/<metric>`. The shell has the connection.
+//! The topics of a node's metrics, one retained value each: `$fogfun/<node>/<metric>`.
 //!
 //! Some brokers refuse topics that begin with `$`. [`RootChoice`] decides when to try `fogfun/…` instead, and
-//! [`Published`] which values a broker lacks.
+//! [`Published`] decides which values must be sent. The host's I/O code owns the connection.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,16 @@ use fogfun_core::limits::Limit;
 use crate::codec::Connect;
 use crate::config::{MetricsConfig, MetricsRoot};
 
-/// The maximum number of values per node, in topic order; the rest are omitted and counted. Costs about 150
-/// KiB of memory, and one retained message per value at the broker.
+/// The most metric values that a node publishes, in topic order; the rest are omitted and counted. Costs
+/// about 150 KiB of memory, and one retained message per value at the broker.
 pub const VALUES_MAX: Limit<usize> = Limit { real: 1_000, tiny: 3 };
 /// Longest name of a node, in bytes.
 pub const NODE_BYTES_MAX: usize = 64;
-/// The largest packet expected from the broker. The publisher has no subscriptions.
+/// The largest packet accepted from the broker. It can be small, because the metrics client subscribes to
+/// nothing.
 const PACKET_BYTES_MAX: u32 = 4 * 1024;
-/// This many consecutive connections closed before PUBACK count as a refusal, since an MQTT 3.1.1 broker has
-/// no other way to refuse. More would take longer; fewer could be a restarting broker.
+/// If the broker closes this many connections in a row before PUBACK, it counts as refusing the topic, since
+/// MQTT 3.1.1 has no other way to refuse. A lower number could mistake a broker restart for a refusal.
 const CLOSES_MAX: u8 = 3;
 
 /// Returns whether `name` is a valid node name, which is one topic level: not empty, at most
@@ -41,7 +42,7 @@ pub fn prefix(root: MetricsRoot, node: &str) -> String {
     }
 }
 
-/// The publisher's CONNECT: a clean start, with a client id of its own.
+/// Builds the CONNECT of the client that publishes metrics: a clean start, with a separate client id.
 pub fn connect(config: &MetricsConfig, node: &str) -> Connect {
     let client_id = config.client_id.clone().unwrap_or_else(|| format!("fogfun-metrics-{node}"));
     let connect = Connect::new(config.broker.protocol, client_id);
@@ -50,11 +51,13 @@ pub fn connect(config: &MetricsConfig, node: &str) -> Connect {
         .with_keep_alive(config.keep_alive)
 }
 
-/// The root to publish under. The two roots alternate as long as the broker refuses them.
+/// Chooses whether metrics are published under `$fogfun/` or `fogfun/`. Switches to the other prefix each
+/// time the broker refuses the current one.
 #[derive(Debug)]
 pub struct RootChoice {
     root: MetricsRoot,
-    /// The evidence against `root`, in consecutive connections that the broker has closed.
+    /// How many connections in a row the broker has closed at a PUBLISH under the current topic prefix. A
+    /// reason code that blames the topic counts as several.
     closes: u8,
 }
 
@@ -67,13 +70,14 @@ impl RootChoice {
         self.root
     }
 
-    /// The broker did not accept a login, so it may have closed the earlier connections to restart.
+    /// Notes a failed connect, and resets the count of closed connections: the broker may have closed them to
+    /// restart, and not to refuse the topic.
     pub fn on_unreachable(&mut self) {
         self.closes = 0;
     }
 
-    /// The broker rejected a PUBLISH: with `reason`, or by closing the connection. Returns whether the root
-    /// has changed.
+    /// Notes that the broker rejected a PUBLISH, with `reason` or by closing the connection. Returns whether
+    /// this switched the topic prefix between `$fogfun/` and `fogfun/`.
     pub fn on_rejected(&mut self, reason: Option<u8>) -> bool {
         self.closes += reason.map_or(1, evidence_of);
         let is_refused = self.closes >= CLOSES_MAX;
@@ -87,7 +91,8 @@ impl RootChoice {
     }
 }
 
-/// Weighs a PUBACK or DISCONNECT reason as evidence against the topic, in silently closed connections.
+/// Returns how strongly a PUBACK or DISCONNECT reason code suggests that the broker refuses the topic. A
+/// connection that is closed without a reason counts 1, and `CLOSES_MAX` is conclusive.
 fn evidence_of(reason: u8) -> u8 {
     match reason {
         // Protocol error (HiveMQ), not authorized, invalid topic name.
@@ -104,8 +109,8 @@ fn evidence_of(reason: u8) -> u8 {
 pub struct Published(BTreeMap<String, String>);
 
 impl Published {
-    /// Takes the first [`VALUES_MAX`] of a reading. Returns the metrics to publish, with their payloads: the
-    /// changed ones, and an empty payload that clears each metric that no longer exists.
+    /// Remembers the first [`VALUES_MAX`] of the current metric values. Returns the metrics to publish, with
+    /// their payloads: the changed ones, and an empty payload that clears each metric that no longer exists.
     pub fn update(&mut self, values: BTreeMap<String, f64>) -> Vec<(String, String)> {
         let payloads =
             values.into_iter().take(VALUES_MAX.get()).map(|(name, value)| (name, value.to_string()));

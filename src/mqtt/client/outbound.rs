@@ -54,10 +54,10 @@ pub(super) struct Outbound {
     instant_committed: u64,
     /// While the session is ready, entries below this number were published or resumed on this connection.
     cursor: u64,
-    /// Entries that may have been released in a session that the broker has since lost.
+    /// The entries whose PUBREC came from a broker session that may since have been lost unnoticed.
     doubted: Vec<u64>,
-    /// How the broker answers a PUBREL with an unknown id. Tested once per connection if a release is in
-    /// doubt.
+    /// How the broker answers a PUBREL with an unknown packet id. If a record may have been lost with the
+    /// broker's session, this is tested once per connection, to learn whether a PUBCOMP proves delivery.
     unknown: UnknownIdAnswer,
     /// Entries that the broker refused, each with the epoch whose frame deletes it.
     refused: Vec<(u64, Option<Epoch>)>,
@@ -68,7 +68,7 @@ pub(super) struct Outbound {
     pub(super) published: u64,
 }
 
-/// A record with QoS 1 or 2 that is not finished.
+/// An outgoing record with QoS 1 or 2 whose handshake is not complete.
 #[derive(Debug, Default)]
 pub(super) struct SentRecord {
     /// `None` once the broker has refused the record.
@@ -79,11 +79,12 @@ pub(super) struct SentRecord {
     qos: Option<Qos>,
 }
 
-/// Whether the broker reports a PUBREL for an unknown packet id. Mosquitto does not, and MQTT 3.1.1 cannot.
+/// Whether the broker answers a PUBREL for an unknown packet id with "not found". Mosquitto does not, and
+/// MQTT 3.1.1 cannot.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum UnknownIdAnswer {
     NotAsked,
-    /// The broker has answered with success, or has not answered yet.
+    /// The broker answered the test PUBREL with success, or has not answered it yet.
     IsSuccess,
     IsNotFound,
 }
@@ -149,7 +150,7 @@ impl Outbound {
         outbound
     }
 
-    /// Adds an egress record to the working epoch.
+    /// Adds a record to the outbox. It is published after the current epoch is committed.
     pub(super) fn push(&mut self, record: OutboxRecord) {
         self.bytes += record_bytes(&record);
         if record.qos == Qos::AtMostOnce {
@@ -189,9 +190,9 @@ impl Outbound {
         verdict != Verdict::Nothing
     }
 
-    /// Reports that the broker has read the oldest record and has not answered it. Silence does not prove
-    /// that QoS 2 is unsupported, so the session falls back to QoS 1 only if module.yaml no longer asks for
-    /// QoS 2.
+    /// Logs that the broker has read the oldest record in flight but has not acknowledged it. That does not
+    /// prove that QoS 2 is unsupported, so the session falls back to QoS 1 only if module.yaml no longer asks
+    /// for QoS 2.
     pub(super) fn on_overdue(&mut self, may_lower_qos: bool, wire: &mut Wire) {
         let may_lack_qos = self.learned.may_lack(self.qos_of(self.window.first()));
         if may_lack_qos && may_lower_qos {
@@ -205,13 +206,13 @@ impl Outbound {
         wire.error(AlarmKind::BrokerThrottles, text);
     }
 
-    /// Handles DISCONNECT. Returns whether the reason reveals an unannounced limit, so that no record is at
-    /// fault.
+    /// Handles DISCONNECT. Returns whether its reason reveals a limit on the window or the QoS that CONNACK
+    /// did not announce. No record is then blamed for the disconnect.
     pub(super) fn on_disconnect(&mut self, reason: u8) -> bool {
         self.learned.on_disconnect(reason)
     }
 
-    /// Handles a DISCONNECT which says that the records come too fast.
+    /// Pauses publishing, after a DISCONNECT that says that the session sends records too fast.
     pub(super) fn slow_down(&mut self, now: Instant) {
         self.pace.pause(now);
     }
@@ -231,13 +232,14 @@ impl Outbound {
         self.window.entry(number).and_then(|entry| entry.of.qos)
     }
 
-    /// Returns whether a suspect record waits for the connection to prove stable.
+    /// Returns whether a record that may have caused disconnects waits to be tested, until the connection has
+    /// lasted a second.
     pub(super) fn waits_for_quiet(&self) -> bool {
         self.suspects.waits_for_quiet
     }
 
-    /// Publishes and resumes the committed entries that fit the window. `is_quiet` means that the connection
-    /// has lasted long enough to test a suspect.
+    /// Sends PUBLISH or PUBREL for the committed entries that fit the in-flight window. `is_quiet` means that
+    /// the connection has lasted long enough to test a record that may have caused earlier disconnects.
     pub(super) fn pump(&mut self, now: Instant, is_quiet: bool, peer: &Peer, wire: &mut Wire) {
         let peer = &self.learned.limit(peer);
         let end =
@@ -406,8 +408,8 @@ impl Outbound {
         record == RELEASED_BEFORE_START || self.doubted.contains(&number)
     }
 
-    /// Logs a release whose delivery cannot be proven. Either its PUBCOMP was lost, or the broker lost the
-    /// session unnoticed; both look the same on the wire
+    /// Logs that a QoS 2 record may not have been delivered. Either an earlier PUBCOMP was lost, which is
+    /// harmless, or the broker lost the session and the record with it. Both look the same on the wire
     /// (docs/internals/decisions/0007-releases-after-a-lost-session.md).
     fn log_unproven(&self, number: u64, wire: &mut Wire) {
         let record = self.window.entry(number).and_then(|entry| entry.of.record.as_ref());
@@ -440,7 +442,8 @@ impl Outbound {
         report_refused(record, reason, scope, wire);
     }
 
-    /// Gives up all unfinished entries, which the next frame deletes. Returns their number.
+    /// Drops all unfinished QoS 1 and 2 records, and returns how many. The next commit deletes them from
+    /// storage.
     pub(super) fn drop_all(&mut self) -> u64 {
         let mut count = 0;
         for (number, entry) in (self.window.first()..).zip(self.window.iter_mut()) {
@@ -476,7 +479,7 @@ impl Outbound {
         !self.is_committing() && self.entries() == 0
     }
 
-    /// Returns whether any change waits for a cut or a commit.
+    /// Returns whether the outbox has a change that is not committed yet.
     pub(super) fn is_committing(&self) -> bool {
         self.is_dirty() || self.window.is_committing()
     }
@@ -520,7 +523,8 @@ impl Outbound {
         }
     }
 
-    /// Marks all released entries as in doubt, because the broker may have lost the session unnoticed.
+    /// Marks all records that await PUBCOMP as possibly lost, because the broker may have lost the session
+    /// unnoticed.
     pub(super) fn doubt(&mut self) {
         let released = self.window.iter().filter(|(_, entry)| matches!(entry.state, State::Released { .. }));
         self.doubted = released.map(|(number, _)| number).collect();

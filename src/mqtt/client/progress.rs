@@ -1,7 +1,7 @@
 //! Handshake progress: the first unfinished entry, and whether each later one is open, released or done.
 //!
-//! Progress is written only by session entries, never by frames: it records what the broker knows, which a
-//! rollback does not change. It only advances.
+//! Progress is written in separate log entries (*session entries*), never in an epoch's frame. It records
+//! what the broker knows, and rolling back an epoch does not change that. So progress only advances.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ pub(super) enum Mark {
     Done = 2,
 }
 
-/// The progress of one session, incarnation and direction.
+/// The stage that each handshake has reached, for the incoming or the outgoing records of one broker session.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Progress {
     first: u64,
@@ -31,7 +31,7 @@ pub(super) struct Progress {
 struct ProgressStored {
     #[n(0)]
     first: u64,
-    /// Runs of equal marks from `first` on, each `count * 4 + mark`.
+    /// The stages of the handshakes from `first` on, run-length encoded: each run is `count * 4 + mark`.
     #[n(1)]
     runs: Vec<u64>,
 }
@@ -41,7 +41,7 @@ impl Progress {
         self.first
     }
 
-    /// One past the last entry that has a mark.
+    /// One past the number of the last handshake whose stage is recorded.
     pub(super) fn end(&self) -> u64 {
         self.first + self.marks.len() as u64
     }
@@ -103,7 +103,7 @@ impl Progress {
     }
 }
 
-/// Packet ids have 16 bits, which bounds the handshakes in flight. A longer list is corrupt.
+/// The most handshake stages in a stored value. More means corruption, since packet ids have only 16 bits.
 const MARKS_MAX: usize = 1 << 17;
 
 #[cfg(test)]

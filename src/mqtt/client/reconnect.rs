@@ -16,11 +16,14 @@ use fogfun_core::backoff::{Backoff, Decorrelated};
 /// fault.
 #[derive(Debug)]
 pub(super) struct TakeoverDetector {
-    /// Whether the cluster has chosen this board to use the client id.
+    /// Whether the cluster has chosen this board to use the client id. It then never yields the id to another
+    /// client.
     is_chosen: bool,
-    /// How many more short-lived connections the session tolerates before it gives way.
+    /// How many more short-lived connections the session tolerates before it assumes that another client uses
+    /// its client id, and stays disconnected for some minutes.
     patience: u32,
-    /// Whether the session has given way and has had no undisturbed connection since.
+    /// Whether the session has left its client id to another client, and has had no undisturbed connection
+    /// since.
     pub(super) has_given_way: bool,
     /// Whether the broker is a hub that knows this client as a site.
     pub(super) is_site: bool,
@@ -41,7 +44,7 @@ impl TakeoverDetector {
     }
 
     /// Handles a connection that the broker closed after `lasted`. `is_taken_over` means that the broker
-    /// reported a takeover. Returns whether to give way.
+    /// reported a takeover. Returns whether to stay disconnected, leaving the client id to another client.
     pub(super) fn on_connection_lost(&mut self, lasted: Duration, is_taken_over: bool) -> bool {
         self.on_lasted(lasted);
         if is_taken_over || lasted < USEFUL_AFTER && !self.is_site {
@@ -50,7 +53,8 @@ impl TakeoverDetector {
         !self.is_chosen && (self.patience == 0 || is_taken_over && self.is_new())
     }
 
-    /// Notes that the disconnects had another cause: the broker is unreachable, or a record was at fault.
+    /// Stops counting the recent disconnects as signs of another client with the same id. They had another
+    /// cause: the broker is unreachable, or a record was at fault.
     pub(super) fn on_explained(&mut self) {
         self.patience = self.patience.max(PATIENCE_NEW);
     }
@@ -61,7 +65,7 @@ impl TakeoverDetector {
         self.patience <= PATIENCE_NEW
     }
 
-    /// Returns how long to stay disconnected.
+    /// Returns how long to stay disconnected after leaving the client id to another client.
     pub(super) fn pause(&mut self) -> Duration {
         self.pauses.pause()
     }
@@ -72,21 +76,23 @@ impl TakeoverDetector {
     }
 }
 
-/// A connection that was ready for this long resets the backoff. A shorter one counts as short-lived: two
-/// clients that compete for a session reconnect sooner than this.
+/// A connection that was usable for this long resets the reconnect backoff. A shorter one counts as a sign of
+/// a second client with the same id, because two such clients disconnect each other sooner than this.
 pub(super) const USEFUL_AFTER: Duration = Duration::from_secs(10);
-/// An active session takes its client id back within this time, unless earlier disconnects have raised its
-/// backoff.
+/// A running node that loses its session to a second client reconnects within this time, unless earlier
+/// disconnects have raised its backoff. So a starting node need wait only this long to see whether its client
+/// id is in use.
 pub(super) const TAKEN_BACK_WITHIN: Duration = Duration::from_secs(3);
 /// A connection that lasts this long shows that no other client uses the id.
 const SETTLED_AFTER: Duration = Duration::from_secs(60);
-/// Short-lived connections after which a new session gives way. More than it takes to suspect a record.
+/// After this many short-lived connections, a new session leaves its client id to another client. It takes
+/// fewer to suspect a record, so a record that causes disconnects is found first.
 const PATIENCE_NEW: u32 = 8;
 const PATIENCE_SETTLED: u32 = 2 * PATIENCE_NEW;
-/// How long a session gives way. The time is random, so that one of two new nodes returns first and is
-/// settled when the other returns. Checks this rare hardly disturb the other client; a longer time would
-/// penalise an unreliable link.
+/// How long a session stays disconnected when another client uses its client id. The time is random, so that
+/// one of two new nodes returns first and keeps the id. Retries this rare hardly disturb the other client; a
+/// longer time would penalise a node that only has an unreliable link.
 const GIVEN_WAY: Backoff = Backoff::millis(60_000, 600_000);
-/// The pauses between connections (chosen: a broker's restart takes longer than the first, and an operator
-/// readily waits for the longest).
+/// The backoff between attempts to connect (chosen: a broker takes longer than 100 ms to restart, and 30 s is
+/// an acceptable wait for an operator).
 pub const RECONNECT: Backoff = Backoff::millis(100, 30_000);

@@ -1,7 +1,7 @@
-//! Decides when a site's report goes to its hub.
+//! Decides when a site (a node that is a client of another node, its hub) sends its status report to the hub.
 //!
-//! The shell offers the current report every few seconds. The session writes it straight to its connection
-//! with QoS 0, or forgets it. So a report waits for no commit and no outbox, and never becomes a dead letter.
+//! The host passes in the current report every few seconds. The session either sends it at once with QoS 0,
+//! or discards it. So a report waits for no commit and no outbox, and never becomes a dead letter.
 //!
 //! | the offered report | is sent |
 //! |---|---|
@@ -11,8 +11,8 @@
 //! | has other texts or versions | while half of those ten are left, so that a new alarm is not delayed |
 //! | differs at most in the free disk | after a day |
 //!
-//! Some brokers close the connection at a topic that they do not know, and the session would blame a record
-//! for that. So it reports only to a server whose CONNACK asks for it.
+//! Some brokers close the connection when a client publishes to an unknown topic, and the session would blame
+//! a record for that. So the session sends reports only to a server whose CONNACK asks for them.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, SiteReport};
@@ -72,7 +72,8 @@ impl Reports {
     }
 }
 
-/// How many reports in a row a change like this may cause; `None` if it causes none.
+/// Returns the burst limit for this kind of change between two status reports: how many such reports may be
+/// sent in quick succession. Returns `None` if the change is not worth a report.
 fn burst_for(sent: &SiteReport, new: &SiteReport) -> Option<u32> {
     if !sent.alarms.iter().map(|alarm| &alarm.kind).eq(new.alarms.iter().map(|alarm| &alarm.kind)) {
         return Some(if new.alarms.is_empty() { BURST - 1 } else { BURST });
@@ -84,7 +85,7 @@ fn burst_for(sent: &SiteReport, new: &SiteReport) -> Option<u32> {
 const DECLINED: &str = "the broker does not accept status reports from this client. A hub accepts them if \
     its listener's `sites` include this user and client id";
 const REPEAT_AFTER: Duration = Duration::from_secs(86_400);
-/// The pause between changed reports once the burst is used up (chosen: a flapping alarm causes 144 reports a
-/// day, and an ordinary bad hour loses none).
+/// The pause between changed status reports once the burst is used up (chosen: a flapping alarm causes at
+/// most 144 reports a day, and an hour of ordinary trouble is reported in full).
 const PAUSE: Duration = Duration::from_secs(600);
 const BURST: u32 = 10;

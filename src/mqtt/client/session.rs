@@ -107,7 +107,8 @@ pub struct Session {
     backoff: Decorrelated,
     takeovers: TakeoverDetector,
     clean_start: bool,
-    /// Whether a connection must stay undisturbed before the session may change anything at the broker.
+    /// Whether the session must first stay connected for a while, to check that no other client uses its
+    /// client id, before it changes anything at the broker.
     listens_first: bool,
     intake: Intake,
     held: HeldPublishes,
@@ -120,7 +121,8 @@ pub struct Session {
     run_id: Option<String>,
     stopping: Option<Instant>,
     received_by_qos: [u64; 3],
-    /// Stored results that an egress of another kind must send.
+    /// The problem that `status` reports if a Kafka or HTTP egress of the same name left unsent results in
+    /// storage. An MQTT session cannot send them.
     stranded: Option<ConnectorProblem>,
 }
 
@@ -130,12 +132,14 @@ enum ConnectionState {
     Waiting { until: Instant },
     Opening { connection: ConnectionNumber, since: Instant },
     Connecting { connection: ConnectionNumber, since: Instant },
-    // The new incarnation's session entry is being synced.
+    // A new broker session has begun. Nothing is published until the log entry `record`, which notes that, is
+    // synced.
     Preparing { connection: ConnectionNumber, record: u64 },
     Ready { connection: ConnectionNumber, since: Instant },
     // Waiting to see whether another client takes the client id back. No records are sent or accepted.
     Listening { connection: ConnectionNumber, since: Instant },
-    // Freeing stale packet ids. No records are sent or accepted. `since` is the time of the last answer.
+    // Sending a PUBREL for every packet id, because the broker may hold ids of records that the node has
+    // lost. No records are sent or accepted. `since` is the time of the last answer.
     Freeing { connection: ConnectionNumber, since: Instant },
     Stopped,
 }
@@ -274,12 +278,13 @@ impl Session {
         self.settle(now);
     }
 
-    /// Adds a record to the working epoch. It is published once that is committed.
+    /// Adds a record to the outbox. It is published once the current epoch is committed.
     pub fn send(&mut self, record: OutboxRecord) {
         self.outbound.push(record);
     }
 
-    /// Sends the site's current report if it is due, even while a session entry still waits for the disk.
+    /// Sends this site's status report to its hub if one is due. Unlike a record, it does not wait for the
+    /// disk.
     pub fn offer_report(&mut self, now: Instant, report: SiteReport) {
         if matches!(self.state, ConnectionState::Preparing { .. } | ConnectionState::Ready { .. }) {
             self.reports.offer(now, report, &mut self.wire);
@@ -342,7 +347,9 @@ impl Session {
                 self.close(now);
             }
             Some(MissingAnswer::Acknowledgement) => {
-                // `messages drop` cannot remove a record from a shared outbox.
+                // A shared session may fall back to QoS 1 once no egress asks for QoS 2. Otherwise an old
+                // QoS 2 record would block it, because `messages drop` cannot remove a record from a shared
+                // outbox.
                 let may_lower_qos = self.config.shared.as_ref().is_some_and(|shared| !shared.has_qos_2);
                 self.outbound.on_overdue(may_lower_qos, &mut self.wire);
                 self.close(now);
@@ -373,17 +380,18 @@ impl Session {
         self.inbound.window.is_dirty() || self.outbound.is_dirty()
     }
 
-    /// How often the broker has started a new session. The broker may then have lost other state too.
+    /// Counts the sessions that the broker has begun for this client. When the count rises, the broker may
+    /// also have lost other state, such as retained messages.
     pub fn incarnation(&self) -> u64 {
         self.identity.incarnation()
     }
 
-    /// The session's memory use. Every unfinished record counts, even if it is also in the base.
+    /// The session's memory use, in bytes. Every unfinished record counts, even if it is also on disk.
     pub fn memory_bytes(&self) -> usize {
         self.inbound.memory_bytes() + self.outbox_bytes() + self.reader.memory_bytes() + self.held_bytes()
     }
 
-    /// The memory used by PUBLISHes that wait for the intake.
+    /// The memory used by received PUBLISHes that wait until the worker accepts records again.
     pub fn held_bytes(&self) -> usize {
         self.held.memory_bytes()
     }
@@ -407,14 +415,14 @@ impl Session {
         self.outbound.stored_records()
     }
 
-    /// Returns whether to read the socket. It is false while the intake is closed and the held PUBLISHes have
-    /// reached their limit, unless the outbox needs the broker's acknowledgements.
+    /// Returns whether to read the socket. It is false while the worker accepts no records and the buffer of
+    /// waiting PUBLISHes is full, unless the outbox needs the broker's acknowledgements.
     pub fn wants_bytes(&self) -> bool {
         self.held.has_room() || self.overflow.reads_on()
     }
 
-    /// Returns whether the broker has accepted the connection. Also true after giving way to another client,
-    /// because the broker is reachable then.
+    /// Returns whether the broker has accepted the connection. Also true while the session leaves its client
+    /// id to another client, because the broker is reachable then.
     pub fn reaches_broker(&self) -> bool {
         matches!(
             self.state,
@@ -434,8 +442,8 @@ impl Session {
         matches!(self.state, ConnectionState::Ready { .. })
     }
 
-    /// Returns whether the broker may still have records that it has queued before the node's start. A
-    /// session that has given way leaves them to the other client.
+    /// Returns whether the broker may still have records that it queued before the node's start. It is false
+    /// while another client uses this client id, because that client gets them.
     pub fn awaits_queue(&self) -> bool {
         self.catch_up.is_awaited() && !self.takeovers.has_given_way
     }
@@ -593,8 +601,8 @@ impl Session {
         }
     }
 
-    /// Runs after every input: sends what is due, emits session entries, and flushes all packets as one
-    /// write.
+    /// Runs after every input: sends what is due, asks for changed session state to be logged, and flushes
+    /// all packets as one write.
     fn settle(&mut self, now: Instant) {
         if self.is_ready() {
             self.liveness.on_ready();
@@ -721,13 +729,14 @@ impl Session {
 
 /// Topic aliases that the broker may use (each costs a pointer; names are shared).
 const TOPIC_ALIAS_MAXIMUM: u16 = 16;
-/// The most PUBLISHes in flight, even if the broker allows more, because they occupy the socket's send queue.
+/// The most PUBLISHes that the session sends unacknowledged, even if the broker allows more, because they
+/// occupy the socket's send queue.
 pub(crate) const WINDOW_MAX: u64 = 2048;
 /// The longest packet that MQTT can carry.
 const PACKET_BYTES_MAX: usize = 268_435_460;
 /// The timeout for opening the socket, and then for CONNACK.
 const CONNECT_MAX: Duration = Duration::from_secs(20);
-/// A connection that has lasted this long is stable enough to test a suspect record.
+/// A connection must last this long before the session tests a record that may have caused disconnects.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// MQTT 5 reason codes.
 const MALFORMED_PACKET: u8 = 0x81;

@@ -16,11 +16,12 @@ use super::location::Location;
 use super::progress::{Mark, Progress};
 use crate::config::Qos;
 
-/// The value of a `Session` key. Only session entries write it.
+/// What an MQTT session stores about itself under its `Session` key. It is written to the log outside of
+/// epochs.
 #[derive(Encode, Decode, Clone, PartialEq, Debug, Default)]
 #[cbor(map)]
 pub(super) struct SessionValue {
-    /// The current incarnation, or 0 before the first.
+    /// The sequence number of the current session at the broker, or 0 before the first.
     #[n(0)]
     pub(super) incarnation: u64,
     /// The subscriptions that the broker holds, by filter.
@@ -29,20 +30,21 @@ pub(super) struct SessionValue {
     /// Whether the broker picks the lowest free packet id instead of the next one.
     #[cbor(n(2), skip_if = "std::ops::Not::not")]
     pub(super) reuses_ids: bool,
-    /// Whether the store is behind the broker. Cleared when the next incarnation begins.
+    /// Whether the node's stored state is older than what the broker has seen. Cleared when the session
+    /// starts over.
     #[cbor(n(3), skip_if = "std::ops::Not::not")]
     pub(super) is_outdated: bool,
     /// The session's broker and client id.
     #[n(4)]
     pub(super) location: Option<Location>,
-    /// Former locations at which the session must still be ended.
+    /// The former brokers and client ids whose sessions must still be discarded.
     #[cbor(n(5), skip_if = "Vec::is_empty")]
     pub(super) left: Vec<Location>,
     /// Whether the node has run without this session. Another session may already have applied the records
     /// that the broker has queued for it since.
     #[cbor(n(6), skip_if = "std::ops::Not::not")]
     pub(super) is_left: bool,
-    /// Whether the broker is a hub that declares the session.
+    /// Whether the broker is a hub whose module.yaml declares this session, so that it never expires.
     #[cbor(n(7), skip_if = "std::ops::Not::not")]
     pub(super) is_declared: bool,
     /// The number of results that are sent again because of a restore. Set until the operator accepts that.
@@ -52,11 +54,11 @@ pub(super) struct SessionValue {
 
 /// A session that the module does not name any more.
 pub struct Abandoned {
-    /// The session's value with `is_left` set, or `None` if it was already set.
+    /// The `Session` value to store now, with `is_left` set. It is `None` if that flag was already set.
     pub marked: Option<Vec<u8>>,
-    /// The locations at which to end the session.
+    /// The brokers and client ids whose sessions must be discarded.
     pub locations: Vec<Location>,
-    /// The value to store once the session has been ended everywhere.
+    /// The `Session` value to store once all those brokers have discarded the session.
     pub ended: Vec<u8>,
 }
 
@@ -90,15 +92,17 @@ pub(super) struct ConfirmedSubscription {
     /// The QoS that was granted.
     #[n(2)]
     pub(super) granted: u8,
-    /// MQTT 3.1.1: whether retained records for the first SUBSCRIBE may still arrive.
+    /// MQTT 3.1.1 only: whether the broker may still be sending retained records in response to the first
+    /// SUBSCRIBE.
     #[cbor(n(3), skip_if = "std::ops::Not::not")]
     pub(super) is_unanswered: bool,
-    /// MQTT 3.1.1: whether the current incarnation has seen every record of this subscription.
+    /// MQTT 3.1.1 only: whether the subscription began within the current broker session. If so, a retained
+    /// record that the session does not remember is certainly new.
     #[cbor(n(4), skip_if = "std::ops::Not::not")]
     pub(super) is_followed: bool,
 }
 
-/// The value of an `Accepted` key.
+/// What is stored of a received QoS 2 record, to recognise a repeat. It is the value of an `Accepted` key.
 #[derive(Encode, Decode, Clone, PartialEq, Debug)]
 #[cbor(map)]
 pub(super) struct AcceptedValue {
@@ -107,7 +111,8 @@ pub(super) struct AcceptedValue {
     /// The hash of topic and payload, for the duplicate filter.
     #[n(1)]
     pub(super) hash: u64,
-    /// In a page, the packet id and half the hash of each earlier finished record.
+    /// If this entry merges many finished records (a page): the packet id and 32-bit hash of each but the
+    /// last.
     #[cbor(n(2), with = "minicbor::bytes", skip_if = "Vec::is_empty")]
     pub(super) earlier: Vec<u8>,
     /// The hash of each record's message id, with this entry's own last. It is empty if none has one.
@@ -124,7 +129,8 @@ impl AcceptedValue {
         Self { packet_id, hash, earlier, message_ids: bytes }
     }
 
-    /// Returns the message id of the record at this position of a page. Any other entry has only position 0.
+    /// Returns the message id hash of the record at this position in a merged entry. A single record has
+    /// position 0.
     pub(super) fn message_id(&self, position: usize) -> MessageIdHash {
         let (ids, _) = self.message_ids.as_chunks();
         MessageIdHash(ids.get(position).map_or(0, |bytes| u32::from_be_bytes(*bytes)))
@@ -186,7 +192,7 @@ pub struct RecoveredSession {
     pub(super) outbox: BTreeMap<(u64, u64), OutboxRecord>,
     /// The number of values that could not be decoded. The session logs it.
     pub(super) unreadable: u64,
-    /// The number of results that a Kafka egress has stored under the same name.
+    /// The number of unsent results that a Kafka or HTTP egress has stored under the same name.
     pub(crate) of_other_kind: u64,
 }
 
@@ -202,7 +208,7 @@ impl RecoveredSession {
         recovered
     }
 
-    /// The session's incarnation, or 0 if it has never been connected.
+    /// The sequence number of the current session at the broker, or 0 if the client has never been connected.
     pub(crate) fn incarnation(&self) -> u64 {
         self.session.incarnation
     }
@@ -239,7 +245,8 @@ impl RecoveredSession {
         (records, stored)
     }
 
-    /// Prepares the end of a session that the module no longer names.
+    /// Returns the values to store and the brokers to contact, to discard a session that the module no longer
+    /// names.
     pub fn abandon(&self) -> Abandoned {
         let value = |session: &SessionValue| {
             let mut bytes = Vec::new();

@@ -61,7 +61,7 @@ pub(super) struct Subscriptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Qos2Answer {
     Expected,
-    /// The broker seems to ignore it, so the session asks for QoS 1.
+    /// The broker seems to ignore a SUBSCRIBE with QoS 2, so the session asks for QoS 1.
     Missing,
     /// The SUBACK for QoS 2 arrived after the session had stopped waiting for it.
     Late,
@@ -74,7 +74,8 @@ struct WantedSubscription {
     identifier: Option<u32>,
     /// Whether the broker has confirmed the subscription on this connection.
     is_confirmed: bool,
-    /// Whether the subscription was already answered when this connection began.
+    /// Whether the broker had already sent this filter's retained records when this connection began, so that
+    /// the next SUBSCRIBE only repeats an earlier one.
     is_repeated: bool,
     /// See [`ConfirmedSubscription::is_followed`].
     is_followed: bool,
@@ -217,7 +218,8 @@ impl Subscriptions {
         self.request = Some(Request { of, since: now, is_probed: false });
     }
 
-    /// Sends a SUBSCRIBE for the next of the `missing` filters, and returns those.
+    /// Sends a SUBSCRIBE for the next batch of the `missing` filters, and returns the filters that it
+    /// contains.
     fn subscribe<'a>(
         &self,
         missing: impl Iterator<Item = &'a WantedSubscription>,
@@ -258,14 +260,16 @@ impl Subscriptions {
         if self.qos_2 == Qos2Answer::Missing { self.qos_max.min(Qos::AtLeastOnce) } else { self.qos_max }
     }
 
-    /// Returns whether the broker has neither announced QoS 2 in CONNACK nor granted it. Otherwise a missing
-    /// SUBACK only shows that it is slow, for example because its disk is full.
+    /// Returns whether the broker may not support QoS 2: it has neither announced it in CONNACK nor ever
+    /// granted it. Otherwise a missing SUBACK only shows that the broker is slow, for example because its
+    /// disk is full.
     fn may_lack_qos_2(&self) -> bool {
         let is_granted = self.held.iter().any(|held| held.granted == Qos::ExactlyOnce as u8);
         self.protocol == Protocol::V311 && self.qos_2 != Qos2Answer::Late && !is_granted
     }
 
-    /// Handles SUBACK. Returns whether `held` has changed.
+    /// Handles SUBACK. Returns whether the list of confirmed subscriptions has changed, and so must be
+    /// stored.
     pub(super) fn on_suback(&mut self, now: Instant, reasons: &[u8], wire: &mut Wire) -> bool {
         if self.qos_2 == Qos2Answer::Missing && reasons.contains(&(Qos::ExactlyOnce as u8)) {
             // This is the late answer to the abandoned QoS 2 request. The request after it lowered the
@@ -340,7 +344,8 @@ impl Subscriptions {
         self.refused.push((filter, now + OPTIONAL_PAUSE));
     }
 
-    /// Handles UNSUBACK. Returns whether `held` has changed.
+    /// Handles UNSUBACK. Returns whether the list of confirmed subscriptions has changed, and so must be
+    /// stored.
     pub(super) fn on_unsuback(&mut self, wire: &mut Wire) -> bool {
         let Some(SubscriptionRequest::Unsubscribe(gone)) =
             self.take_request(|of| matches!(of, SubscriptionRequest::Unsubscribe(_)))
@@ -392,7 +397,8 @@ impl Subscriptions {
     }
 
     /// Handles PINGRESP, which proves that the broker has read everything before the PINGREQ. `is_quiet`
-    /// means that no record was in flight meanwhile. Returns whether `held` has changed.
+    /// means that no record was in flight since then. Returns whether the confirmed subscriptions must be
+    /// stored again.
     pub(super) fn on_pong(&mut self, now: Instant, is_quiet: bool, wire: &mut Wire) -> bool {
         if let Some(request) = self.request.take_if(|request| request.is_probed) {
             self.on_unanswered(now, request.of, wire);
@@ -475,12 +481,14 @@ impl WantedSubscription {
 pub(super) const REQUEST_PACKET_ID: u16 = 65_535;
 /// The delay before retrying a refused subscription (chosen: the operator must reconfigure the broker first).
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
-/// The delay before an egress asks again (chosen: each attempt may cost a connection).
+/// The delay before an egress retries a failed subscription to Home Assistant's status topic (chosen: long,
+/// because some brokers refuse by disconnecting).
 const OPTIONAL_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 /// The most filters in one SUBSCRIBE or UNSUBSCRIBE, which is the limit of AWS IoT Core.
 const FILTERS_PER_PACKET_MAX: usize = 8;
-/// After this time without an answer the session sends PINGREQ. If PINGRESP arrives first, the request counts
-/// as ignored (chosen: brokers answer within milliseconds, but some answer out of order).
+/// If a SUBSCRIBE or UNSUBSCRIBE is unanswered for this long, the session sends PINGREQ. If the PINGRESP
+/// arrives first, the request counts as ignored (chosen: brokers answer within milliseconds, but some out of
+/// order).
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// The delay from SUBSCRIBE to the PINGREQ that checks whether all retained records have arrived (chosen:
 /// brokers send them at once).

@@ -22,15 +22,15 @@ use fogfun_core::state::key::{Direction, Key};
 use super::progress::{Mark, Progress};
 use super::wire::Wire;
 
-/// The unfinished handshakes of one direction and incarnation.
+/// The unfinished handshakes of either the incoming or the outgoing records of one broker session.
 #[derive(Debug)]
 pub(super) struct Window<T> {
     pub(super) recorder: ProgressRecorder,
     ledger: Ledger<Entry<T>>,
-    /// Answers that wait for a sync, as (session entry, handshake) numbers. The first is [`UNRECORDED`] until
-    /// the session entry is emitted.
+    /// The PUBRELs or PUBCOMPs that wait for a disk sync, as (log entry number, handshake number). The log
+    /// entry number is [`UNRECORDED`] until that entry is emitted.
     owed: VecDeque<(u64, u64)>,
-    /// Entries released in this batch, whose session entry has not been emitted yet.
+    /// The handshakes that have just received PUBREC or PUBREL, and whose log entry has not been emitted yet.
     releasing: Vec<u64>,
 }
 
@@ -44,7 +44,8 @@ pub(super) struct Entry<T> {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum State {
     Open,
-    // `record` is the session entry that records the release.
+    // PUBREC (outgoing) or PUBREL (incoming) has arrived. `record` is the number of the log entry that notes
+    // this.
     Released { record: u64 },
     // Permanently refused by the broker. Done once the frame that deletes the entry is durable.
     Refused,
@@ -75,12 +76,13 @@ impl<T: Default> Window<T> {
         window
     }
 
-    /// Adds a record to the working epoch, and returns its number.
+    /// Starts the handshake of a record in the current epoch, and returns the handshake's number.
     pub(super) fn push(&mut self, of: T) -> u64 {
         self.ledger.push(Entry { state: State::Open, of })
     }
 
-    /// Marks `number` as released. The answer to the broker waits for the sync, which is due by `sync_by`.
+    /// Notes that PUBREC or PUBREL has arrived for handshake `number`. The answer to the broker waits until
+    /// this is synced to disk, which is due by `sync_by`.
     pub(super) fn release(&mut self, now: Instant, number: u64, sync_by: Instant) {
         if let Some(entry) = self.entry_mut(number) {
             entry.state = State::Released { record: UNRECORDED };
@@ -90,7 +92,7 @@ impl<T: Default> Window<T> {
         self.recorder.release(now, number, sync_by);
     }
 
-    /// Defers the answer for `number` until the session entry `record` is durable.
+    /// Defers the PUBREL or PUBCOMP of handshake `number` until the log entry `record` is durable.
     pub(super) fn owe(&mut self, record: u64, number: u64) {
         self.owed.push_back((record, number));
     }
@@ -99,7 +101,8 @@ impl<T: Default> Window<T> {
         self.owed.len()
     }
 
-    /// Returns the next entry that may be answered, now that session entries up to `synced` are durable.
+    /// Returns the next handshake whose PUBREL or PUBCOMP may be sent, now that log entries up to `synced`
+    /// are durable.
     pub(super) fn pop_owed(&mut self, synced: u64) -> Option<u64> {
         self.owed.pop_front_if(|(record, _)| *record <= synced).map(|(_, number)| number)
     }
@@ -109,7 +112,7 @@ impl<T: Default> Window<T> {
         self.owed.clear();
     }
 
-    /// Emits the progress as a session entry if it is due.
+    /// Asks for the handshakes' progress to be written to the log, if that is due.
     pub(super) fn emit(&mut self, now: Instant, id: &str, incarnation: u64, wire: &mut Wire) {
         let Some(record) = self.recorder.emit(now, id, incarnation, wire) else {
             return;
@@ -171,18 +174,18 @@ impl<T> DerefMut for Window<T> {
     }
 }
 
-/// The progress of one direction, and the schedule for emitting it as a session entry.
+/// The progress of the handshakes in one direction, and the schedule for writing it to the log.
 #[derive(Debug)]
 pub(super) struct ProgressRecorder {
     direction: Direction,
     pub(super) progress: Progress,
     due: Option<Deadlines>,
-    /// The last emitted session entry and its sync deadline. An entry that replaces an unsynced one inherits
-    /// that deadline if it is earlier.
+    /// The number and sync deadline of the last log entry with this progress. An entry that replaces an
+    /// unsynced one inherits that deadline if it is earlier.
     last: Option<(u64, Instant)>,
-    /// Finished, stored entries that no emitted session entry marks as done yet.
+    /// The stored records whose handshakes are complete, but which no log entry marks as done yet.
     finished: Vec<u64>,
-    /// Stored entries that an emitted session entry marks as done. The next frame may delete them.
+    /// The stored records that a log entry marks as done. The next commit may delete them.
     pub(super) deletable: Vec<u64>,
 }
 
@@ -198,14 +201,16 @@ impl ProgressRecorder {
         Self { direction, progress, due: None, last: None, finished: Vec::new(), deletable: Vec::new() }
     }
 
-    /// Records a release. The broker waits for an answer, so it is emitted now and synced by `sync_by`.
+    /// Records that PUBREC or PUBREL has arrived. The broker waits for an answer, so the log entry is due now
+    /// and must be synced by `sync_by`.
     pub(super) fn release(&mut self, now: Instant, number: u64, sync_by: Instant) {
         self.progress.advance(number, Mark::Released);
         self.want(now, sync_by);
     }
 
-    /// Records a finished handshake. It is not urgent, and leaves [with a commit](Self::join_commit) or after
-    /// half a second, and is synced by `sync_by`. `stored` means that the entry is in the store.
+    /// Records a finished handshake. Logging it is not urgent: it is written [with a
+    /// commit](Self::join_commit) or after half a second, and synced by `sync_by`. `stored` means that the
+    /// record is in the store.
     pub(super) fn finish(&mut self, now: Instant, number: u64, stored: bool, sync_by: Instant) {
         self.progress.advance(number, Mark::Done);
         if stored {
@@ -214,8 +219,8 @@ impl ProgressRecorder {
         self.want(now + LAZY_EMIT, sync_by);
     }
 
-    /// Emits pending progress early, so that it shares the next frame's sync, if enough handshakes have
-    /// finished.
+    /// Makes the pending progress due now if enough handshakes have finished, so that writing it shares the
+    /// disk sync of the next commit.
     pub(super) fn join_commit(&mut self, now: Instant) {
         if let Some(due) = &mut self.due
             && self.finished.len() >= RIDE_FINISHED_MIN
@@ -235,7 +240,8 @@ impl ProgressRecorder {
         self.due.map(|due| due.emit_at)
     }
 
-    /// Emits a session entry if one is due, and returns its number.
+    /// Asks for the progress to be written to the log if that is due, and returns the number of that log
+    /// entry.
     pub(super) fn emit(&mut self, now: Instant, id: &str, incarnation: u64, wire: &mut Wire) -> Option<u64> {
         let due = self.due.filter(|due| due.emit_at <= now)?;
         self.due = None;
@@ -250,7 +256,8 @@ impl ProgressRecorder {
         Some(number)
     }
 
-    /// Resets for a new incarnation. Returns the stored entries that only awaited deletion.
+    /// Resets the progress for a new broker session. Returns the finished records that must still be deleted
+    /// from storage.
     pub(super) fn start_over(&mut self) -> Vec<u64> {
         let mut stored = std::mem::take(&mut self.deletable);
         stored.append(&mut self.finished);
@@ -266,18 +273,20 @@ impl ProgressRecorder {
     }
 }
 
-/// Stands for the session entry of a recovered release, which is already durable.
+/// Placeholder for the number of a log entry that was written before this start, and so is already durable.
 pub(super) const RELEASED_BEFORE_START: u64 = 0;
-/// Stands for a session entry that has not been emitted yet.
+/// Placeholder for the number of a log entry that has not been emitted yet.
 const UNRECORDED: u64 = u64::MAX;
-/// The number of finished handshakes that justifies an early session entry. One entry for each would write 80
-/// bytes per record on fast storage. A crash repeats up to this many more QoS 1 records.
+/// Once this many handshakes have finished, they are logged early, with the next commit. Logging each one
+/// would write 80 bytes per record on fast storage. The cost: a crash repeats up to this many more QoS 1
+/// records.
 const RIDE_FINISHED_MIN: usize = 16;
-/// The longest delay before a finished handshake is emitted as progress.
+/// The longest delay before a finished handshake is written to the log.
 const LAZY_EMIT: Duration = Duration::from_millis(500);
 /// The longest delay before a finished handshake is durable. An earlier crash repeats an acknowledged QoS 1
 /// record.
 const LAZY_SYNC: Duration = Duration::from_secs(1);
-/// How long the end of a result's QoS 2 handshake may wait for another write (chosen). An earlier crash
-/// repeats its PUBREL, or the result if the broker loses the session too.
+/// How long the completion of an outgoing QoS 2 handshake may stay unsynced, in the hope of sharing another
+/// write's sync (chosen). A crash in that time repeats the PUBREL, or the record if the broker loses the
+/// session too.
 const RIDE_SYNC: Duration = Duration::from_secs(10);

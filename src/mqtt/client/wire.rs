@@ -18,9 +18,9 @@ pub(super) struct Wire {
     pub(super) connection: Option<ConnectionNumber>,
     pub(super) outputs: VecDeque<SessionOutput>,
     pub(super) bytes: BytesMut,
-    /// The number of the last emitted session entry.
+    /// The number of the last log entry that the session has asked to write.
     pub(super) recorded: u64,
-    /// Session entries up to this number are durable.
+    /// The session's log entries up to this number are durable.
     pub(super) synced: u64,
     pub(super) last_error: Option<String>,
     pub(super) last_error_kind: ErrorKind,

@@ -41,7 +41,7 @@ pub(crate) enum Version {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
     pub(crate) code: u8,
-    /// What the peer has sent, or done.
+    /// What the peer did wrong, as a phrase for the log, such as "a truncated packet".
     pub(crate) text: &'static str,
 }
 

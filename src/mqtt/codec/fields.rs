@@ -46,14 +46,14 @@ pub(crate) mod property {
     pub(crate) const SHARED_AVAILABLE: u8 = 42;
 }
 
-/// What determines the lengths in a PUBLISH, and its bytes before the properties.
+/// The fields of a PUBLISH that precede its properties, and the sizes needed to compute its length.
 pub(crate) struct PublishLayout<'a> {
     /// DUP, QoS and RETAIN, as in the first byte.
     pub(crate) flags: u8,
     pub(crate) topic: &'a [u8],
-    /// `None` with QoS 0.
+    /// The packet id; `None` with QoS 0.
     pub(crate) id: Option<u16>,
-    /// `None` before MQTT 5.
+    /// The length of the properties; `None` before MQTT 5.
     pub(crate) property_bytes: Option<usize>,
     pub(crate) payload_bytes: usize,
 }

@@ -13,7 +13,7 @@ pub struct Publish {
     pub dup: bool,
     pub qos: Qos,
     pub retain: bool,
-    /// 0 with QoS 0.
+    /// The packet id, or 0 with QoS 0.
     pub id: u16,
     /// Empty if a topic alias replaces the topic.
     pub topic: Bytes,
@@ -22,7 +22,7 @@ pub struct Publish {
     pub response_topic: Option<String>,
     pub correlation_data: Option<Bytes>,
     pub user_properties: Vec<(String, String)>,
-    /// Only read, never written.
+    /// The subscription identifiers of a received PUBLISH. They are ignored when a packet is encoded.
     pub subscription_ids: Vec<u32>,
 }
 

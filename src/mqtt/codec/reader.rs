@@ -11,7 +11,7 @@ use super::fields::{kind, property};
 use crate::config::Qos;
 
 pub(crate) struct ConnectFields<'a> {
-    /// Whether the client is a Mosquitto that bridges, and says so in its protocol level.
+    /// Whether the client is a Mosquitto bridge, which sets the top bit of its protocol level.
     pub(crate) is_bridge: bool,
     pub(crate) is_clean_start: bool,
     pub(crate) keep_alive_s: u16,
@@ -43,7 +43,7 @@ pub(crate) struct WillFields<'a> {
     pub(crate) retain: bool,
     pub(crate) delay_s: u32,
     pub(crate) expiry_s: Option<u32>,
-    /// The properties that are passed on unchanged, as on the wire.
+    /// The will's properties that are forwarded to subscribers unchanged, in their wire encoding.
     pub(crate) properties: Vec<u8>,
 }
 
@@ -79,7 +79,8 @@ impl<'a> ConnectFields<'a> {
             (b"MQTT", 4 | 0x84) => Version::V311,
             (b"MQTT", 5) => Version::V5,
             (b"MQTT" | b"MQIsdp", _) => {
-                // The client of a later version reads the refusal in the form of MQTT 5.
+                // Refuse a client of a version after MQTT 5 with an MQTT 5 CONNACK, which it is most likely
+                // to understand.
                 if level & 0x7F > 5 {
                     *version = Version::V5;
                 }
@@ -87,7 +88,8 @@ impl<'a> ConnectFields<'a> {
             }
             _ => return refuse(code::MALFORMED, "a protocol name other than MQTT"),
         };
-        // Only the version tells which forms of the packet's length are allowed.
+        // Check the Remaining Length again now that the version is known: MQTT 5 allows only its shortest
+        // encoding.
         Header::read(packet, *version)?;
         if packet.first() != Some(&kind::CONNECT) && *version != Version::V31 {
             return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
@@ -113,7 +115,7 @@ impl<'a> ConnectFields<'a> {
         }
         let client_id = body.text()?;
         let will = if has_will { Some(WillFields::read(&mut body, version, flags)?) } else { None };
-        // In MQTT 3.1 the length of the packet takes precedence over these two flags.
+        // MQTT 3.1 allows the packet to end before the user name or password, even if their flags are set.
         let is_omitted = |body: &Cursor<'_>| version == Version::V31 && body.0.is_empty();
         let user = if has_user && !is_omitted(&body) { body.text()? } else { "" };
         let password = if has_password && !is_omitted(&body) { body.binary()? } else { &[] };
@@ -204,7 +206,7 @@ pub(crate) fn read_filters<'a>(
 }
 
 impl<Topic> PublishStart<Topic> {
-    /// Reads the start of the `body` of a packet whose first byte is `first`.
+    /// Reads the flags, topic and packet id of a PUBLISH. `first` is the packet's first byte.
     #[inline]
     pub(crate) fn read<'a>(
         first: u8,

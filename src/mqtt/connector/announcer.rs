@@ -3,8 +3,8 @@
 //! The announcement is stored, so a crash does not repeat it. A topic's next record announces it again when
 //! the settings have changed, or the broker has lost the session.
 //!
-//! A [round](super::round) repeats all stored announcements without waiting for records. It begins when Home
-//! Assistant comes online, because the user may have deleted entities, and when the broker has lost the
+//! A [round](super::round) republishes all stored announcements without waiting for records. It begins when
+//! Home Assistant comes online, because the user may have deleted entities, and when the broker has lost the
 //! session, because it may have lost its retained messages too.
 //!
 //! An announcement is *obsolete* if no egress of the module makes it any more, for example because the topic
@@ -15,8 +15,8 @@
 //! | in a [review](super::review) after the start | clears the retained record | its hash is [`WITHDRAWN`] |
 //! | in the next round | Home Assistant may have been away, as it is while the listener starts | nothing |
 //!
-//! The entities of an object that is forgotten are withdrawn twice too: at once, and in the next round. The
-//! review also announces an entity again whose keys have changed.
+//! When an object is forgotten, its entities are withdrawn twice too: at once, and in the next round. The
+//! review after a start also announces an entity again if its discovery settings have changed.
 //!
 //! Each withdrawal is in the epoch that changes the stored entry, so a crash loses or keeps both.
 
@@ -40,11 +40,13 @@ use crate::config::{EgressConfig, Entity, Role, SessionConfig};
 use crate::home_assistant::{announcement, announces, entity_id, withdrawal};
 use crate::publish::OutboxRecord;
 
-/// The announcements of an egress that has entities. The egress sends the records that it returns.
+/// Produces the Home Assistant discovery announcements of one egress. The egress publishes the returned
+/// records.
 #[derive(Debug)]
 pub(super) struct Announcer {
     config: SessionConfig,
-    /// The hashes of announced topics, combined with the session's incarnation, to save reads of the base.
+    /// A cache of the topics that are already announced, to save database reads. Each hash includes the
+    /// number of the broker session, so a new session makes every topic miss.
     known: HashSet<u64, FixedState>,
     /// The module's egresses with entities at the same broker, including this one.
     egresses: Vec<EgressConfig>,
@@ -52,7 +54,7 @@ pub(super) struct Announcer {
     review: Review,
 }
 
-/// Cached topics per egress, about 100 KiB. At this bound the cache is cleared.
+/// The most topics that one egress caches as already announced, about 100 KiB. A full cache is cleared.
 const TOPICS_KNOWN_MAX: Limit<usize> = Limit { real: 8_192, tiny: 2 };
 
 impl Announcer {
@@ -75,12 +77,14 @@ impl Announcer {
         }))
     }
 
-    /// When [`announce_again`](Self::announce_again) has its next page.
+    /// When [`announce_again`](Self::announce_again) is due to process its next batch of stored
+    /// announcements.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.round.poll_timeout().into_iter().chain(self.review.poll_timeout()).min()
     }
 
-    /// The node's status has moved to the topic without `$`, so each topic is announced again.
+    /// Removes the leading `$` from each entity's availability topic, because the node's status has moved
+    /// from `$fogfun/` to `fogfun/`. The entities are then announced again.
     pub(super) fn move_availability(&mut self) {
         let Role::Egress(egress) = &mut self.config.role else { return };
         for topic in egress.home_assistant.iter_mut().filter_map(|entity| entity.availability_topic.as_mut())
@@ -93,7 +97,8 @@ impl Announcer {
         }
     }
 
-    /// Returns what must precede the record of a value on `topic`.
+    /// Returns the Home Assistant announcements to publish before a value on `topic`. If the value says that
+    /// its sender was forgotten, returns the withdrawals of the topic's entities instead.
     pub(super) fn records_before(
         &mut self,
         now: Instant,
@@ -158,7 +163,8 @@ impl Announcer {
         records
     }
 
-    /// Returns the announcements and withdrawals for the pages of the round and the review that are due.
+    /// Processes the next batch of stored announcements, if one is due. Returns the records that republish
+    /// the current ones and withdraw the obsolete ones.
     pub(super) fn announce_again(
         &mut self,
         now: Instant,
@@ -184,7 +190,8 @@ impl Announcer {
             let (new_hash, record) = match (self.withdrawal_of(&stored), self.announcement_of(topic, &stored))
             {
                 (Some(withdrawal), _) => (WITHDRAWN, withdrawal),
-                // Skip this during a round, which announces the current settings anyway.
+                // Announce the entity again if its settings have changed. That is unnecessary while all
+                // announcements are being republished anyway.
                 (None, Some((entity, record))) if self.round.poll_timeout().is_none() => {
                     (hash_of(entity, &record, incarnation), record)
                 }
@@ -202,8 +209,9 @@ impl Announcer {
         Key::Announced { id: self.config.name.as_str(), topic }
     }
 
-    /// Returns the withdrawal of a stored announcement if that is obsolete or was withdrawn before. Without a
-    /// stored caller this is unknown, and the announcement stays.
+    /// Returns the record that withdraws a stored announcement from Home Assistant, if that is obsolete or
+    /// was withdrawn before. Returns `None` if an older version stored it without its sender, so that this is
+    /// unknown.
     fn withdrawal_of(&self, stored: &[u8]) -> Option<OutboxRecord> {
         let (announced_at, caller) = topic_and_caller(stored)?;
         let is_current = self.egresses.iter().any(|egress| announces(egress, caller.as_ref(), announced_at));
@@ -215,13 +223,14 @@ impl Announcer {
         if self.known.len() >= TOPICS_KNOWN_MAX.get() {
             self.known.clear();
         }
-        // The key changes in each renewal period. The resulting cache miss renews the stored entry before it
-        // expires.
+        // The cache key changes every `RENEWAL_MS`. The resulting cache miss rewrites the stored announcement
+        // before it expires.
         self.known.insert(topic ^ incarnation ^ ((now.as_millis() / RENEWAL_MS) << 32))
     }
 
-    /// Rebuilds a stored announcement. Returns `None` if the settings no longer have its entity, or if a
-    /// version that stored no caller wrote it.
+    /// Rebuilds the discovery record of a stored announcement from the current settings. Returns `None` if
+    /// they no longer have its entity, or if an older version stored it without the sending function's
+    /// address.
     fn announcement_of(&self, key: u64, stored: &[u8]) -> Option<(&Entity, OutboxRecord)> {
         let Role::Egress(egress) = &self.config.role else { return None };
         let (announced_at, caller) = topic_and_caller(stored)?;
@@ -233,20 +242,20 @@ impl Announcer {
     }
 }
 
-/// Whether the value says that its sender, an object, has been forgotten. The value's record is empty, and is
-/// published only if it is retained.
+/// Whether the value is the notice that its sender, an object, was deleted. It becomes a record with an empty
+/// payload, which is published only with the retain flag, to clear the topic.
 pub(super) fn is_forget(value: &Envelope) -> bool {
     value.value.typename == FORGET_TYPENAME
 }
 
 fn hash_of(entity: &Entity, announcement: &OutboxRecord, incarnation: u64) -> [u8; 8] {
-    // Change the hash when the entity stops being contested, so that it is announced again: the broker may
-    // still hold the other egress's announcement.
+    // A contested entity is one that another egress also announces. Use another hash for it, so that it is
+    // announced again once the conflict is gone: the broker may still hold the other egress's announcement.
     let seed = if entity.is_contested { !incarnation } else { incarnation };
     xxh3_64_with_seed(&announcement.payload, seed).to_be_bytes()
 }
 
-/// The beginning of a stored announcement.
+/// Encodes the first part of a stored announcement: its hash and its discovery topic.
 fn head_of(hash: [u8; 8], announcement: &OutboxRecord) -> Vec<u8> {
     [&hash, announcement.topic.as_bytes(), &[SEPARATOR]].concat()
 }
@@ -262,8 +271,8 @@ fn egress_with_entities(config: &SessionConfig) -> Option<&EgressConfig> {
 /// topic's next record announces it again.
 const WITHDRAWN: [u8; 8] = [0; 8];
 
-/// Separates the texts of a stored announcement: its topic, the caller's function type and the caller's id.
-/// This byte never occurs in UTF-8, so earlier versions do not mistake the texts for one topic to withdraw.
+/// Separates the fields of a stored announcement: its discovery topic, and the sender's function type and id.
+/// This byte never occurs in UTF-8, so older versions cannot mistake all three for one topic to withdraw.
 const SEPARATOR: u8 = 0xFF;
 
 fn with_caller(head: &[u8], caller: Option<&Address>) -> Vec<u8> {
@@ -271,8 +280,8 @@ fn with_caller(head: &[u8], caller: Option<&Address>) -> Vec<u8> {
     [head, caller.function_type().as_str().as_bytes(), &[SEPARATOR], caller.id().as_bytes()].concat()
 }
 
-/// Returns where a stored announcement was made, and for which caller. Returns `None` if a version that
-/// stored no caller wrote it.
+/// Returns the discovery topic of a stored announcement, and the address of the function whose record caused
+/// it. Returns `None` if an older version stored it without that address.
 fn topic_and_caller(stored: &[u8]) -> Option<(&str, Option<Address>)> {
     let mut texts = texts_of(stored);
     let announced_at = texts.next()?;

@@ -18,7 +18,8 @@ use crate::client::session::{Abandoned, Location, RecoveredSession};
 use crate::config::{Broker, Protocol, SessionConfig};
 use crate::listener::ListenerConfig;
 
-/// Decides how to end a stored session.
+/// Decides how to clean up after an ingress or egress that module.yaml no longer names: what to store, and at
+/// which brokers to discard its session.
 pub fn retire(leftover: Leftover<'_>) -> Retired {
     if !leftover.stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. }))) {
         return Retired::of_outbox(leftover);
@@ -60,7 +61,8 @@ impl CurrentSessions {
                 ..Retired::default()
             };
         }
-        // If a session of the module uses the same client id, it has taken over the broker's session.
+        // No broker needs to be contacted, for example because a current ingress or egress uses the same
+        // client id and has taken over the broker's session.
         Retired {
             unsent,
             marked: if locations.is_empty() { marked } else { Some(ended) },
@@ -73,8 +75,8 @@ impl CurrentSessions {
         locations.iter().filter_map(|location| self.former(name, location)).collect()
     }
 
-    /// Describes how to end a broker's session. `None` if a session of the module uses it, or if the listener
-    /// has taken the broker's place.
+    /// Returns how to reach the broker at `location` to discard a former session. Returns `None` if a current
+    /// ingress or egress uses that session, or if the node's own listener now has that address.
     fn former(&self, name: &str, location: &Location) -> Option<Former> {
         if self.listener.as_ref().is_some_and(|listener| listener.is_at(&location.host, location.port)) {
             return None;

@@ -1,4 +1,4 @@
-//! Reads a record of the journal again: for which addresses it was meant, and what it is under new settings.
+//! Decodes an MQTT record from the journal again, to find its target addresses or to apply new settings.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ pub(super) fn addressees(config: &SessionConfig, undecoded: &Envelope) -> Vec<Ad
     addressees
 }
 
-/// Returns the message that `subscription` makes of a record with the headers of `recorded` and `payload`.
+/// Decodes `payload` with the settings of `subscription`, as if it had arrived with the topic and headers of
+/// the journal's message `recorded`.
 pub fn decode_again(
     subscription: &Subscription,
     recorded: &Envelope,

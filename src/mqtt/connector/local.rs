@@ -71,13 +71,15 @@ struct ConnectorAtListener {
     own: ConnectorIndex,
     listener: ConnectorIndex,
     announcer: Option<Box<Announcer>>,
-    /// The former session at a broker and its outbox, until a flush releases them. New values wait until
-    /// then, so that they do not overtake the records of that outbox.
+    /// What remains from before the move from a broker to the listener: the old session, and its unsent
+    /// records. New values wait until a flush has passed those records on, so that they do not overtake them.
     start: Option<Box<(Retired, Vec<OutboxRecord>)>>,
-    /// Whether a move from a broker waits until the listener serves.
+    /// Whether this connector has moved here from a broker, and keeps its old session until the listener is
+    /// running.
     awaits_listener: bool,
     held_bytes: usize,
-    /// When the former session's outbox is published even if it has no subscriber.
+    /// When the unsent records of the former broker session are published, even if they still have no
+    /// subscriber.
     held_until: Option<Instant>,
     /// Until this time, a subscriber may still be switching from the broker to the listener.
     moved_until: Instant,
@@ -89,15 +91,15 @@ struct ConnectorAtListener {
     /// The value for the `Session` key once the broker has ended the session.
     ended: Option<Vec<u8>>,
     has_left: bool,
-    /// Whether the intake is closed.
+    /// Whether this ingress's worker has stopped accepting records.
     is_closed: bool,
-    /// Whether the listener was last told that the intake is closed.
+    /// Whether the listener was last told that this ingress's worker accepts no records.
     is_told_closed: bool,
-    /// The dead letters of each client, by the hash of its id.
+    /// How many dead letters each client has caused, by the hash of its client id.
     letters: Vec<(u64, u32)>,
     letters_max: Option<u32>,
-    /// The number of birth messages and dropped results. The worker counts them as values, but they are not
-    /// published.
+    /// How many values were not published, such as Home Assistant's birth messages and dropped results.
+    /// `status` subtracts them from the worker's count of published values.
     unpublished: u64,
     of_other_kind: u64,
 }
@@ -200,9 +202,10 @@ impl Connector for ConnectorAtListener {
         Ok(())
     }
 
-    /// An ingress gets the records of the listener's clients, and an egress Home Assistant's birth messages.
+    /// Handles a message from the listener: for an ingress a client's record, and for an egress Home
+    /// Assistant's birth message.
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
-        // The post may be left over from when this connector shared a session at a broker.
+        // The message may instead be left over from when this connector shared a session at a broker.
         let post = Post::of(posted);
         if let Some(Post::Result(record)) = &post {
             return self.post(record, now, worker);
@@ -251,7 +254,7 @@ impl Connector for ConnectorAtListener {
         if self.awaits_listener {
             return 0;
         }
-        // The next flush ends the hold, and so deletes the stored entries.
+        // Stop waiting for a subscriber, so that the next flush goes on to delete the stored outbox entries.
         self.held_until = Some(Instant::MIN);
         let count = std::mem::take(&mut start.1).len() as u64;
         self.unpublished += count;
@@ -279,12 +282,13 @@ impl Connector for ConnectorAtListener {
 }
 
 impl ConnectorAtListener {
-    /// Ends the session at the broker, as for a name that the module no longer has.
+    /// Discards the connector's former session at a broker, now that the connector has moved to the listener.
     fn leave_broker(&mut self, now: Instant, retired: Retired, worker: &mut dyn WorkerApi) {
         if let Some(marked) = retired.marked {
             worker.peer().append(1, now, self.session_key(), marked);
             self.moved_until = now + HELD_MAX;
-            // The retained announcements have stayed at the broker.
+            // Publish all Home Assistant announcements again, because the retained ones stayed behind at the
+            // broker.
             if let Some(announcer) = &mut self.announcer {
                 announcer.round.begin(now, worker.keys());
             }
@@ -321,7 +325,8 @@ fn count(letters: &mut Vec<(u64, u32)>, origin: u64) -> u32 {
 
 /// How long subscribers may take to follow the node from a broker to the listener (chosen).
 const HELD_MAX: Duration = Duration::from_secs(300);
-/// The seed of announcements. No session at a broker uses it, so each topic is announced again after a move.
+/// Stands in for the broker session number in the hashes of Home Assistant announcements. No broker session
+/// has the number 0, so each topic is announced again after a move between a broker and the listener.
 const INCARNATION: u64 = 0;
-/// The clients whose dead letters are counted: those that have most recently caused one. 16 KiB.
+/// Dead letters are counted for at most this many clients, those that caused one most recently. Costs 16 KiB.
 const CLIENTS_COUNTED_MAX: usize = 1_024;

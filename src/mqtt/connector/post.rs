@@ -1,7 +1,7 @@
-//! What the connectors of a shared session post to each other.
+//! The messages (*posts*) that ingresses and egresses exchange when they share one MQTT session.
 //!
-//! A post may wait in a backlog through a change of the module, so every MQTT connector reads all of them.
-//! docs/internals/formats/keys.md has their fields.
+//! A post may still wait in a backlog after module.yaml has changed, so every MQTT connector can read every
+//! kind. docs/internals/formats/keys.md lists their fields.
 
 use fogfun_core::connector::shared_session::RESULT_TYPENAME;
 use fogfun_core::state::value::{Envelope, encode};
@@ -14,12 +14,12 @@ use crate::publish::{OutboxRecord, ReceivedPublish};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Post {
-    /// From an egress to the owner.
+    /// A result to publish, sent by an egress to the ingress that owns the shared session.
     Result(OutboxRecord),
-    /// From the owner to the egress whose result the broker has refused.
+    /// A result that the broker refused, returned by the session's owner to the egress that sent it.
     Refused { record: OutboxRecord, reason: String, scope: RefusalScope },
-    /// From the owner to an ingress, or Home Assistant's birth message to an egress. `oversize` is the size
-    /// of a packet whose payload was skipped.
+    /// A received record that the session's owner forwards to another ingress, or Home Assistant's birth
+    /// message that it forwards to an egress. `oversize` is the size of a packet whose payload was skipped.
     Received { publish: ReceivedPublish, oversize: Option<usize> },
 }
 
@@ -94,7 +94,7 @@ impl Post {
         TypedValue::new(typename, bytes)
     }
 
-    /// Returns `None` for a value of another type, or with other bytes.
+    /// Decodes a message from another connector. Returns `None` if it has another type name or is malformed.
     pub(super) fn of(posted: &Envelope) -> Option<Self> {
         let bytes = posted.value.bytes();
         match posted.value.typename.as_str() {
@@ -124,7 +124,8 @@ impl Post {
     }
 }
 
-/// About the memory that a result takes in the owner's outbox. Its egress counts the same.
+/// Estimates the memory that a result takes in a shared session's outbox. The sending egress and the
+/// session's owner both use this estimate, so their counts agree.
 pub(super) fn bytes_of(record: &OutboxRecord) -> u64 {
     let properties = record.properties.iter().map(|(name, value)| name.len() + value.len());
     (ENTRY_BYTES + record.topic.len() + record.payload.len() + properties.sum::<usize>()) as u64
@@ -132,7 +133,7 @@ pub(super) fn bytes_of(record: &OutboxRecord) -> u64 {
 
 pub(super) const REFUSED: &str = "fogfun.mqtt/refused";
 pub(super) const RECEIVED: &str = "fogfun.mqtt/received";
-/// An entry of the outbox, with its list of properties.
+/// The estimated memory of an outbox entry, without the bytes of its topic, payload and properties.
 const ENTRY_BYTES: usize = 256;
 
 #[cfg(test)]

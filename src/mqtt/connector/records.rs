@@ -1,7 +1,7 @@
 //! Passes received PUBLISHes and refused records to the worker.
 //!
-//! A record that matches several topics is accepted once for each, and may fail for only one of them. So its
-//! undecoded copy names that route, and a retry goes nowhere else.
+//! A record that matches several topics of an ingress is accepted once for each, and may fail for only one of
+//! them. So the stored raw record names that topic entry (its *route*), and a retry goes only there.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ fn accept_decoded(
     }
 }
 
-/// Accepts a record that was stored undecoded.
+/// Decodes and routes a raw record that was stored as a dead letter or in a backlog.
 pub fn accept_again(config: &SessionConfig, undecoded: &Envelope, worker: &mut dyn WorkerApi) {
     let publish = publish_of(undecoded);
     let Some(name) = undecoded.headers.as_deref().and_then(|headers| headers.text(ROUTE)) else {
@@ -56,8 +56,8 @@ pub fn accept_again(config: &SessionConfig, undecoded: &Envelope, worker: &mut d
     worker.accept(decoded, &|| envelope_of(&publish, Some(name)));
 }
 
-/// Accepts a record that the listener has posted. `may_dead_letter` is asked with the hash of the client's id
-/// before the record becomes a dead letter.
+/// Routes a client's record from the listener. Before an invalid record becomes a dead letter,
+/// `may_dead_letter` is called with the hash of the client's id; if it returns false, the record is dropped.
 pub(super) fn accept_posted(
     config: &SessionConfig,
     posted: &Envelope,
@@ -97,7 +97,8 @@ pub(super) fn accept_posted(
     }
 }
 
-/// Accepts a record of a session. `oversize` is the size of a packet whose payload was skipped.
+/// Routes a record that a broker has sent, or makes it a dead letter if it was too large. `oversize` is the
+/// size of a packet whose payload was skipped.
 #[inline]
 pub(super) fn take(
     config: &SessionConfig,
@@ -111,8 +112,8 @@ pub(super) fn take(
     }
 }
 
-/// Handles a posted record or refusal. `post` is the decoded content, and is `None` if the listener posted
-/// it.
+/// Handles a message from another connector: routes a received record, or makes a refused result a dead
+/// letter. `post` is the decoded message, or `None` if it comes from the listener or is unreadable.
 pub(super) fn take_posted(
     config: &SessionConfig,
     posted: &Envelope,
@@ -131,7 +132,8 @@ pub(super) fn take_posted(
 
 type Decoding<'a> = Result<Decoded<'a>, Undecodable>;
 
-/// Decodes a record for each topic that matches. If there are several, `take` also gets the route's name.
+/// Decodes a record once for each matching topic of the ingress, and passes the result to `take`. If several
+/// match, `take` also gets the name of the topic entry.
 fn decode_each(
     config: &SessionConfig,
     publish: &ReceivedPublish,
@@ -157,12 +159,13 @@ fn decode_each(
     }
 }
 
-/// `position` counts the earlier topics that match the record too.
+/// Decodes a record for one topic of an ingress. `position` counts the earlier topics that match it too.
 fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &ReceivedPublish) -> Decoding<'a> {
     if publish.retain && subscription.retained == Retained::Ignored {
         return Err(Undecodable::Ignored(Counter::RecordsRetainedIgnored));
     }
-    // An empty payload clears a retained topic. Brokers forward it to subscribers without RETAIN.
+    // Ignore an empty payload, which is neither a number nor JSON: it only clears a retained topic. The
+    // RETAIN flag cannot identify it, because brokers forward it to subscribers without that flag.
     if publish.payload.is_empty() && matches!(subscription.format, Format::Number | Format::Json) {
         return Err(Undecodable::Ignored(Counter::RecordsEmpty));
     }
@@ -170,7 +173,8 @@ fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &Receive
     if let Some(key) = &mut record.repeat_key
         && position > 0
     {
-        // Use a separate scope, or the record would count as a repeat of its own copy for an earlier topic.
+        // Deduplicate separately for each matching topic. Otherwise the record would count as a repeat of its
+        // own copy for an earlier topic.
         let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
         key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
     }
@@ -273,5 +277,6 @@ pub(super) fn publish_of(envelope: &Envelope) -> ReceivedPublish {
     }
 }
 
-/// The header of an undecoded record that has [`Subscription::route_name`].
+/// The header in which a stored raw record names the topic entry that it is for:
+/// [`Subscription::route_name`].
 pub(super) const ROUTE: &str = "route";

@@ -23,7 +23,7 @@ use crate::publish::OutboxRecord;
 #[derive(Default)]
 pub(super) struct Results {
     announcer: Option<Box<Announcer>>,
-    /// `None` without `giveUpAfter`.
+    /// Decides when a waiting result is too old to send. It is `None` without `giveUpAfter`.
     expiry: Option<Expiry>,
 }
 
@@ -40,7 +40,8 @@ impl Results {
         }
     }
 
-    /// Returns the announcements that must precede a value, and then the value's record.
+    /// Converts a value into the records to publish: any Home Assistant announcements, then the value's own
+    /// record.
     pub(super) fn records_of(
         &mut self,
         now: Instant,
@@ -65,7 +66,8 @@ impl Results {
         }
         let mut before = Vec::new();
         if let Some(announcer) = &mut self.announcer {
-            // A session that was never connected has no incarnation yet.
+            // Before the first connect the broker session's number is 0, so use the number 1 that it will
+            // get.
             before = announcer.records_before(
                 now,
                 incarnation.max(1),
@@ -78,7 +80,8 @@ impl Results {
         Ok(before.into_iter().chain(is_sent.then_some(record)))
     }
 
-    /// Returns the announcements that are due again. The session must reach its broker.
+    /// Returns the next batch of Home Assistant announcements to republish. Call it only while the broker is
+    /// reachable.
     pub(super) fn announce_again(
         &mut self,
         now: Instant,
@@ -91,7 +94,7 @@ impl Results {
         announcer.announce_again(now, incarnation.max(1), outbox_bytes, worker.keys())
     }
 
-    /// Home Assistant has come online.
+    /// Starts republishing all announcements, because Home Assistant has come online.
     pub(super) fn on_birth(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         if let Some(announcer) = &mut self.announcer {
             announcer.round.begin(now, worker.keys());
@@ -111,7 +114,8 @@ impl Results {
         self.announcer.as_ref()?.poll_timeout()
     }
 
-    /// Until when the backlog waits for a trusted clock, which may show that its results have expired.
+    /// Until when the egress holds back its waiting results because the system clock is not trusted yet. The
+    /// correct time may show that they have expired.
     pub(super) fn held_until(&self, now: Instant) -> Option<Instant> {
         self.expiry.as_ref().map(Expiry::held_until).filter(|until| now < *until)
     }
@@ -122,7 +126,7 @@ impl Results {
 
     pub(super) fn stamp(&self, now: Instant, envelope: &mut Envelope) {
         if let Some(expiry) = &self.expiry {
-            // A dead letter that is retried is a new result.
+            // Remove any earlier timestamp, so that the age of a retried dead letter counts from now.
             envelope.headers = None;
             expiry.sent_at(now).write(envelope);
         }
@@ -134,7 +138,8 @@ impl Results {
     }
 }
 
-/// Returns the topic of a value, unless it has QoS 0 and so keeps no order.
+/// Returns the topic within which a value must keep its order. Returns `None` with QoS 0, which promises
+/// none.
 pub(super) fn topic_of(config: &SessionConfig, value: &Envelope) -> Option<SmolStr> {
     let Role::Egress(egress) = &config.role else { return None };
     let record = outbox_of(egress, value.caller.as_ref(), &value.value, MessageId::NONE).ok()?;
@@ -153,6 +158,6 @@ pub(super) fn room(config: &SessionConfig, unsent: u64) -> Option<usize> {
     usize::try_from(room).ok()
 }
 
-/// How long it takes to send a full outbox at its `rate` (chosen: half of it lasts longer than a commit and a
-/// handshake).
+/// An egress with a `rate` keeps in its outbox only as many results as it can send in this time (chosen: half
+/// of that lasts longer than a commit and a handshake, so a refill arrives in time).
 const PACED_OUTBOX: Duration = Duration::from_secs(10);

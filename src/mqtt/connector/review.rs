@@ -1,8 +1,7 @@
-//! The review: one pass over the stored announcements of an egress after each start, to find those that the
-//! settings no longer make, or make with other keys.
+//! The *review*: after each start, finds the obsolete or changed Home Assistant announcements.
 //!
-//! It has the pace of a [round](super::round). Its position is not stored, so a start with the same settings
-//! writes nothing, and after a crash the review begins again.
+//! It reads them in batches, at the same pace as a [round](super::round) of republishing. Its position is not
+//! stored, so a start with unchanged settings writes nothing, and after a crash the review begins again.
 
 use embassy_time::Instant;
 use fogfun_core::connector::KeyApi;
@@ -15,7 +14,7 @@ pub(super) struct Review {
     egress: TypeName,
     /// The key of the last announcement that was reviewed; `None` once all are.
     after: Option<u64>,
-    /// `None` before the first page.
+    /// When the next batch of announcements is due; `None` before the first.
     next_at: Option<Instant>,
 }
 
@@ -28,7 +27,8 @@ impl Review {
         self.after.and(self.next_at)
     }
 
-    /// Returns the keys and values that are due.
+    /// Returns the next batch of stored announcements to check, as keys and values. It is empty if none is
+    /// due.
     pub(super) fn poll_page(
         &mut self,
         now: Instant,

@@ -1,8 +1,8 @@
-//! A round: one pass over the stored announcements of an egress, page by page beside its records.
+//! A *round*: republishes all stored Home Assistant announcements of an egress, in batches.
 //!
-//! The position is stored in the same epoch as the birth message's acknowledgement, and then with each page.
-//! So a round goes on after a crash or a failover, and skips nothing. It renews no current
-//! announcement: a topic without records still expires.
+//! The round's position is stored in the epoch that acknowledges Home Assistant's birth message, and then
+//! with each batch. So a round continues after a crash or a failover, and skips nothing. It does not extend
+//! the life of a stored announcement: that of a topic without records still expires.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::KeyApi;
@@ -13,17 +13,19 @@ use fogfun_core::value::TypeName;
 #[derive(Debug)]
 pub(super) struct Round {
     egress: TypeName,
-    /// The session's incarnation when it was last connected, or 0 before the first.
+    /// The number of the broker session at the last connect, or 0 before the first. A change means a lost
+    /// session.
     incarnation: u64,
     position: Position,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Position {
-    /// The stored position has not been read since the start.
+    /// The node has just started, and has not yet read from storage whether republishing was under way.
     Unread,
     Done,
-    /// The announcements up to the key `topic` are sent.
+    /// Republishing is under way: the announcements up to the key `topic` are sent, and more are due at
+    /// `next_at`.
     After {
         topic: u64,
         next_at: Instant,
@@ -35,13 +37,15 @@ impl Round {
         Self { egress, incarnation, position: Position::Unread }
     }
 
-    /// Begins a round. One that is under way starts over, but keeps its pace.
+    /// Starts republishing all announcements. If that is already under way, it restarts from the first one,
+    /// but no sooner than the next batch was due.
     pub(super) fn begin(&mut self, now: Instant, worker: &mut dyn KeyApi) {
         let next_at = self.poll_timeout().unwrap_or(now);
         self.move_to(Position::After { topic: POSITION, next_at }, worker);
     }
 
-    /// Begins a round if the broker has lost the session.
+    /// Starts republishing all announcements if the broker has lost the session, as a changed `incarnation`
+    /// shows.
     pub(super) fn on_incarnation(&mut self, now: Instant, incarnation: u64, worker: &mut dyn KeyApi) {
         let before = std::mem::replace(&mut self.incarnation, incarnation);
         if before != 0 && before != incarnation {
@@ -56,7 +60,8 @@ impl Round {
         }
     }
 
-    /// Returns the keys and values that are due. The caller must announce them in the working epoch.
+    /// Returns the next batch of stored announcements, if one is due, and stores the new position. The caller
+    /// must publish them in the current epoch, so that a crash skips none.
     pub(super) fn poll_page(
         &mut self,
         now: Instant,
@@ -113,11 +118,13 @@ pub(super) fn page_after(egress: &TypeName, topic: u64, worker: &dyn KeyApi) -> 
     page.filter_map(|(key, value)| Some((u64::from_be_bytes(*key.last_chunk()?), value))).collect()
 }
 
-/// The position is stored under this key, which sorts before those of all announcements.
+/// The key under which the progress of republishing is stored. It sorts before the keys of all announcements.
 pub(super) const POSITION: u64 = 0;
-/// Announcements per page, about 32 KiB.
+/// How many Home Assistant announcements are processed in one batch, about 32 KiB.
 pub(super) const PAGE_ENTRIES: Limit<usize> = Limit { real: 64, tiny: 4 };
-/// The pause between two pages (chosen: 640 entities a second leave most of a board's time to records).
+/// The pause between two batches of announcements (chosen: 640 entities a second leave most of a board's time
+/// for records).
 pub(super) const PAGE_PAUSE: Duration = Duration::from_millis(100);
-/// A page waits while the outbox is this large, so a slow broker makes a round slow instead of large.
+/// No batch of announcements is added while the outbox has this many bytes. So a slow broker slows down the
+/// republishing instead of filling the memory.
 pub(super) const OUTBOX_BYTES_MAX: Limit<usize> = Limit { real: 256 * 1024, tiny: 24 * 1024 };

@@ -1,9 +1,9 @@
 //! One session for all ingresses and egresses of a broker.
 //!
 //! The first ingress is the *owner*: an ordinary connector with a session, which also subscribes and
-//! publishes for the others. [`owner`] has its part for those *members*, [`member`] their connector, and
-//! `post` what passes between the two. docs/internals/protocols/shared-session.md lists the possible orders
-//! of events.
+//! publishes for the others, the *members*. [`owner`] contains what it does for them, [`member`] is a
+//! member's connector, and `post` defines the messages between the two.
+//! docs/internals/protocols/shared-session.md lists the possible orders of events.
 
 use std::any::Any;
 use std::sync::Arc;

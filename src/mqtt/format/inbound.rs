@@ -29,7 +29,8 @@ pub fn record_of<'a>(
     let mut ids = IdReader::new(&matched);
     let id = ids.id(&subscription.id)?;
     let repeat_key = match &subscription.message_id {
-        // QoS 0 is never retransmitted, so an id that recurs there belongs to a new record.
+        // Do not deduplicate QoS 0 by message id. It is never retransmitted, so a recurring id belongs to a
+        // new record.
         Some(source) if publish.qos != Qos::AtMostOnce => Some(ids.repeat_key(source)?),
         _ => None,
     };
@@ -38,7 +39,7 @@ pub fn record_of<'a>(
     Ok(Decoded { targets: &subscription.targets, id, value, headers, repeat_key, reply_to: None })
 }
 
-/// Reads only the id, which a PUBLISH may have although its payload does not fit.
+/// Extracts only the target id from a PUBLISH. That may succeed even if the payload cannot be decoded.
 pub(crate) fn id_of(subscription: &Subscription, publish: &ReceivedPublish) -> Option<SmolStr> {
     IdReader::new(&MatchedPublish { subscription, publish }).id(&subscription.id).ok()?
 }
@@ -71,7 +72,7 @@ impl<'a> MatchedPublish<'a> {
     fn headers(&self) -> Result<Headers, DecodeError> {
         let publish = self.publish;
         let mut headers = Headers::new();
-        // Python finds the method without decoding any header if it is the first.
+        // Put the method's header first, so that the Python SDK finds it without decoding the other headers.
         if let Some(method) = &self.subscription.method {
             headers.push(METHOD, method.as_bytes());
         }

@@ -81,7 +81,7 @@ fn is_reserved(name: &str) -> bool {
     name == RESPONSE_TOPIC || name == CORRELATION_DATA
 }
 
-/// Rejects characters for which a broker may close the connection, as it would on every resend.
+/// Rejects properties with characters that may make a broker close the connection, again at every resend.
 fn check_characters(properties: &[(String, String)]) -> Result<(), EncodeError> {
     for (name, value) in properties {
         // Correlation data are bytes, not text.

@@ -15,13 +15,14 @@ pub(super) fn announces_bools(entity: &Entity) -> bool {
     matches!(entity.component.as_str(), "binary_sensor" | "switch")
 }
 
-/// Whether the state is on or off, and has a template of its own beside those for brightness or speed.
+/// Whether the entity takes its on/off state from `state_value_template`, as a light or a fan does.
 fn has_state_template(entity: &Entity) -> bool {
     let schema = entity.discovery.get("schema").and_then(Value::as_str);
     WITH_STATE_TEMPLATE.contains(&entity.component.as_str()) && schema.is_none_or(|schema| schema == "basic")
 }
 
-/// Returns the key and the template, or `None` if Home Assistant is to take the payload as it is.
+/// Returns the discovery key and the Jinja template that extract the entity's state from a payload. Returns
+/// `None` if FogFun adds no template.
 pub(super) fn state_template(entity: &Entity, format: Format) -> Option<(&'static str, String)> {
     if !has_state_template(entity) {
         return Some(("value_template", template(entity, format)?));
@@ -45,11 +46,13 @@ fn template(entity: &Entity, format: Format) -> Option<String> {
         return state.map(str::to_owned);
     }
     let state = with_bool_words(entity, state.unwrap_or("{{ value }}"));
-    // Home Assistant ignores an empty state, and shows `None` as unknown.
+    // Turn an empty or `null` payload into `None`, which Home Assistant shows as unknown. It would ignore an
+    // empty state.
     Some(["{% if value in ('', 'null') %}None{% else %}", &state, "{% endif %}"].concat())
 }
 
-/// Whether the user compares the payload with JSON strings, quotes and all.
+/// Whether one of the user's discovery values begins with a quote. The payload's JSON quotes must then be
+/// kept.
 fn expects_quotes(entity: &Entity) -> bool {
     let is_quoted = |value: &Value| value.as_str().is_some_and(|text| text.starts_with('"'));
     entity.discovery.values().any(|value| match value {
@@ -58,9 +61,9 @@ fn expects_quotes(entity: &Entity) -> bool {
     })
 }
 
-/// Wraps the template `state`, so that the usual words for on and off become the expected payloads. If the
-/// user has set a payload, only the bool is mapped to it. A word that the user has set as a payload is never
-/// changed.
+/// Wraps the template `state`, so that words such as `on`, `1` and `true` become the payloads that Home
+/// Assistant expects. If the user has set such a payload, only `true` or `false` is mapped to it. A word that
+/// the user has set as a payload is never changed.
 fn with_bool_words(entity: &Entity, state: &str) -> String {
     if !announces_bools(entity) && !has_state_template(entity) {
         return state.to_owned();
@@ -87,20 +90,23 @@ fn with_bool_words(entity: &Entity, state: &str) -> String {
 }
 
 struct BoolWords {
-    /// How an egress publishes the bool.
+    /// The payload with which an egress publishes this value: `true` or `false`.
     bool: &'static str,
-    /// What Home Assistant expects unless the announcement names a payload.
+    /// The payload that Home Assistant expects for this value by default: `ON` or `OFF`.
     default: &'static str,
-    /// What functions and templates yield for it, in lower case.
+    /// The lower-case words that functions and templates may use for this value, such as `1`, `on` and
+    /// `true`.
     words: [&'static str; 3],
-    /// The keys with which the user names another payload, and their abbreviations. The first one counts.
+    /// The discovery keys, full and abbreviated, with which the user can set another payload. The first one
+    /// set wins.
     keys: [&'static str; 4],
 }
 
 impl BoolWords {
     fn named_by<'a>(&self, entity: &'a Entity) -> Option<&'a str> {
         let named = self.keys.iter().find_map(|key| entity.discovery.get(*key))?;
-        // An abbreviated key may hold a bool or a number. A state is then left as it is.
+        // Under an abbreviated key, the user's payload may be a bool or a number instead of a string. Use
+        // `true` or `false` then, so that the state is not translated.
         Some(named.as_str().unwrap_or(self.bool))
     }
 }
@@ -120,13 +126,14 @@ const BOOL_WORDS: [BoolWords; 2] = [
     },
 ];
 
-/// Other JSON stays as it was sent, because Jinja would print it as Python does.
+/// The template that removes the quotes from a JSON string. It leaves other JSON as it was sent, because
+/// Jinja would print the parsed value in Python's syntax.
 const TEXT_OF_JSON: &str = "{{ value_json if value_json is string else value }}";
 
 /// The components that show the state `None` as unknown.
 const CAN_BE_UNKNOWN: [&str; 5] = ["binary_sensor", "number", "select", "sensor", "switch"];
 /// The components whose state is on, off or unknown, and comes from `state_value_template`.
 const WITH_STATE_TEMPLATE: [&str; 4] = ["fan", "humidifier", "light", "siren"];
-/// The other components whose state is a text that `value_template` yields.
+/// The remaining kinds of Home Assistant entity whose state is the text that `value_template` yields.
 const OTHERS_WITH_TEXT: [&str; 9] =
     ["alarm_control_panel", "cover", "date", "datetime", "device_tracker", "lock", "text", "time", "valve"];

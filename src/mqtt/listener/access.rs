@@ -88,7 +88,8 @@ impl AccessList {
         Ok(list)
     }
 
-    /// Whether the list has rules for users, although the listener checks no login.
+    /// Whether the list has rules for users although there is no `usersFile`, so that those rules can never
+    /// apply.
     pub fn lacks_users_file(&self, config: &ListenerConfig) -> bool {
         self.names_users() && config.users_file.is_none()
     }
@@ -106,14 +107,14 @@ impl AccessList {
         if let Some(is_allowed) = decide(own, action, &|filter| matches(filter, topic)) {
             return is_allowed;
         }
-        // A name is compared with one level of the topic, which has no `/`, `+` or `#`. So no name can
-        // widen a pattern to the topics of others (CVE-2017-7650).
+        // A user name or client id is compared with one level of the topic, which has no `/`, `+` or `#`. So
+        // no name can widen a pattern to other clients' topics (CVE-2017-7650).
         let is_level = |pattern: &str, level: &str| client.expands_to(pattern, level);
         decide(&self.patterns, action, &|filter| matches_by(filter, topic, is_level)).unwrap_or(false)
     }
 }
 
-/// Returns `None` if no rule says anything about the action on this topic.
+/// Returns whether the rules allow the action on a topic, or `None` if none of them applies. `deny` wins.
 fn decide(rules: &[Rule], action: Action, matches: &dyn Fn(&str) -> bool) -> Option<bool> {
     let mut decision = None;
     for rule in rules.iter().filter(|rule| matches(&rule.filter)) {
@@ -144,7 +145,8 @@ impl Rule {
 }
 
 impl Identity<'_> {
-    /// Whether one level of a pattern becomes `level` with this client's names in it.
+    /// Whether one level of a pattern equals `level` once `%u` and `%c` are replaced by the user and the
+    /// client id.
     fn expands_to(self, mut pattern: &str, level: &str) -> bool {
         let mut level = Some(level);
         while let Some(first) = pattern.chars().next() {

@@ -11,35 +11,37 @@ use super::declarations::{DeclaredSession, SitePattern};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenerConfig {
-    /// `None` stands for 127.0.0.1 and ::1.
+    /// The IP address to listen on. `None` stands for 127.0.0.1 and ::1.
     pub address: Option<IpAddr>,
-    /// The plain port, or the port of `tls` if the plain one is off. Followers pass their clients to it.
+    /// The unencrypted port, or the TLS port if there is none. Standby boards forward their clients to this
+    /// port.
     pub port: u16,
     pub tls: Option<TlsConfig>,
     /// `None` unless the ports also take MQTT over WebSocket.
     pub web_socket: Option<WebSocketConfig>,
-    /// Without this file, logins are ignored.
+    /// The file of users and passwords. Without it, the listener accepts every client and ignores its login.
     pub users_file: Option<PathBuf>,
-    /// Without this file, every client may read and write all topics.
+    /// The file with the access list. Without it, every client may read and write all topics.
     pub access_file: Option<PathBuf>,
     /// Whether a client needs no login although there is a users file.
     pub is_login_optional: bool,
-    /// The longest absence after which a persistent session ends.
+    /// The longest time for which a persistent session is kept after its client disconnects.
     pub session_expiry: Duration,
     /// The declared sessions that module.yaml lists. Their client ids are distinct.
     pub sessions: Vec<Arc<DeclaredSession>>,
-    /// Set only together with `users_file`.
+    /// Which users are sites (other nodes for which this one is the hub). It requires `users_file`.
     pub sites: Option<SitePattern>,
     pub connections_max: usize,
     /// The largest packet that a client may send, in bytes.
     pub packet_bytes_max: usize,
     /// Bytes of storage for the queue of one persistent session.
     pub queue_bytes_max: u64,
-    /// The records that one client may have unanswered.
+    /// How many unacknowledged QoS 1 and 2 records one client may have sent (MQTT 5 Receive Maximum).
     pub receive_maximum: u16,
-    /// Bytes of memory for connections, sessions and queues. They are apart from the workers' accounts.
+    /// Bytes of memory for connections, sessions and queues. This budget is separate from those of the
+    /// workers.
     pub memory_bytes: usize,
-    /// Bytes of storage for all queues, and as many again for retained values.
+    /// Bytes of storage for all queues together. Retained values have a separate limit of the same size.
     pub stored_bytes_max: u64,
     /// The dead letters that one client may cause in one ingress since the start; `None` for any number.
     pub dead_letters_max: Option<u32>,
@@ -55,7 +57,7 @@ pub struct TlsConfig {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WebSocketConfig {
-    /// A further port. It has TLS only if the listener has no plain port.
+    /// An additional port for WebSocket clients. It uses TLS only if the listener has no unencrypted port.
     pub port: Option<u16>,
     /// The origins of the web pages that need no login, such as `http://pi:8080`.
     pub origins: Vec<String>,
@@ -68,7 +70,7 @@ impl WebSocketConfig {
     }
 }
 
-/// Browsers leave the default port out of an origin, and paho names it.
+/// Removes `:80` or `:443` from an origin, because browsers omit the default port while paho includes it.
 fn without_default_port(origin: &str) -> &str {
     let port = match origin.split_once("://") {
         Some((scheme, _)) if scheme.eq_ignore_ascii_case("http") => ":80",
@@ -100,14 +102,14 @@ impl ListenerConfig {
         self.web_socket.as_ref()?.port
     }
 
-    /// Returns the listed session with this client id, whatever its user is. If none is listed, returns the
-    /// session with this client id that `user` has as a site.
+    /// Returns the session that module.yaml lists with this client id, whatever its user is. If none is
+    /// listed and `user` is a site, returns that site's session with this client id.
     pub(super) fn declared(&self, client_id: &str, user: Option<&str>) -> Option<Arc<DeclaredSession>> {
         let listed = self.sessions.iter().find(|session| session.client_id == client_id).cloned();
         listed.or_else(|| self.sites.as_ref()?.session(client_id, user?).map(Arc::new))
     }
 
-    /// The addresses to listen on. Only the first must exist on the board.
+    /// The addresses to listen on. Failing to bind the first is an error; the second (::1) is optional.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         let loopback = || vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         let all = self.address.map_or_else(loopback, |address| vec![address]);
@@ -125,7 +127,8 @@ impl ListenerConfig {
         self.address.is_none_or(|address| address.is_loopback())
     }
 
-    /// The bytes of one queue in memory: twice the largest packet.
+    /// The most memory that one client's queue may use, in bytes: twice the largest packet, and at least 2
+    /// MiB.
     pub(super) fn queue_memory_bytes_max(&self) -> usize {
         2 * self.packet_bytes_max.max(PACKET_BYTES_DEFAULT)
     }
@@ -141,7 +144,7 @@ impl ListenerConfig {
         (self.memory_bytes / SITE_BYTES).clamp(CONNECTIONS_DEFAULT, HUB_CONNECTIONS_MAX)
     }
 
-    /// Connections with TLS may take half of the memory.
+    /// The most TLS connections at a time: as many as fit into half of the listener's memory.
     pub fn tls_connections_max(&self) -> usize {
         self.memory_bytes / 2 / TLS_BYTES
     }
@@ -173,23 +176,25 @@ impl Default for ListenerConfig {
 }
 
 pub static NAME: TypeName = TypeName::from_static(fogfun_core::admin::LISTENER_NAME);
-/// The id of the listener's address. It hashes to key group 0, whose worker shares a thread with the sockets.
+/// The id in the listener's internal address. It is chosen to hash to key group 0, so that the listener runs
+/// on the worker that shares a thread with the sockets.
 pub const HOME_ID: &str = "exchange-53";
 /// The default of `packetBytesMax` (chosen: eight times Zigbee2MQTT's list of devices in a small home).
 pub const PACKET_BYTES_DEFAULT: usize = 1024 * 1024;
-/// The sessions that a module may list. Each takes about 1 KiB of memory, and as much in `status`.
+/// The most sessions that module.yaml may declare. Each takes about 1 KiB of memory, and as much in `status`.
 pub const DECLARED_SESSIONS_MAX: usize = 1_000;
 const _: () = assert!(DECLARED_SESSIONS_MAX < CONNECTIONS_DEFAULT);
 const CONNECTIONS_DEFAULT: usize = 1_024;
-/// Chosen: 2,000 sites with two sessions each, and other clients.
+/// The highest default of `connectionsMax` at a hub (chosen: 2,000 sites with two sessions each, plus
+/// others).
 const HUB_CONNECTIONS_MAX: usize = 5_000;
-/// The memory for a site's session with its connection and its report (chosen: twice what they take at most,
-/// which leaves as much for queues and interrupted records).
+/// The memory budgeted for one site's session, connection and status report (chosen: twice their maximum,
+/// which leaves as much again for queues and for recognising repeated records).
 const SITE_BYTES: usize = 8 * 1024;
 /// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest is for a record under way).
 pub(super) const TLS_BYTES: usize = 12 * 1024;
-/// A pause longer than this counts as a fault, not just as load. No client closes its connection after a
-/// shorter pause, because this is the shortest keep-alive.
+/// If the listener cannot serve a client for longer than this, that counts as a stall rather than as load.
+/// One second is the shortest keep-alive, so no client closes its connection after a shorter delay.
 pub(super) const STALL_MIN: embassy_time::Duration = embassy_time::Duration::from_secs(1);
 
 /// How long a client with this keep-alive may be silent; `None` if there is no limit [3.1.2-22].

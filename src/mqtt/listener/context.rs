@@ -1,4 +1,4 @@
-//! What all parts of the listener use during one call: time, storage, the wire, and the list of troubles.
+//! What all parts of the listener use during one call: time, storage, outgoing packets and error reports.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -26,30 +26,33 @@ pub(super) struct ListenerContext<'a> {
     pub(super) state: &'a mut ListenerState,
 }
 
-/// The part of a [`ListenerContext`] that outlasts it.
+/// The listener's shared state, which persists between calls. A [`ListenerContext`] borrows it for one call.
 #[derive(Default)]
 pub(super) struct ListenerState {
     pub(super) config: Arc<ListenerConfig>,
     pub(super) wire: Wire,
     pub(super) committed: Epoch,
-    /// When the lazy writes need a commit of their own.
+    /// When to request a commit for the non-urgent writes, unless another commit has included them by then.
     pub(super) lazy_due: Option<Instant>,
     /// When to retry work that found no room in memory or storage, or whose read failed.
     pub(super) retry_at: Option<Instant>,
-    /// The counters and troubles. The other fields are set on request.
+    /// The counters and recent problems for `status`. Its other fields are filled in only when `status` is
+    /// requested.
     pub(super) status: ListenerStatus,
-    /// The records of clients, and the clients that were turned away.
+    /// Counts the records that clients have published, and the records and clients that the listener has
+    /// refused.
     pub(super) outcomes: Outcomes,
-    /// Has an entry for the client id of each declared session.
+    /// The recent errors of each client whose session module.yaml declares, by client id.
     pub(super) client_faults: BTreeMap<SmolStr, ClientFaults>,
-    /// The latest lost result of each topic, the newest first.
+    /// For each topic, the latest result that reached no site and no subscriber. The newest comes first.
     pub(super) lost_results: Vec<LostResult>,
     pub(super) pool: Pool,
     pub(super) held: HeldRecords,
     pub(super) retained: RetainedInMemory,
     /// `None` if there is no access list, or until the shell has read it.
     pub(super) access: Option<Arc<AccessList>>,
-    /// Whether the listener's key group is damaged. It then reads and writes no key, and only relays.
+    /// Whether the listener's stored data is damaged. It then reads and writes no storage, and only forwards
+    /// QoS 0 records between its clients.
     pub(super) is_damaged: bool,
     /// Whether so much memory is in use that sessions must take turns to read from storage.
     pub(super) is_memory_short: bool,
@@ -91,14 +94,16 @@ impl ListenerContext<'_> {
         self.worker.commit();
     }
 
-    /// Writes or deletes a key with the next frame, or after `delay` at the latest.
+    /// Writes or deletes a key without asking for a commit now. The next commit includes it, after `delay` at
+    /// most.
     pub(super) fn write_lazily(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, delay: Duration) {
         assert!(!self.state.is_damaged, "a listener with damaged keys stores nothing");
         self.worker.keys().write(key, value);
         advance(&mut self.state.lazy_due, self.now + delay);
     }
 
-    /// Visits the keys with `prefix` behind `after`. On a failure it arranges a retry, and returns `None`.
+    /// Visits the stored keys that begin with `prefix` and are greater than `after`. If the read fails, logs
+    /// that, schedules a retry, and returns `None`.
     pub(super) fn scan(
         &mut self,
         prefix: &[u8],
@@ -117,7 +122,7 @@ impl ListenerContext<'_> {
         None
     }
 
-    /// Whether writes that can wait may go on. If not, it arranges a retry.
+    /// Whether memory and the log have room for writes that could be postponed. If not, schedules a retry.
     pub(super) fn has_room(&mut self) -> bool {
         let has_room = self.worker.has_room();
         if !has_room {
@@ -126,7 +131,8 @@ impl ListenerContext<'_> {
         has_room
     }
 
-    /// Arranges another call soon, for long work that lets other work go first.
+    /// Schedules another call of the listener in 1 ms, so that a long task can yield to other work and then
+    /// continue.
     pub(super) fn resume_soon(&mut self) {
         self.retry_in(Duration::from_millis(1));
     }
@@ -185,7 +191,7 @@ impl ListenerContext<'_> {
         }
     }
 
-    /// Passes the outputs of this turn to the sockets.
+    /// Passes the packets and commands that this call has produced to the code that owns the sockets.
     pub(super) fn finish(self) {
         self.state.wire.seal();
         if !self.state.wire.outputs.is_empty() {
@@ -204,7 +210,7 @@ pub(super) fn quoted_excerpt(text: &str) -> String {
     format!("`{}`", text.escape_debug().take(QUOTED_CHARS_MAX).collect::<String>())
 }
 
-/// The outputs of a turn. Consecutive packets for one connection become one `Transmit`.
+/// The outputs for the sockets from one call. Consecutive packets for one connection become one `Transmit`.
 #[derive(Default)]
 pub(super) struct Wire {
     outputs: Vec<Output>,
@@ -236,11 +242,12 @@ impl Wire {
     }
 }
 
-/// The longest wait of a write whose loss only repeats a record after a crash.
+/// The longest commit delay for a write whose loss in a crash would only make a client get a record twice.
 pub(super) const SOON: Duration = Duration::from_secs(1);
-/// The longest wait of a write whose loss no client notices.
+/// The longest commit delay for a write whose loss in a crash no client would notice.
 pub(super) const LAZILY: Duration = Duration::from_secs(10);
-/// The waits before another look at memory and log, and before a failed read is repeated (chosen).
+/// How long to wait before checking again for room in memory and the log, and before retrying a failed read
+/// (chosen).
 const ROOM_RETRY: Duration = Duration::from_millis(50);
 const UNREAD_RETRY: Duration = Duration::from_secs(1);
 const QUOTED_CHARS_MAX: usize = 80;

@@ -1,4 +1,4 @@
-//! The settings of declared sessions, and the pattern that makes those of a site from its user's name.
+//! The settings of the sessions that module.yaml declares, and the templates for the sessions of sites.
 
 use std::time::Duration;
 
@@ -6,18 +6,19 @@ use super::storage_format::CLIENT_ID_BYTES_MAX;
 use crate::config::Qos;
 use crate::topic::refused_character;
 
-/// A persistent session that exists from the start, and never expires.
+/// A persistent session that module.yaml declares. It exists before its client first connects, and never
+/// expires.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeclaredSession {
     pub client_id: String,
-    /// `None` if the listener checks no logins.
+    /// The user who must log in to use this session; `None` if the listener checks no logins.
     pub user: Option<String>,
-    /// Valid topic filters.
+    /// The topic filters to which the session is subscribed from the start. They have been validated.
     pub topics: Vec<String>,
     /// The highest QoS with which the client gets a record: 1 or 2.
     pub qos_max: Qos,
     pub queue_bytes_max: u64,
-    /// Whether the pattern of the sites gives this client id to this user.
+    /// Whether the session belongs to a site, and was generated from the templates under `sites`.
     pub is_site: bool,
 }
 
@@ -43,7 +44,7 @@ impl SitePattern {
         self.users.iter().any(fits) && !self.except.iter().any(fits)
     }
 
-    /// The filters of all sessions. There are none if the sites only send.
+    /// The topic filters of all session templates. There are none if the sites only publish.
     pub fn topics(&self) -> impl Iterator<Item = &String> {
         self.sessions.iter().flat_map(|session| &session.topics)
     }
@@ -64,9 +65,11 @@ impl SitePattern {
         self.sessions_of(user).ok()?.into_iter().find(|session| session.client_id == client_id)
     }
 
-    /// The error says why a user with this name cannot be a site.
+    /// Returns a site's sessions, by filling its user name into the templates. The error says why a user with
+    /// this name cannot be a site.
     pub(super) fn sessions_of(&self, user: &str) -> Result<Vec<DeclaredSession>, &'static str> {
-        // Such a name would widen a filter to the topics of others.
+        // The name is inserted into topic filters, where these characters could make it match other sites'
+        // topics.
         if user.contains(['/', '+', '#']) || user.starts_with('$') || refused_character(user).is_some() {
             return Err(
                 "its name is not valid as a topic level, so choose one without `/`, `+`, `#` and `$`",

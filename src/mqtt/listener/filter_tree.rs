@@ -11,7 +11,7 @@ use crate::topic::refused_character;
 
 #[derive(Default, Debug)]
 pub(super) struct FilterTree {
-    /// By level. The wildcards are the children `+` and `#`.
+    /// The subtrees, by the next topic level. The wildcards are the children `+` and `#`.
     children: SmallMap<SmolStr, FilterTree>,
     /// The sessions whose filter ends here, by session number.
     subscribers: SmallMap<u64, Options>,
@@ -20,16 +20,17 @@ pub(super) struct FilterTree {
 /// The options of one subscription.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(super) struct Options {
-    /// As in an MQTT 5 SUBSCRIBE.
+    /// The Subscription Options byte of an MQTT 5 SUBSCRIBE.
     pub(super) bits: u8,
     /// The subscription identifier, or 0.
     pub(super) identifier: u32,
 }
 
 impl Options {
-    /// No Local and Retain As Published.
+    /// The option bits for a Mosquitto bridge's subscriptions: No Local and Retain As Published.
     pub(super) const OF_BRIDGE: u8 = 0x0C;
-    /// The options of a declared topic, until its client subscribes to it.
+    /// The options (QoS 2) of a subscription that module.yaml declares, until the client subscribes to it
+    /// itself.
     pub(super) const OF_DECLARED: Self = Self { bits: Qos::ExactlyOnce as u8, identifier: 0 };
 
     /// Raises QoS 0 to QoS 1, so that records are queued while the client is absent.

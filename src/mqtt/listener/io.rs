@@ -1,4 +1,4 @@
-//! What the listener and its sockets exchange: parcels with a `Vec` of inputs, or a `Vec` of outputs.
+//! The inputs and outputs that the listener exchanges with the code that owns its sockets, in batches.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,19 +13,19 @@ use super::access::AccessList;
 
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// The operator has run `doctor --accept`.
+    /// The operator has run `doctor --accept`, so `status` stops reporting the records lost in a restore.
     LossAccepted,
-    /// The members of the cluster that are not known to read the listener's keys. A listener that has never
-    /// stored any begins to serve once there are none.
+    /// The boards of the cluster that may run a version too old to read the listener's stored data. A
+    /// listener that has never stored anything waits until this list is empty before it accepts clients.
     OlderBoards(Vec<String>),
-    /// The access list, at the start and after each change of its file. A listener with `accessFile` begins
-    /// to serve once it has one.
+    /// The access list, at the start and after each change of its file. A listener with `accessFile` accepts
+    /// no clients until it has received this.
     Access(Arc<AccessList>),
-    /// The users of `usersFile`, at the start and whenever the file has settled after a change. A listener
-    /// with sites begins to serve once it has them, and no other gets them.
+    /// All users of `usersFile`, at the start and once the file has stopped changing after an edit. Only a
+    /// listener with sites gets this input, and it accepts no clients until then.
     Users(Arc<BTreeSet<String>>),
-    /// The users that a login has found in a changed file, which may be half written. This input comes before
-    /// that login is admitted.
+    /// The users found in a changed `usersFile` while checking a login. The file may be half written, so this
+    /// adds sites but removes none. This input comes before that login is admitted.
     SomeUsers(Arc<BTreeSet<String>>),
     /// These users have been removed from the file of users, or have another password now.
     Revoked(Vec<String>),
@@ -34,14 +34,14 @@ pub enum Input {
         kind: AlarmKind,
         text: String,
     },
-    /// The trouble of this kind is over.
+    /// The problem of this kind that `Trouble` reported is resolved, so `status` stops showing it.
     TroubleEnded {
         kind: AlarmKind,
     },
     /// The node's metrics that have changed, as topics and payloads. An empty payload clears a topic.
     Metrics(Vec<(String, String)>),
-    /// A client has connected. Numbers ascend. If a follower has passed the connection on, this input comes
-    /// again before the first bytes, with the client's own address and time.
+    /// A client has connected. Connection numbers ascend. If a standby board has forwarded the connection,
+    /// this input comes again before the first bytes, with the client's own address and time of arrival.
     Opened {
         connection: ConnectionNumber,
         peer: SocketAddr,
@@ -57,7 +57,7 @@ pub enum Input {
         connection: ConnectionNumber,
         origin: String,
     },
-    /// The shell has closed a new connection, because it has `connections_max` others.
+    /// The host closed a new connection at once, because `connections_max` connections are already open.
     TurnedAway {
         peer: SocketAddr,
         connections_max: usize,
@@ -66,12 +66,12 @@ pub enum Input {
         connection: ConnectionNumber,
         bytes: Bytes,
     },
-    /// The link is slow, but bytes still cross it: the client is receiving a large record, or sends a part of
-    /// a TLS record.
+    /// The link is slow but alive: the client is receiving a large record, or has sent part of a TLS record.
     Moved {
         connection: ConnectionNumber,
     },
-    /// Answers [`Output::Admit`], once this board is confirmed as the leader.
+    /// Answers [`Output::Admit`] with the result of the login check, once this board is confirmed as the
+    /// leader.
     Admitted {
         connection: ConnectionNumber,
         is_login_right: bool,
@@ -80,7 +80,7 @@ pub enum Input {
     Congested {
         connection: ConnectionNumber,
     },
-    /// Answers [`Output::Drain`], or follows `Congested`.
+    /// The socket has accepted all transmitted bytes. Answers [`Output::Drain`], or follows `Congested`.
     Drained {
         connection: ConnectionNumber,
     },
@@ -88,13 +88,14 @@ pub enum Input {
     Closed {
         connection: ConnectionNumber,
     },
-    /// A connection that a follower passed on has ended, perhaps only because that follower has stopped.
+    /// A connection that a standby board forwarded has closed. The client may be alive, if only the standby
+    /// stopped.
     Interrupted {
         connection: ConnectionNumber,
     },
 }
 
-/// When a connection first reached a board, in runtime time. It may have waited there for long.
+/// When a connection first reached any board, on the node's runtime clock. It may have waited there for long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reached {
     At(Instant),
@@ -111,12 +112,14 @@ impl Reached {
     }
 }
 
-/// An output for a connection that is closed has no effect, except for `Admit` without a login.
+/// The listener's commands for its sockets. One for a closed connection has no effect, except that an `Admit`
+/// without a login is still answered.
 #[derive(Debug, Clone)]
 pub enum Output {
     /// The listener has read its sessions. Accept connections from now on.
     Ready,
-    /// Check the login, if there is one, and then this board's leadership.
+    /// Check the login, if there is one, confirm that this board is still the leader, and answer with
+    /// `Admitted`.
     Admit {
         connection: ConnectionNumber,
         login: Option<Login>,
@@ -144,7 +147,7 @@ pub enum Output {
 #[derive(Clone)]
 pub struct Login {
     pub user: String,
-    /// MQTT allows any bytes.
+    /// The password as bytes, because MQTT does not require it to be text.
     pub password: Vec<u8>,
 }
 

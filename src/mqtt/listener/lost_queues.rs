@@ -13,7 +13,8 @@ pub struct LostQueue {
 }
 
 impl LostQueue {
-    /// Reads a base whose sessions have not been ended yet.
+    /// Counts the queued records of each declared session in a database that is being restored, before the
+    /// restore discards those sessions. Empty queues are omitted.
     pub fn find_all(reader: &impl BaseRead) -> Result<Vec<Self>, BaseError> {
         let mut declared = Vec::new();
         reader.visit_prefix(&listener_key(Kind::Client, &[]), &mut |key, value| {
@@ -36,8 +37,8 @@ impl LostQueue {
         Ok(queues)
     }
 
-    /// Returns the key and the value that replace the stored session. The listener reports the loss that they
-    /// record until the operator accepts it.
+    /// Returns the key and the value to store in place of the session. They record how many records were
+    /// lost, which the listener reports until the operator accepts the loss.
     pub fn entry(&self) -> (Vec<u8>, Vec<u8>) {
         (client_key(&self.client_id), to_cbor(&StoredLoss { records: self.records }))
     }

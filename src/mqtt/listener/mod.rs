@@ -1,4 +1,4 @@
-//! The listener: an MQTT server inside the node, whose acknowledgement means "counted, and on disk".
+//! The listener: an MQTT server inside the node. It acknowledges a record once that is committed to disk.
 //!
 //! ```text
 //! PUBLISH ─▶ client ─▶ dispatcher ─▶ each ingress that takes the topic ─▶ functions ─▶ egress ─▶ dispatcher
@@ -107,7 +107,8 @@ impl ConnectorConfig for ListenerConfig {
         ))
     }
 
-    /// The listener still relays QoS 0 between its clients.
+    /// Opens the listener although its stored data is damaged. It then only forwards QoS 0 between its
+    /// clients.
     fn open_without_storage(self: Arc<Self>, opening: Opening<'_>) -> Option<Box<dyn Connector>> {
         let mut listener = ListenerConnector::new(
             self,
@@ -128,21 +129,25 @@ struct ListenerConnector {
 }
 
 enum Phase {
-    /// The stored sessions are not read yet. Boards and users are `None` until the shell has passed them in.
+    /// The listener has not read its stored sessions yet. `older_boards` and `users` are `None` until the
+    /// host has sent them.
     Unread {
         is_outdated: bool,
         older_boards: Option<Vec<String>>,
         users: Option<Arc<BTreeSet<String>>>,
     },
-    /// New filters of ingresses get the retained values.
+    /// Before it accepts clients, the listener delivers the retained values to the ingresses' new topic
+    /// filters.
     Retained,
     Serving,
-    /// Clients get their last answers until `deadline`, and subscribers their records until `patience`.
+    /// The node is stopping. Pending acknowledgements are sent until `deadline`, and queued records until
+    /// `patience`.
     Stopping {
         patience: Option<Instant>,
         deadline: Instant,
     },
-    /// The listener has no connections. If it has served before, it still queues records.
+    /// The listener has closed all connections. If `has_served`, it still queues records for persistent
+    /// sessions.
     Stopped {
         has_served: bool,
     },
@@ -295,7 +300,8 @@ impl ListenerConnector {
         Self { server, state: ListenerState::new(config), phase, inputs: Vec::new() }
     }
 
-    /// Whether the dispatcher knows all filters, so that it can take results.
+    /// Whether the listener can accept results from egresses: it has read all subscriptions, and storage is
+    /// intact.
     fn is_open(&self) -> bool {
         self.has_served() && !self.state.is_damaged
     }
@@ -319,7 +325,8 @@ impl ListenerConnector {
 }
 
 impl Phase {
-    /// Advances the start as far as possible.
+    /// Performs the startup steps that are possible now: reads the stored sessions, delivers retained values
+    /// to new filters of ingresses, and then begins to accept clients.
     fn begin(&mut self, server: &mut Server, context: &mut ListenerContext<'_>) {
         context.state.retry_at = None;
         if context.state.config.access_file.is_some() && context.state.access.is_none() {

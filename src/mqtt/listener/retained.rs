@@ -1,8 +1,8 @@
 //! The retained values. They are on storage, sorted by topic, so a filter reads the range of its fixed
 //! prefix.
 //!
-//! A subscriber reads each value at its turn, a page at a time. So it never gets a value that a newer one has
-//! replaced.
+//! The retained values for a new subscription are read in batches, just before they are sent. So a subscriber
+//! never gets a value that a newer one has replaced.
 //!
 //! | the value of | is written | leaves for a new subscriber |
 //! |---|---|---|
@@ -25,19 +25,19 @@ use super::records::retained_in_memory::{RECORD_BYTES, Values, memory_bytes};
 use super::records::topic_hash::TopicHash;
 use super::storage_format::{PAGE_BYTES, retained_key, retained_prefix};
 
-/// Some of the values that match a filter.
+/// One batch of the retained values that match a topic filter.
 pub(super) struct Page {
     pub(super) records: Vec<Rc<SharedRecord>>,
-    /// The key behind which the next page begins; `None` after the last.
+    /// The key after which the next batch begins; `None` if this is the last batch.
     pub(super) after: Option<Vec<u8>>,
-    /// The keys that were looked at, and one for the search.
+    /// The work that reading this batch took: the number of keys visited, plus one for the seek.
     pub(super) cost: usize,
 }
 
-/// The value that a topic has had until now.
+/// The retained value that a topic had before a new record replaces it.
 #[derive(Clone, Copy)]
 struct PreviousValue {
-    /// The bytes of its key and its value. They are 0 if only its delete waits to be written.
+    /// The size of its key and value in bytes, or 0 if it was deleted and that deletion is not written yet.
     bytes: u64,
     /// Whether the stored value equals the new value.
     is_same: bool,
@@ -64,7 +64,8 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
     let is_changed = if before.is_some() { !is_same } else { is_kept };
     let value = is_kept.then_some(record);
     if !is_changed {
-        // The same value may still be in a lazy write, which must be committed before the acknowledgement.
+        // Nothing to write. But the identical earlier value may be uncommitted, and must be durable before
+        // this record is acknowledged.
         if !parts.is_relayed() && context.state.lazy_due.is_some() {
             context.worker.commit();
         }
@@ -76,7 +77,7 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
     }
 }
 
-/// Keeps or clears the value of a metric, in memory only.
+/// Sets or clears the retained value of one of the node's metrics, in memory only.
 pub(super) fn retain_metric(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
     let key = retained_key(parts.topic);
     if parts.payload.is_empty() {
@@ -87,7 +88,7 @@ pub(super) fn retain_metric(record: &Record, parts: &Parts<'_>, context: &mut Li
     }
 }
 
-/// Writes the values that have waited in memory, while storage has room.
+/// Writes the retained values that waited in memory because storage was busy, as long as it has room.
 pub(super) fn write_unwritten(context: &mut ListenerContext<'_>) {
     while !context.state.retained.unwritten.is_empty()
         && !context.state.is_damaged
@@ -102,7 +103,7 @@ pub(super) fn write_unwritten(context: &mut ListenerContext<'_>) {
     }
 }
 
-/// Counts the values at a start.
+/// Counts the stored retained values and their bytes at a start. Returns `None` if the read fails.
 pub(super) fn measure(context: &mut ListenerContext<'_>) -> Option<()> {
     let mut count = 0;
     let mut bytes = 0;
@@ -116,7 +117,7 @@ pub(super) fn measure(context: &mut ListenerContext<'_>) -> Option<()> {
     Some(())
 }
 
-/// Reads the next values behind the key `after`, and deletes those that have expired.
+/// Reads the next batch of retained values that match `filter`, after the key `after`. Deletes expired ones.
 pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContext<'_>) -> Option<Page> {
     let fixed = filter.find(['+', '#']).map(|at| filter[..at].strip_suffix('/').unwrap_or(""));
     let prefix = fixed.map_or_else(|| retained_key(filter), retained_prefix);
@@ -171,7 +172,8 @@ impl<'a> Value<'a> {
 
 type Visit<'a> = dyn FnMut(&[u8], Value<'_>) -> ControlFlow<()> + 'a;
 
-/// Visits, in order, the newest values whose keys have `prefix` and are greater than `after`.
+/// Visits, in key order, the retained values whose keys begin with `prefix` and are greater than `after`. A
+/// value that is still in memory replaces the stored one.
 fn scan(
     filter: &str,
     prefix: &[u8],
@@ -303,5 +305,6 @@ fn uncount(bytes: u64, context: &mut ListenerContext<'_>) {
     status.retained_bytes = status.retained_bytes.saturating_sub(bytes);
 }
 
-/// The keys that one subscriber may look at before others get their turn (chosen: a millisecond or two).
+/// How many retained keys are scanned for one subscriber before other clients are served (chosen: that takes
+/// a millisecond or two).
 pub(super) const COST_MAX: usize = 2_048;

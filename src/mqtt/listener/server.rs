@@ -1,5 +1,4 @@
-//! Wires the parts of a listener that serves: it passes inputs to the connections, gives the sessions their
-//! turns, and ends them.
+//! The running listener: passes inputs to the connections, serves the sessions, and ends them.
 //!
 //! | file | has |
 //! |---|---|
@@ -54,13 +53,14 @@ pub(super) struct Server {
     session_number: u64,
     /// The secret from which assigned client ids derive.
     seed: u64,
-    /// The stored sessions whose end may be uncommitted: the hash of each client id, and the epoch.
+    /// The persistent sessions that were just deleted: the hash of each client id, and the epoch that commits
+    /// the deletion. A new session with that id gets its CONNACK only after that commit.
     ending: Vec<(u64, Epoch)>,
-    /// The epoch in which the start has ended the sessions that it could not use.
+    /// The epoch that commits the deletion of the stored sessions that were found unusable at the start.
     ended_at_start: Epoch,
     /// No timeout of a connection or session is due before this time.
     sweep_at: Option<Instant>,
-    /// The topics for whose subscribers egresses wait.
+    /// The requests of egresses that hold back their results until a topic has a subscriber.
     awaited: Vec<Record>,
     /// The memory of the wills that were published since storage last had room.
     late_will_bytes: usize,
@@ -76,7 +76,7 @@ impl Server {
 
     pub(super) fn handle_input(&mut self, input: Input, context: &mut ListenerContext<'_>) {
         match input {
-            // The listener handled these inputs when they arrived.
+            // Nothing to do: `ListenerConnector::handle_parcel` has already applied these inputs.
             Input::OlderBoards(_) | Input::Access(_) => {}
             Input::Users(users) => hub::users::follow(&users, self, context),
             Input::SomeUsers(users) => hub::users::add(&users, self, context),
@@ -187,7 +187,7 @@ impl Server {
         }
     }
 
-    /// Handles the timeouts, and gives each session that has changed its turn.
+    /// Handles the timeouts, and then serves each session that has new input or has changed.
     pub(super) fn serve(&mut self, context: &mut ListenerContext<'_>) {
         self.handshakes.enforce_bound(self.sessions.connections(), context);
         if let Some(due) = self.sweep_at.take_if(|due| *due <= context.now) {
@@ -230,7 +230,8 @@ impl Server {
         due.into_iter().flatten().min()
     }
 
-    /// Takes no more records from clients, and publishes no wills. The retained ones stay stored.
+    /// Begins the shutdown: stops accepting records and publishing wills. Retained wills stay stored for the
+    /// next start.
     pub(super) fn begin_stop(&mut self) {
         self.is_stopping = true;
         for will in self.sessions.iter_mut().filter_map(|session| session.will.as_mut()) {
@@ -267,7 +268,8 @@ impl Server {
                 Step::Subscribed(added) => {
                     self.on_subscribed(session_number, &added, context);
                     self.sessions.recount(session_number);
-                    // The next SUBSCRIBE may have a thousand filters.
+                    // Evict unused offline sessions now to keep some memory free: the next SUBSCRIBE may have
+                    // a thousand filters.
                     self.make_room(context.state.config.memory_bytes / 32, context);
                 }
                 Step::Unsubscribed(removed) => self.on_unsubscribed(session_number, &removed),
@@ -308,14 +310,16 @@ impl Server {
         Ok(())
     }
 
-    /// Returns what a client may do now. Sessions may use three quarters of the memory. Once they use half,
-    /// much less may wait in each connection.
+    /// Returns the current limits for a client: whether it may publish, how many bytes may wait in its
+    /// connection, and the memory left for filters. Sessions may use three quarters of the memory; from half
+    /// on, far less may wait.
     fn allowance(&self, context: &ListenerContext<'_>) -> Allowance {
         let usage = self.sessions.usage();
         let bytes_max = context.state.config.memory_bytes;
         let is_short = usage.sessions >= bytes_max / 2;
         let usual = if is_short { SMALL_BYTES_MAX / 64 } else { SMALL_BYTES_MAX };
-        // Waiting bytes beyond the usual limit count as large packets, and may use only half of that memory.
+        // Let a stuck connection buffer more than usual only while less than half of the memory for large
+        // packets is used, because the extra bytes are charged to that memory.
         let has_spare = !is_short && usage.large < large_bytes_max(context) / 2;
         Allowance {
             may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.state.is_damaged,
@@ -441,7 +445,7 @@ impl Server {
     }
 }
 
-/// The memory for the large packets of all clients.
+/// The most memory that all clients' large packets may use together.
 fn large_bytes_max(context: &ListenerContext<'_>) -> usize {
     (context.state.config.memory_bytes / 2).min(LARGE_BYTES_MAX)
 }
@@ -452,8 +456,8 @@ fn is_live(session: &Session) -> bool {
 
 /// The kinds of keys that begin with a session number.
 const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
-/// The bytes of all large packets that are incomplete.
+/// The upper limit on the memory for all clients' partly received large packets, in bytes.
 const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// A timeout that is this late shows that the node did not run.
+/// A timeout that fires this late shows that the node was suspended, so the clients' timeouts are restarted.
 const SUSPENSION_MIN: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_millis(100);

@@ -11,7 +11,7 @@ use std::{fmt, slice, vec};
 type Items<'a, K, V, Item> = Map<slice::Iter<'a, (K, V)>, fn(&'a (K, V)) -> Item>;
 type ItemsMut<'a, K, V, Item> = Map<slice::IterMut<'a, (K, V)>, fn(&'a mut (K, V)) -> Item>;
 
-/// Its methods do what those of a `BTreeMap` do.
+/// A map that is stored as a sorted vector. Its methods behave like those of a `BTreeMap`.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct SmallMap<K, V>(Vec<(K, V)>);
 
@@ -49,7 +49,8 @@ impl<K, V> SmallMap<K, V> {
     }
 
     fn insert_at(&mut self, place: usize, key: K, value: V) {
-        // Most maps in the listener's tree of filters have one entry, and its bound on memory counts on that.
+        // Allocate room for exactly one entry at first. Most maps in the tree of topic filters have only one,
+        // and the listener's memory estimate assumes no spare capacity.
         if self.0.is_empty() {
             self.0.reserve_exact(1);
         }

@@ -10,12 +10,12 @@ use super::server::Server;
 use super::sessions::connection::Connection;
 use super::sessions::session::Session;
 
-/// Leaves out what depends on the listener's phase.
+/// Builds the listener's status. The caller adds the fields that depend on whether it is starting or running.
 pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
     let sessions = &server.sessions;
     let counted = &state.status;
     let connections = sessions.iter().filter_map(|session| session.connection.as_deref());
-    // The other sessions only hold a will.
+    // Omit the clean sessions without a connection: they exist only to hold a will.
     let listed = || sessions.iter().filter(|session| session.is_persistent || session.connection.is_some());
     let mut status = ListenerStatus {
         connected: sessions.connections() as u64,
@@ -51,7 +51,7 @@ pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
 pub(super) fn of_subscribers(now: Instant, server: &Server) -> Vec<QueueStatus> {
     let of_session = |session: &Session| {
         let connection = session.connection.as_deref().filter(|connection| connection.is_open())?;
-        // Without a keep-alive, silence never ends the connection.
+        // A client without a keep-alive counts as alive now, because its silence proves nothing.
         let alive_at = if connection.silence_max.is_some() { connection.heard_at } else { now };
         connection.lateness.status(now, &session.id, &session.queue, alive_at)
     };
@@ -65,7 +65,7 @@ fn is_clean_with_qos_2(session: &Session) -> bool {
     session.uses_qos_2 && !session.is_persistent
 }
 
-/// The clients that `status` lists: first those that have lost records, or that have some waiting.
+/// The most clients that `status` lists. Those that have lost records come first, and idle ones last.
 const CLIENTS_LISTED_MAX: usize = 100;
-/// Chosen: each may be an alarm.
+/// The most slow subscribers that `status` lists (chosen: few, because each may raise an alarm).
 const QUEUES_LISTED_MAX: usize = 5;

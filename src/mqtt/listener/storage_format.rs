@@ -9,8 +9,9 @@
 //! | Queued | session number · number | [`StoredDelivery`] |
 //! | Retained | topic; beyond 480 bytes: those, and its XXH3-128 | a [record](super::records::record) |
 //!
-//! A *session number* is a number from 1 on that no other stored session has. Session number 0 has
-//! the filters of ingresses, the roster, and the records that wait for the dispatcher.
+//! A *session number* is 1 or higher, and unique among the stored sessions. The listener uses session number
+//! 0 for its own data: the filters of ingresses, the list of connected subscribers, and the records that have
+//! not reached all subscribers yet.
 
 use fogfun_core::state::key::{Kind, PREFIX_BYTES, listener_key};
 use minicbor::bytes::ByteSlice;
@@ -25,17 +26,19 @@ pub(super) struct StoredSession<'a> {
     pub(super) user: Option<&'a str>,
     #[n(2)]
     pub(super) expiry_s: u32,
-    /// In milliseconds of runtime time; `None` while the client is connected, or has a `will`. With a
-    /// `declaration`, this is the time at which the site's user was removed.
+    /// When the client disconnected, in milliseconds on the node's runtime clock; `None` while it is
+    /// connected, or has a `will`. With a `declaration`, this is instead the time at which the site's user
+    /// was removed.
     #[n(3)]
     pub(super) absent_since_ms: Option<u64>,
-    /// No record of the queue has had this number or a higher one; `None` if there was no record.
+    /// A record number above all that the session's queue has used; `None` if it never had a record.
     #[n(4)]
     pub(super) unused_number: Option<u64>,
-    /// When the last connection reached a board, in milliseconds of runtime time. Older versions omit it.
+    /// When the client's last connection first arrived at any board, in milliseconds on the node's runtime
+    /// clock. Older versions omit it.
     #[n(5)]
     pub(super) reached_ms: Option<u64>,
-    /// `Some(true)` if the client is absent only because the node has ended.
+    /// `Some(true)` if the client is disconnected only because the node stopped.
     #[n(6)]
     pub(super) is_expected: Option<bool>,
     /// The client's will, if it is retained. Older versions delete it when they start.
@@ -44,7 +47,7 @@ pub(super) struct StoredSession<'a> {
     /// `Some(true)` if the session is clean, and stored only for its will. To older versions it has expired.
     #[n(8)]
     pub(super) is_clean: Option<bool>,
-    /// `Some(true)` if no ingress has taken a record of this session. Older versions omit it.
+    /// `Some(true)` if the client has never published a record to an ingress. Older versions omit it.
     #[n(9)]
     pub(super) has_fed_no_ingress: Option<bool>,
     /// Set if module.yaml has declared the session. Older versions delete it when they start.
@@ -54,8 +57,9 @@ pub(super) struct StoredSession<'a> {
 
 #[derive(Encode, Decode)]
 pub(super) struct StoredDeclaration<'a> {
-    /// Replaces the session's own `absent_since_ms`. So a leader whose module does not declare the session
-    /// counts the absence from the leader's start, and does not expire the session at once.
+    /// When the client disconnected. A declared session stores that here and not in its own
+    /// `absent_since_ms`, so a leader whose module does not declare it counts the absence from its own start,
+    /// and does not expire it at once.
     #[n(0)]
     pub(super) absent_since_ms: Option<u64>,
     #[n(1)]
@@ -66,8 +70,8 @@ pub(super) struct StoredDeclaration<'a> {
     pub(super) lost_in_restore: Option<u64>,
 }
 
-/// Takes the place of a declared session whose queue a restore has emptied. No version decodes it as a
-/// [`StoredSession`], because its first field is null.
+/// Stored in place of a declared session whose queue a restore has discarded, with the number of lost
+/// records. No version mistakes it for a [`StoredSession`], because its first field is null.
 #[derive(Encode, Decode)]
 pub(super) struct StoredLoss {
     #[n(1)]
@@ -94,17 +98,18 @@ pub(super) struct StoredFilter<'a> {
     pub(super) options: u8,
     #[n(2)]
     pub(super) identifier: u32,
-    /// The key behind which retained values are still to be read; `None` if all are.
+    /// The key of the last retained value delivered for this filter; `None` once all are delivered.
     #[b(3)]
     pub(super) retained_after: Option<&'a ByteSlice>,
-    /// The hashes of the topics behind that key whose values were sent ahead of their turn.
+    /// The hashes of the topics after `retained_after` whose retained values were sent early, and must be
+    /// skipped.
     #[n(4)]
     pub(super) sent_ahead: Option<Vec<u64>>,
 }
 
 #[derive(Encode, Decode, Default)]
 pub(super) struct StoredDelivery<'a> {
-    /// `None` if only PUBREL is left to send.
+    /// The encoded record; `None` if only its PUBREL is left to send.
     #[b(0)]
     pub(super) record: Option<&'a ByteSlice>,
     #[n(1)]
@@ -114,14 +119,15 @@ pub(super) struct StoredDelivery<'a> {
     /// The subscription identifiers, as properties on the wire.
     #[cbor(b(3), with = "minicbor::bytes")]
     pub(super) identifiers: &'a [u8],
-    /// Only under session number 0: the last persistent session that has received its copy. It is set once
-    /// all other receivers have the record.
+    /// Only for a record that has not reached all subscribers yet (session number 0): the last persistent
+    /// session that has received its copy. It is set once all other receivers have the record.
     #[n(4)]
     pub(super) served: Option<u64>,
 }
 
 pub(super) const DISPATCHER: u64 = 0;
-/// No packet has this id. An older version treats its key as a handshake that the client has forgotten.
+/// The packet id under whose key the hashes of a site's unfinished QoS 2 records are stored. No real packet
+/// has it. An older version treats the key as a handshake that the client has forgotten.
 pub(super) const INTERRUPTED_ID: u16 = 0;
 
 pub(super) fn client_key(id: &str) -> Vec<u8> {
@@ -170,7 +176,7 @@ pub(super) fn session_number_of(key: &[u8]) -> u64 {
     key.get(PREFIX_BYTES..).and_then(<[u8]>::first_chunk).map_or(DISPATCHER, |it| u64::from_be_bytes(*it))
 }
 
-/// The number at the end of a key of kind Queued or of the roster.
+/// The last eight bytes of a key as a number: a queued record's number, or a listed subscriber's hash.
 pub(super) fn number_of(bytes: &[u8]) -> u64 {
     bytes.last_chunk().map_or(0, |number| u64::from_be_bytes(*number))
 }

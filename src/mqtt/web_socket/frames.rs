@@ -28,16 +28,17 @@ pub enum Opcode {
     Pong = 10,
 }
 
-/// Why no more bytes follow.
+/// Why a WebSocket stream has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// The other side has sent a Close frame.
     Closed,
-    /// The other side has sent this, which WebSocket or MQTT forbids.
+    /// The other side sent something that WebSocket or MQTT forbids. The text says what, for the log.
     Invalid(&'static str),
 }
 
-/// Takes the payload out of the frames of one side. It holds at most a header and two pings.
+/// Extracts the payload from the WebSocket frames that one side sends. It buffers at most a header and two
+/// pings.
 #[derive(Debug)]
 pub struct Decoder {
     writer: Side,
@@ -53,7 +54,8 @@ pub struct Decoder {
 #[derive(Debug, Clone, Copy)]
 enum State {
     Header,
-    /// `mask` begins with the byte for the next byte of the payload.
+    /// Reading a frame's payload, of which `left` bytes remain. `mask` is rotated so that its first byte
+    /// comes next.
     Payload {
         opcode: Opcode,
         left: u64,
@@ -67,7 +69,8 @@ impl Decoder {
         Self { writer, state: State::Header, partial: Vec::new(), is_in_message: false, ping: None }
     }
 
-    /// Moves the payload that `bytes` contains to their beginning, and returns its length.
+    /// Decodes received bytes in place: strips the frame headers, moves the unmasked payload to the start of
+    /// `bytes`, and returns its length.
     pub fn decode(&mut self, bytes: &mut [u8]) -> usize {
         let mut read = 0;
         let mut written = 0;
@@ -142,7 +145,8 @@ impl Decoder {
 
     fn check(&mut self, first: u8, second: u8, length: u64) -> Result<Opcode, &'static str> {
         let is_last = first & LAST != 0;
-        // A reserved bit makes the opcode unknown.
+        // The reserved bits stay in the matched value, so a frame that sets one is refused as an unknown
+        // type.
         let opcode = match first & !LAST {
             0 => Opcode::Continuation,
             1 => return Err("a text frame, although MQTT needs binary ones"),
@@ -222,5 +226,6 @@ const LENGTH_64: u8 = 127;
 const NO_MASK: [u8; 4] = [0; 4];
 /// RFC 6455's limit for the payload of Close, Ping and Pong.
 const CONTROL_BYTES_MAX: u64 = 125;
-/// The longest packet that MQTT can carry. A frame costs no memory, so this only catches nonsense early.
+/// The largest accepted frame payload: the longest MQTT packet. Frames are not buffered, so this limit saves
+/// no memory and only detects garbage early.
 const PAYLOAD_BYTES_MAX: u64 = 268_435_460;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::frames::{Decoder, End, Opcode, Side, frame, header};
 use super::upgrade::{REFUSAL, Request};
 
-/// Each method appends what the client must get to `unwritten`.
+/// The server's side of a WebSocket connection. Each method appends the bytes for the client to `unwritten`.
 #[derive(Debug)]
 pub struct Server(State);
 
@@ -19,10 +19,11 @@ enum State {
     Closed,
 }
 
-/// What the bytes of one read have brought, in this order.
+/// The result of one read from the socket. The caller must handle the fields in the order of their
+/// declaration.
 #[derive(Debug, Default)]
 pub struct Received {
-    /// The origin that the request names, if these bytes have completed it.
+    /// The `Origin` header of the HTTP upgrade request, if this read completed that request.
     pub origin: Option<String>,
     pub mqtt: Vec<u8>,
     pub end: Option<End>,
@@ -74,7 +75,8 @@ impl Server {
         }
     }
 
-    /// Answers the latest ping, unless earlier bytes are still unwritten. Returns whether it has.
+    /// Sends a pong for the latest ping, unless earlier bytes are still unwritten. Returns whether it sent
+    /// one.
     pub fn answer_ping(&mut self, unwritten: &mut VecDeque<Bytes>) -> bool {
         let State::Open(decoder) = &mut self.0 else { return false };
         let ping = if unwritten.is_empty() { decoder.take_ping() } else { None };

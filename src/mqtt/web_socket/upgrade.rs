@@ -12,7 +12,7 @@ pub fn is_request(first: u8) -> bool {
 /// A request that the server accepts.
 #[derive(Debug)]
 pub(super) struct Request {
-    /// The bytes of its head.
+    /// The length of the HTTP request line and headers, in bytes.
     pub(super) length: usize,
     pub(super) answer: String,
     /// The header `Origin`, which a browser sets and a web page cannot change.
@@ -20,8 +20,8 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Returns `None` while the head is incomplete. The error says what the client has sent. Any path is
-    /// accepted, because clients differ in their defaults.
+    /// Parses a WebSocket upgrade request, or returns `None` while it is incomplete. The error says what the
+    /// client has sent. Any path is accepted, because clients differ in their defaults.
     pub(super) fn read(bytes: &[u8]) -> Result<Option<Self>, &'static str> {
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
@@ -53,7 +53,8 @@ impl Request {
     }
 }
 
-/// The answer to any other request. A person may have typed the listener's address into a browser.
+/// The HTTP response to a request that is not a valid WebSocket upgrade. It has a readable text, because a
+/// person may have typed the listener's address into a browser.
 pub(super) const REFUSAL: &str = "HTTP/1.1 400 Bad Request\r\nSec-WebSocket-Version: 13\r\n\
     Connection: close\r\nContent-Type: text/plain\r\n\r\nThis port accepts only MQTT, also over WebSocket.\n";
 
@@ -80,10 +81,10 @@ impl Offer {
         Self { key: BASE64_STANDARD.encode(random) }
     }
 
-    /// The request has no `Origin`, because the node is not a web page. It has a `User-Agent`, because the
-    /// firewalls of some proxies refuse a request without one.
+    /// Builds the HTTP upgrade request. It has no `Origin`, because the node is not a web page. It has a
+    /// `User-Agent`, because the firewalls of some proxies refuse a request without one.
     pub fn request(&self, host: &str, port: u16, is_encrypted: bool, path: &str) -> String {
-        // The interface of a link-local address means nothing to the server.
+        // Strip the `%interface` suffix of a link-local IPv6 address, which means nothing to the server.
         let host = host.split('%').next().unwrap_or(host);
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let default_port = if is_encrypted { 443 } else { 80 };
@@ -95,7 +96,8 @@ impl Offer {
         )
     }
 
-    /// Returns the length of the answer's head, or `None` while that is incomplete.
+    /// Checks the server's HTTP response. Returns the length of its headers, or `None` while they are
+    /// incomplete.
     pub fn read_answer(&self, bytes: &[u8]) -> Result<Option<usize>, UpgradeError> {
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut answer = httparse::Response::new(&mut headers);
@@ -131,7 +133,8 @@ fn lists(headers: &[Header<'_>], name: &str, word: &str) -> bool {
     joined(headers, name).is_some_and(|list| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(word)))
 }
 
-/// Shows that the server has understood the request. It protects no secret.
+/// Computes `Sec-WebSocket-Accept` from the client's key. It only shows that the server understood the
+/// request, and protects no secret.
 fn proof_of(key: &str) -> String {
     let text = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
     BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()))
@@ -139,10 +142,11 @@ fn proof_of(key: &str) -> String {
 
 const UPGRADE: &str = "Upgrade: websocket\r\nConnection: Upgrade\r\n";
 const PROTOCOL_HEADER: &str = "sec-websocket-protocol";
-/// Clients of MQTT 3.1 offer the second name.
+/// The WebSocket subprotocols that the server accepts. Clients of MQTT 3.1 offer `mqttv3.1`.
 const PROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 const SWITCHING_PROTOCOLS: u16 = 101;
-/// The largest head, in bytes (chosen: as for a CONNECT. A browser sends the cookies of all ports of a host).
+/// The most bytes of HTTP headers (chosen: the same as for a CONNECT; a browser sends the cookies of all
+/// ports of a host).
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// Chosen: a browser sends about 15 headers, and each proxy adds a few.
+/// The most HTTP headers in a handshake (chosen: a browser sends about 15, and each proxy adds a few).
 const HEADERS_MAX: usize = 64;

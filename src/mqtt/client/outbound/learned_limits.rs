@@ -64,7 +64,7 @@ impl LearnedLimits {
         self.takes_exactly_once = true;
     }
 
-    /// Whether a PUBLISH of this QoS may lack its answer because the broker has no QoS 2.
+    /// Returns whether the broker may be ignoring a PUBLISH of this QoS because it does not support QoS 2.
     pub(super) fn may_lack(&self, qos: Option<Qos>) -> bool {
         qos == Some(Qos::ExactlyOnce) && !self.takes_exactly_once
     }

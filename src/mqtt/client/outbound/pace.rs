@@ -19,10 +19,11 @@ pub(super) struct Pace {
     /// The minimum time between two PUBLISHes. `spaced_until` is the earliest time for the next one.
     spacing: Duration,
     spaced_until: Instant,
-    /// The value of `spaced_until` when a record was last answered, or sent with QoS 0.
+    /// Until this time, `status` attributes a waiting outbox to the `rate` and not to a stall. It is the
+    /// value that `spaced_until` had when a record was last acknowledged, or sent with QoS 0.
     rests_until: Instant,
     quota: Quota,
-    /// The entries that the broker postponed on this connection. They are resent before all others.
+    /// The entries that the broker answered with "quota exceeded" on this connection. They are resent first.
     postponed: BTreeSet<u64>,
     /// When a record that is held back may be published.
     due: Option<Instant>,
@@ -47,7 +48,8 @@ impl Pace {
         }
     }
 
-    /// Begins a round, in which the outbox offers its records again.
+    /// Clears the timeout before the outbox tries to send again. Each record that must still wait sets a new
+    /// one.
     pub(super) fn begin_round(&mut self) {
         self.due = None;
     }
@@ -91,14 +93,15 @@ impl Pace {
         }
     }
 
-    /// The broker wants this entry later.
+    /// Queues an entry for a resend and pauses publishing, because the broker answered it with "quota
+    /// exceeded".
     pub(super) fn postpone(&mut self, now: Instant, number: u64) {
         self.postponed.insert(number);
         self.pause(now);
     }
 
-    /// Pauses publishing. Records that were in flight together are postponed together, and cause only one
-    /// pause.
+    /// Pauses publishing because the broker's quota is exceeded. A running pause is not extended, so several
+    /// rejected records that were in flight together cause only one pause.
     pub(super) fn pause(&mut self, now: Instant) {
         let pause = match self.quota {
             Quota::Open => OVER_QUOTA.first,

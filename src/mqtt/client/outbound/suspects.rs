@@ -9,20 +9,20 @@
 //! 3. If a connection ends with no record in flight, it had another cause, and all suspects are cleared.
 //! 4. A record is refused if the connection repeatedly ends before its acknowledgement.
 //!
-//! A connection that this node ends is no evidence.
+//! A connection that this node closes itself does not count against any record.
 
-/// The evidence against the records of one session. It is forgotten at a restart.
+/// Tracks which outgoing records may be making the broker close the connection. It is kept only in memory.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     /// Consecutive connections that ended with records in flight and none acknowledged.
     breaks: u32,
-    /// Entries below this number are sent one at a time.
+    /// The outbox entries below this number may be causing disconnects, so they are sent one at a time.
     end: u64,
-    /// The suspect that is in flight.
+    /// The entry that is being tested as the only record in flight, to see whether the broker disconnects.
     alone: Option<u64>,
-    /// Consecutive connections that ended while the current suspect was in flight.
+    /// How many connections in a row ended while the record under test was the only one in flight.
     strikes: u32,
-    /// Whether the next suspect waits for the connection to prove stable.
+    /// Whether the next record to be tested alone waits until the connection has lasted a second.
     pub(super) waits_for_quiet: bool,
 }
 
@@ -48,7 +48,8 @@ impl Suspects {
         !self.waits_for_quiet
     }
 
-    /// Returns whether a suspect is in flight, so that nothing else may be published.
+    /// Returns whether a record is being tested as a cause of disconnects. Nothing else may be published
+    /// then.
     pub(super) fn is_isolating(&self) -> bool {
         self.alone.is_some()
     }
@@ -68,8 +69,8 @@ impl Suspects {
         self.waits_for_quiet = false;
     }
 
-    /// Handles a connection closed by the broker. `unanswered` is one past the last entry that was published
-    /// on it without an acknowledgement, if any.
+    /// Judges whether a record made the broker close the connection. `unanswered` is one past the last entry
+    /// that was published on that connection without an acknowledgement, if any.
     pub(super) fn on_connection_lost(&mut self, unanswered: Option<u64>) -> Verdict {
         if let Some(number) = self.alone.take() {
             self.strikes += 1;
@@ -90,8 +91,9 @@ impl Suspects {
     }
 }
 
-/// Broken connections after which records become suspects. A broker restart breaks only one.
+/// After this many connections in a row break with no record acknowledged, the records in flight are tested
+/// one at a time. A broker restart breaks only one connection.
 const BREAKS_MAX: u32 = 3;
-/// Broken connections with one record in flight after which it is refused. On a link that breaks once a
-/// second and answers in 0.2 s, this hits one harmless record in a million.
+/// A record becomes a dead letter after this many connections broke while only it was in flight. On a link
+/// that breaks once a second and answers in 0.2 s, this hits one harmless record in a million.
 pub(super) const STRIKES_MAX: u32 = 5;

@@ -11,8 +11,9 @@
 //! Unlike a timeout on silence, this method does not mistake a stall of the network, the disk or this process
 //! for the end of the queue.
 //!
-//! The session searches while timers wait for it, after it has resumed its session at the broker, and after a
-//! freeze. In the last two cases all records count as queued until it has found the end.
+//! The session looks for the end of the queue in three cases: while timers wait for that end, after it has
+//! resumed its session at the broker, and after the process was frozen. In the last two cases, it marks all
+//! incoming records as queued until it has found the end.
 
 use embassy_time::{Duration, Instant};
 
@@ -20,20 +21,21 @@ use crate::codec::ConnAck;
 
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
-    /// Whether timers wait for the end of the queue.
+    /// Whether the functions' timers are held back until the broker has delivered its queued records.
     is_awaited: bool,
     has_marks: bool,
-    /// Set while incoming records count as queued. The first probe answered after this time clears it at the
-    /// latest.
+    /// Set while incoming records are marked as queued rather than live. If the end of the broker's queue is
+    /// not found by this time, the next answered probe clears it anyway.
     queued_until: Option<Instant>,
     /// The most records that were in flight on this connection. The broker's window is at least as large.
     in_flight_peak: usize,
-    /// The records that count for the probe in flight, if there is one.
+    /// While a probing PINGREQ is unanswered: the records that were in flight when it was sent, plus later
+    /// arrivals.
     probe: Option<usize>,
     /// The number of records that the last probe counted, if it was inconclusive and no record has arrived
     /// since.
     undecided: Option<usize>,
-    /// The probes that have found room in the window since it was last full.
+    /// How many probing PINGREQs have found the broker's in-flight window not full, since it was last full.
     probes_with_room: u32,
     next_probe: Option<Instant>,
 }
@@ -43,13 +45,13 @@ impl CatchUp {
         self.has_marks = true;
     }
 
-    /// Timers begin to wait.
+    /// Starts looking for the end of the broker's queue, because the functions' timers now wait for it.
     pub(super) fn begin(&mut self, now: Instant) {
         self.is_awaited = true;
         self.restart(now);
     }
 
-    /// Timers no longer wait.
+    /// Notes that the functions' timers no longer wait for the end of the broker's queue.
     pub(super) fn release(&mut self) {
         self.is_awaited = false;
     }
@@ -63,7 +65,8 @@ impl CatchUp {
         self.is_awaited
     }
 
-    /// Whether a record that arrives now counts as queued.
+    /// Whether a record that arrives now is marked as one that waited in the broker's queue, rather than as
+    /// live.
     pub(super) fn is_in_queue(&self) -> bool {
         self.queued_until.is_some()
     }
@@ -108,12 +111,13 @@ impl CatchUp {
         self.probe = Some(in_flight);
     }
 
-    /// Whether the next PINGRESP answers a probe.
+    /// Whether the next PINGRESP answers a PINGREQ that looks for the end of the broker's queue.
     pub(super) fn is_probing(&self) -> bool {
         self.probe.is_some()
     }
 
-    /// Judges a probe. `held` is the number of PUBLISHes that wait for the intake.
+    /// Handles the PINGRESP of a probe, and decides whether the broker's queue has ended. `held` is the
+    /// number of received PUBLISHes that the worker has not accepted yet.
     pub(super) fn on_probe_answered(&mut self, now: Instant, held: usize, receive_maximum: u16) {
         let Some(records) = self.probe.take() else { return };
         // Mosquitto 2.0 may exceed its window when it resumes a queue, so only half of the peak is certain.
@@ -136,7 +140,9 @@ impl CatchUp {
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const PROBES_WITH_ROOM: u32 = 4;
-/// A probe that counts more records than this may have met a full window (chosen: below the usual 10 or 20).
+/// If more records than this are in flight during a probe, the broker's window may be full, so it may have
+/// more queued (chosen: below the usual window of 10 or 20).
 const STEADY_RECORDS_MAX: usize = 9;
-/// Traffic that always fills the window must not count as queued for ever (chosen).
+/// The longest time for which incoming records are marked as queued (chosen). Without it, live traffic that
+/// always fills the broker's window would count as queued for ever.
 const QUEUED_MAX: Duration = Duration::from_secs(60);

@@ -108,8 +108,8 @@ impl Session {
             self.state = ConnectionState::Listening { connection, since: now };
             return;
         }
-        // An earlier connection may have begun the incarnation and ended before its session entry was
-        // durable.
+        // Wait until the log entry that records the new broker session is durable. An earlier connection may
+        // have emitted that entry, and closed before it was synced.
         let record = self.identity.entry();
         self.state = if record <= self.wire.synced {
             ConnectionState::Ready { connection, since: now }
@@ -120,10 +120,12 @@ impl Session {
         self.outbound.connected();
     }
 
-    /// Begins a new incarnation, because the old handshakes are void.
+    /// Starts over with a new broker session (an incarnation): drops the old handshakes, and requeues unsent
+    /// records.
     fn begin_incarnation(&mut self, now: Instant, session_present: bool, cause: Cause) {
         let old = self.identity.incarnation();
-        // Finished entries must stay finished until the frame that renumbers the others is committed.
+        // Log the old session's progress first. Otherwise a crash before the commit that renumbers the
+        // unfinished records would make finished ones look unfinished.
         let id = self.config.name.as_str();
         self.inbound.window.recorder.make_due(now);
         self.inbound.window.emit(now, id, old, &mut self.wire);
@@ -140,8 +142,8 @@ impl Session {
         self.identity.renew(now, id, held, self.inbound.reuses_ids(), &mut self.wire);
     }
 
-    /// Deletes the records of the outbox, and returns their number. The broker may hold their packet ids, and
-    /// would mistake later records for repeats. So the session starts clean.
+    /// Deletes the records of the outbox, and returns how many. The next connection discards the broker's
+    /// session, because the broker may hold their packet ids and would mistake later records for repeats.
     pub fn drop_unsent(&mut self, now: Instant) -> u64 {
         let count = self.outbound.drop_all();
         if count > 0 {
@@ -157,7 +159,7 @@ impl Session {
 
     pub(super) fn on_disconnect(&mut self, now: Instant, reason: u8) {
         if self.is_ready() && matches!(reason, RATE_TOO_HIGH | QUOTA_EXCEEDED) {
-            // Neither a record nor another client is the cause.
+            // The broker throttles this client. Do not blame a record or a second client for the disconnect.
             self.wire.error(AlarmKind::BrokerThrottles, describe_throttling(&describe_reason(reason)));
             self.outbound.slow_down(now);
             return self.close(now);
@@ -234,8 +236,8 @@ impl Session {
         }
     }
 
-    /// Handles a packet while listening. Records are left to the other client; if there is none, the broker
-    /// resends them, except those with QoS 0.
+    /// Handles a packet while the session only checks whether another client uses its client id. Records are
+    /// not acknowledged, so the broker resends them later, except those with QoS 0.
     pub(super) fn on_packet_while_listening(&mut self, now: Instant, packet: &Packet) {
         match packet {
             Packet::Disconnect { reason } => self.on_disconnect(now, *reason),
@@ -250,8 +252,8 @@ impl Session {
         }
     }
 
-    /// Handles a packet while the session frees its stale packet ids. The broker resends its records on the
-    /// next connection.
+    /// Handles a packet while the session sends a PUBREL for every packet id, to free those that the broker
+    /// still holds. Incoming records are ignored; the broker resends them on the next connection.
     pub(super) fn on_packet_while_freeing(
         &mut self,
         now: Instant,
@@ -299,7 +301,8 @@ impl Session {
         self.lose_connection(now);
     }
 
-    /// Schedules the next attempt. The backoff grows unless the connection lasted long enough.
+    /// Forgets the closed connection, and schedules a reconnect. The backoff is reset if the connection was
+    /// usable for 10 s, and grows otherwise.
     pub(super) fn lose_connection(&mut self, now: Instant) {
         if matches!(self.state, ConnectionState::Ready { since, .. } if since + USEFUL_AFTER <= now) {
             self.backoff.reset();
@@ -310,8 +313,8 @@ impl Session {
 
     pub(super) fn forget_connection(&mut self) {
         if matches!(self.state, ConnectionState::Opening { .. } | ConnectionState::Connecting { .. }) {
-            // A lost CONNACK may have reported a new session. A broker that does not answer may be down, and
-            // may restart from an older save.
+            // The broker may now have lost the session unnoticed: the missing CONNACK may have reported a new
+            // session, or the broker may be down and restart from an older save.
             self.doubts_until = Instant::MAX;
         }
         self.drop_held();
@@ -328,7 +331,8 @@ impl Session {
 /// Linux keeps retransmitting for a closed socket for about this long.
 const CONNECT_LATE_MAX: Duration = Duration::from_secs(120);
 
-/// The hash hides the seed, from which the node's listener derives the client ids that it assigns.
+/// Derives the id of this run of the site, which CONNECT tells the hub. The seed is hashed to keep it secret,
+/// because the node's listener derives the client ids that it assigns from the same seed.
 pub(super) fn run_id_of(seed: u64) -> String {
     hex::encode(&digest(&SHA256, &seed.to_be_bytes()).as_ref()[..8])
 }

@@ -1,4 +1,4 @@
-//! The PUBLISHes that wait for the intake, and the bounds at which the session stops reading.
+//! Buffers received PUBLISHes while the worker accepts no records, and decides when to stop reading.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use fogfun_core::value::payload::allocation_bytes;
 use crate::codec::{Publish, RECEIVE_MAXIMUM_V311, publish_bytes};
 use crate::config::{Protocol, Qos, SessionConfig};
 
-/// A received PUBLISH, which may have to wait for the intake.
+/// A received PUBLISH, which may have to wait until the worker accepts records.
 #[derive(Debug)]
 pub(super) struct IncomingPublish {
     pub(super) publish: Publish,
@@ -25,13 +25,14 @@ pub(super) struct HeldPublishes {
     heap_bytes: usize,
     /// How many have QoS 0. Receive Maximum does not count them, and the broker never resends them.
     uncounted: usize,
-    /// The most that wait if the broker obeys Receive Maximum.
+    /// The most QoS 1 and 2 PUBLISHes that can wait here if the broker obeys Receive Maximum.
     count_max: usize,
-    /// The number at which the session stops reading any packets. A broker that obeys Receive Maximum reaches
-    /// it only with QoS 0.
+    /// With this many waiting PUBLISHes, the session stops reading the socket. A broker that obeys Receive
+    /// Maximum reaches this number only with QoS 0.
     unread_beyond: usize,
-    /// The size at which the session stops reading: the memory reserved for the PUBLISHes. A count is not
-    /// enough, because a packet may exceed its share, and empty properties take ten times their wire size.
+    /// When the waiting PUBLISHes take this many bytes, the session stops reading the socket. Limiting their
+    /// count is not enough: a packet may be larger than planned, and empty properties take ten times their
+    /// wire size.
     bytes_max: usize,
 }
 
@@ -66,7 +67,7 @@ impl HeldPublishes {
         Some((incoming, bytes))
     }
 
-    /// Drops all. Returns how many of them the broker will not resend.
+    /// Drops all waiting PUBLISHes. Returns how many had QoS 0, and so will not be resent by the broker.
     pub(super) fn clear(&mut self) -> usize {
         self.queue.clear();
         self.heap_bytes = 0;
@@ -81,7 +82,8 @@ impl HeldPublishes {
         self.queue.is_empty()
     }
 
-    /// Whether a closed intake drops this PUBLISH instead of holding it.
+    /// Whether to drop this PUBLISH while the worker accepts no records: it has QoS 0, and enough others
+    /// wait.
     pub(super) fn is_surplus(&self, publish: &Publish) -> bool {
         !is_counted(publish) && self.queue.len() >= self.count_max
     }
@@ -112,6 +114,6 @@ fn bytes_of(publish: &Publish) -> usize {
         + publish.response_topic.as_ref().map_or(0, text)
 }
 
-/// Mosquitto 2.0 ignores Receive Maximum when it resumes a backlog. The session tolerates that: a closed
-/// intake holds this multiple of Receive Maximum before the session stops reading the socket.
+/// The session buffers this multiple of Receive Maximum before it stops reading the socket, because Mosquitto
+/// 2.0 ignores Receive Maximum when it resumes a backlog.
 const RECEIVE_MAXIMUM_TOLERANCE: usize = 2;

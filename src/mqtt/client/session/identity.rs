@@ -1,4 +1,4 @@
-//! Which session the broker has: its incarnation and location, as the `Session` key stores them.
+//! Tracks which broker session the client has: its sequence number (*incarnation*), broker and client id.
 //!
 //! Invariant: a new incarnation's session entry is emitted before anything else of that incarnation, and the
 //! progress of an old one is deleted only after the frame that deletes its entries is committed.
@@ -17,35 +17,40 @@ use crate::config::SessionConfig;
 
 #[derive(Debug)]
 pub(super) struct Identity {
-    /// What the next session entry stores. `held` and `reuses_ids` are as last written.
+    /// The value to store next under the `Session` key. Its `held` and `reuses_ids` are updated only at a
+    /// write.
     value: SessionValue,
-    /// Where the module says that the session is.
+    /// The broker and client id that module.yaml now specifies for the session.
     location: Location,
-    /// The session entry that records the incarnation, or 0 if the incarnation was recovered.
+    /// The number of the log entry that records the current broker session, or 0 if that was read from
+    /// storage.
     entry: u64,
-    /// When to write the changed value as a session entry.
+    /// When to write the changed `value` to the log.
     due: Option<Instant>,
-    /// Whether this process has already asked to end the session at its former locations.
+    /// Whether this process has already asked to discard the sessions at former brokers or client ids.
     is_leaving: bool,
-    /// Whether the broker had no session when a listening connection began, and created an empty one for it.
+    /// Whether the broker had no session, and created an empty one for the connection that only checked
+    /// whether the client id is in use.
     was_absent: bool,
-    /// Older incarnations, each with the epoch whose frame deletes its entries.
+    /// The numbers of earlier broker sessions, each with the epoch whose commit deletes its stored records.
     stale: Vec<(u64, Option<Epoch>)>,
 }
 
-/// Why a new incarnation begins.
+/// Why the client starts over with a new broker session.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cause {
     /// The broker has lost the session.
     Forgotten,
-    /// module.yaml has moved the session or did not name it for a while, or its records were dropped.
+    /// module.yaml changed the session's broker or client id, or omitted the session for a while, or the
+    /// operator dropped its unsent records.
     Reconfigured,
-    /// The store is behind the broker, for example after a restore.
+    /// The node's stored state is older than what the broker has seen, for example after a restore.
     Outdated,
 }
 
 impl Identity {
-    /// `is_clean` means that the store has lost state that the broker has seen.
+    /// Restores the session's identity at a start. `is_clean` means that the node has lost state that the
+    /// broker has seen.
     pub(super) fn recover(config: &SessionConfig, recovered: &RecoveredSession, is_clean: bool) -> Self {
         let mut value = recovered.session.clone();
         let location = Location::of(config);
@@ -54,7 +59,8 @@ impl Identity {
         let older = recovered.progress.keys().filter(|(old, _)| *old != value.incarnation);
         let mut stale: Vec<_> = older.map(|(old, _)| (*old, None)).collect();
         stale.dedup();
-        // Record the loss for the next start, in case this process never reaches the broker.
+        // Store at once that state was lost, so the next start knows it even if this process never reaches
+        // the broker.
         let due = is_clean.then_some(Instant::MIN);
         Self { value, location, entry: 0, due, is_leaving: false, was_absent: false, stale }
     }
@@ -63,18 +69,20 @@ impl Identity {
         self.value.incarnation
     }
 
-    /// The session entry that must be durable before the session uses its incarnation.
+    /// The number of the log entry that records the current broker session. It must be durable before that is
+    /// used.
     pub(super) fn entry(&self) -> u64 {
         self.entry
     }
 
-    /// Whether the store is behind the broker, so that the next connection begins a new incarnation.
+    /// Whether the node's stored state is older than what the broker has seen. The next connection then drops
+    /// the old handshakes and starts over.
     pub(super) fn is_outdated(&self) -> bool {
         self.value.is_outdated
     }
 
-    /// Whether the first connection must discard the broker's session. A broker that still holds the packet
-    /// ids of an egress's lost store would drop new records as repeats.
+    /// Whether the first connection must discard the broker's session. An egress that has lost its stored
+    /// state must do so: the broker may still hold its old packet ids, and would drop new records as repeats.
     pub(super) fn needs_clean_start(&self, is_egress: bool) -> bool {
         self.value.is_left || is_egress && self.may_have_lost_ids()
     }
@@ -91,13 +99,15 @@ impl Identity {
         self.on_changed(now);
     }
 
-    /// A listening connection has created the broker's session, so the next CONNACK reports it as present.
+    /// Notes that the broker had no session, and created one for the connection that only checks whether the
+    /// client id is in use. The next CONNACK will say "session present", although the old session is lost.
     pub(super) fn on_created_by_listening(&mut self) {
         self.value.is_outdated = true;
         self.was_absent = true;
     }
 
-    /// Records the session's location. Returns the cause if this CONNACK must begin a new incarnation.
+    /// Records the session's broker and client id. Returns the cause if the client must drop its handshakes
+    /// and start over with a new broker session.
     pub(super) fn on_connack(
         &mut self,
         now: Instant,
@@ -117,8 +127,8 @@ impl Identity {
         (!session_present || incarnation == 0 || is_outdated).then_some(cause)
     }
 
-    /// Records the session's current location, and schedules the session at the previous one to be ended. It
-    /// is kept if both locations appear to be addresses of one broker.
+    /// Records the session's current broker and client id. If they have changed, schedules the old session to
+    /// be discarded, unless the old and the new address appear to belong to the same broker.
     fn note_location(&mut self, now: Instant, session_present: bool) {
         let location = &self.location;
         let SessionValue { location: known, left, .. } = &mut self.value;
@@ -141,7 +151,8 @@ impl Identity {
         }
     }
 
-    /// What `status` says of a restore, until the operator accepts it.
+    /// The problem that `status` shows after this site was restored and resends results, until the operator
+    /// accepts it.
     pub(super) fn problem(&self) -> Option<ConnectorProblem> {
         let results = count(self.value.repeated?, "result");
         let text = format!("the site {} was restored, and sends {results} again", self.location.client_id);
@@ -154,7 +165,8 @@ impl Identity {
         }
     }
 
-    /// Begins the next incarnation, and emits its session entry.
+    /// Increments the number of the broker session (the incarnation), and asks for it to be written to the
+    /// log.
     pub(super) fn renew(
         &mut self,
         now: Instant,
@@ -173,7 +185,8 @@ impl Identity {
         self.entry = self.emit(now, id, held, reuses_ids, wire);
     }
 
-    /// Returns the former locations at which to end the session, once per process.
+    /// Returns the former brokers and client ids whose sessions must be discarded. Does so only once per
+    /// process.
     pub(super) fn poll_leave(&mut self) -> Option<Vec<Location>> {
         let is_due = !self.value.left.is_empty() && !std::mem::replace(&mut self.is_leaving, true);
         is_due.then(|| self.value.left.clone())
@@ -184,7 +197,7 @@ impl Identity {
         self.on_changed(now);
     }
 
-    /// Schedules a session entry.
+    /// Schedules the changed `Session` value to be written to the log.
     pub(super) fn on_changed(&mut self, now: Instant) {
         self.due = Some(now);
     }
@@ -197,7 +210,8 @@ impl Identity {
         self.value.reuses_ids != reuses_ids || self.due.is_some_and(|due| due <= now)
     }
 
-    /// Emits a session entry with the broker's subscriptions and use of packet ids. Returns its number.
+    /// Asks for the `Session` value to be written to the log, with the confirmed subscriptions and whether
+    /// the broker reuses packet ids. Returns the number of that log entry.
     pub(super) fn emit(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! Handles an incoming PUBLISH: accepts it, answers it as a repeat, or holds it.
+//! Handles an incoming PUBLISH: accepts it, answers it as a repeat, or buffers it during an overload.
 
 use fogfun_core::admin::AlarmKind;
 use smol_str::SmolStr;
@@ -23,8 +23,8 @@ impl Session {
         if incoming.publish.qos != Qos::AtMostOnce {
             self.catch_up.on_publish(self.inbound.in_flight() + self.held.count());
         }
-        // An egress routes nothing that it receives. Held PUBLISHes could stop it from reading the broker's
-        // acknowledgements, for which a closed intake may be waiting.
+        // An egress never buffers a PUBLISH, since it passes none to a function. A full buffer would stop it
+        // from reading the broker's acknowledgements, which the overloaded worker may be waiting for.
         let waits = !self.config.is_egress() && (self.intake != Intake::Open || !self.held.is_empty());
         if !waits || self.inbound.is_repeat(&incoming.publish, &self.wire) {
             self.take_publish(now, incoming, topic);
@@ -88,8 +88,9 @@ impl Session {
         if intake != Intake::Open {
             return;
         }
-        // Reconnect, so that the broker resends the skipped records. It resends the held ones too, so they
-        // are not accepted now: their acknowledgements would come too late for this connection.
+        // If records were skipped during the overload, reconnect so that the broker resends them. It resends
+        // the buffered ones too, so they are not accepted now: their acknowledgements would miss this
+        // connection.
         if std::mem::take(&mut self.overflow) == Overflow::Skipped {
             self.disconnect(0);
             return self.connect(now);
@@ -100,8 +101,8 @@ impl Session {
         self.release_held(now);
     }
 
-    /// Returns whether held PUBLISHes can be accepted now. They are accepted in batches, so that the worker
-    /// can pause the intake as soon as an epoch is full.
+    /// Returns whether buffered PUBLISHes can be passed to the worker now. They are passed in batches, so
+    /// that the worker can stop accepting records as soon as an epoch is full.
     pub(super) fn releases_held(&self) -> bool {
         self.intake == Intake::Open && !self.held.is_empty()
     }
@@ -120,7 +121,8 @@ impl Session {
         }
     }
 
-    /// Drops the held PUBLISHes. The broker resends them, except those with QoS 0.
+    /// Drops the received PUBLISHes that the worker has not accepted. The broker resends them, except with
+    /// QoS 0.
     pub(super) fn drop_held(&mut self) {
         self.overflow = Overflow::None;
         let dropped = self.held.clear();
@@ -133,5 +135,6 @@ impl Session {
     }
 }
 
-/// The batch size for accepting held PUBLISHes: small relative to an epoch, large enough to amortise a call.
+/// The bytes of buffered PUBLISHes that are passed to the worker at a time: small relative to an epoch, and
+/// large enough to amortise a call.
 const RELEASED_BYTES: usize = 64 * 1024;

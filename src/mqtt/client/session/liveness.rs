@@ -19,11 +19,11 @@ pub(super) struct Liveness {
     last_sent: Instant,
     /// When the unanswered PINGREQ was sent, or when bytes were last transferred after that.
     ping_sent: Option<Instant>,
-    /// Whether bytes have moved since the last PINGREQ, which is unanswered.
+    /// Whether bytes were transferred since the unanswered PINGREQ, so that its answer may only be delayed.
     is_delayed: bool,
-    /// The repeats of the PINGREQ. Only the answer to the last one ends the wait.
+    /// How many extra PINGREQs are unanswered. Only the PINGRESP to the last one ends the wait.
     repeats: u32,
-    /// Since when a packet is unanswered, and no bytes have moved.
+    /// Since when the broker has owed an answer without any bytes being transferred.
     silent_since: Option<Instant>,
     overdue: OverdueWatch,
     /// The connections in a row that ended for lack of a PINGRESP, with no record acknowledged in between.
@@ -31,11 +31,11 @@ pub(super) struct Liveness {
     /// When the records in flight last made progress without finishing, which can go on for long on a slow
     /// link.
     moved_at: Option<Instant>,
-    /// The time since which the session has not been ready.
+    /// Since when the session has had no connection on which it can publish.
     away_since: Option<Instant>,
 }
 
-/// The missing answer that ends a connection.
+/// Which answer the broker failed to send in time, so that the session closes the connection.
 pub(super) enum MissingAnswer {
     PingResponse,
     Acknowledgement,
@@ -113,7 +113,7 @@ impl Liveness {
         true
     }
 
-    /// Ends the wait for a PINGRESP, because that has arrived or the connection has ended.
+    /// Stops waiting for a PINGRESP, because it has arrived or the connection has closed.
     pub(super) fn end_wait(&mut self) {
         self.ping_sent = None;
         self.is_delayed = false;
@@ -131,7 +131,8 @@ impl Liveness {
         self.away_since = None;
     }
 
-    /// Notes that the session is not ready. The outage of a silent broker began before its connection ended.
+    /// Records the start of an outage. If the broker fell silent before the connection closed, the outage
+    /// counts from the start of that silence.
     pub(super) fn on_away(&mut self, now: Instant) {
         self.away_since = self.away_since.or(self.silent_since).or(Some(now));
     }
@@ -144,7 +145,8 @@ impl Liveness {
         }
     }
 
-    /// Counts the broker's silence while it owes an answer to the `oldest` packet, or a PINGRESP.
+    /// Tracks since when the broker has been silent while it owes a PINGRESP or an answer to the `oldest`
+    /// packet.
     pub(super) fn count_silence(&mut self, now: Instant, oldest: Option<UnansweredPacket>) {
         let is_owed = oldest.is_some() || self.is_waiting();
         self.silent_since = is_owed.then(|| self.silent_since.unwrap_or(now));
@@ -171,7 +173,7 @@ impl Liveness {
         due.into_iter().flatten().min()
     }
 
-    /// Returns the answer whose absence ends the connection now.
+    /// Returns which answer of the broker has timed out, if any. The caller then closes the connection.
     pub(super) fn handle_timeout(&mut self, now: Instant, socket: Socket) -> Option<MissingAnswer> {
         if self.ping_lost_at(socket).is_some_and(|at| at <= now) {
             self.ping_losses = self.ping_losses.saturating_add(1);
@@ -210,8 +212,8 @@ impl Liveness {
         if self.is_delayed { self.idle_ping_at() } else { None }
     }
 
-    /// When the unanswered PINGREQ, if there is one, ends the connection. A proxy may take a large record at
-    /// once and pass it on slowly, so the wait doubles with each loss in a row.
+    /// When the unanswered PINGREQ, if there is one, times out. The timeout doubles with each connection in a
+    /// row that was lost this way, because a proxy may buffer a large record and forward it slowly.
     fn ping_lost_at(&self, socket: Socket) -> Option<Instant> {
         if socket == Socket::Unread {
             return None;

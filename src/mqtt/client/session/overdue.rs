@@ -50,12 +50,13 @@ impl OverdueWatch {
         if let Some((_, Stage::Waiting { ping_at })) = self.0 { Some(ping_at) } else { None }
     }
 
-    /// When the missing answer ends the connection.
+    /// When to close the connection, because the broker answered a later PINGREQ but not the watched packet.
     pub(super) fn lost_at(&self) -> Option<Instant> {
         if let Some((_, Stage::Skipped { lost_at })) = self.0 { Some(lost_at) } else { None }
     }
 }
 
-/// The wait before the PINGREQ, and that after the PINGRESP (chosen: both end before `status` reports a
-/// stall, and a broker's disk takes less).
+/// How long an unacknowledged packet waits before the session sends PINGREQ, and again after the PINGRESP
+/// before it reconnects (chosen: both waits end before `status` reports a stall, and a broker's disk is
+/// faster).
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
-//! Keeps reading the socket for the outbox's acknowledgements, even when no more PUBLISHes can be held.
+//! Keeps reading the socket for the outbox's acknowledgements, even when no more PUBLISHes can be buffered.
 //!
-//! The intake may be closed *because* results wait, so a session that stopped reading would deadlock. The
-//! session therefore skips further PUBLISHes without an answer. The broker sends them again on the next
-//! connection, which the session opens when the intake reopens.
+//! The worker may have stopped accepting records *because* outgoing results await acknowledgement, so a
+//! session that stopped reading would deadlock. The session therefore skips further PUBLISHes without an
+//! answer. When the worker accepts records again, the session reconnects, and the broker resends them.
 
 use embassy_time::{Duration, Instant};
 
@@ -10,12 +10,13 @@ use embassy_time::{Duration, Instant};
 pub(super) enum Overflow {
     #[default]
     None,
-    /// The socket is not read, and results wait.
+    /// The socket is not read, although outgoing results wait for the broker's acknowledgements.
     Blocked {
         since: Instant,
     },
     Reading,
-    /// The session has skipped a PUBLISH with QoS 1 or 2.
+    /// The session has discarded a QoS 1 or 2 PUBLISH unanswered, and must reconnect to make the broker
+    /// resend it.
     Skipped,
 }
 
@@ -38,6 +39,6 @@ impl Overflow {
     }
 }
 
-/// How long the socket may stay unread while results wait (chosen: an intake that closes only for a fold
-/// reopens sooner, so a fold causes no reconnect).
+/// How long the socket may stay unread while results await acknowledgement. Reading on may cost a reconnect
+/// (chosen: the worker's routine pause to write its changes to the database is shorter).
 const BLOCKED_MAX: Duration = Duration::from_secs(1);

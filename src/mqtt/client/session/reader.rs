@@ -14,7 +14,8 @@ pub(super) struct Reader {
     /// The oversized PUBLISH whose payload is being skipped.
     skipping: Option<PublishHead>,
     aliases: Vec<Option<SmolStr>>,
-    /// A long topic that repeats is shared instead of allocated again.
+    /// The topic of the last PUBLISH. If the next has the same topic, it shares this string and saves an
+    /// allocation.
     last_topic: SmolStr,
 }
 

@@ -1,4 +1,4 @@
-//! Explains to the operator why a session began a new incarnation.
+//! Explains to the operator why the client started over with a new broker session (a new *incarnation*).
 //!
 //! `session-lost` means that the broker lost the session, and that records may be lost or repeated because of
 //! it. Every other new incarnation is logged as `session-renewed`.
@@ -9,7 +9,8 @@ use super::identity::Cause;
 use super::*;
 
 impl Session {
-    /// Logs a new incarnation, which sends `unfinished` outgoing records a second time.
+    /// Logs why a new broker session began, and what may be lost or repeated. `unfinished` is the number of
+    /// outgoing records that are sent a second time.
     pub(super) fn log_renewal(&mut self, cause: Cause, unfinished: usize) {
         let is_ingress = !self.config.subscriptions().is_empty();
         let what = match cause {

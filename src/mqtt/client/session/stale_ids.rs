@@ -1,11 +1,12 @@
-//! Frees the packet ids that a lost store has left at the broker, for a session that must keep its queue.
+//! Frees the packet ids that the broker still holds after the node lost its data, and keeps the session.
 //!
 //! The broker would mistake a new record with such an id for a repeat, and drop it. An egress with its own
 //! session starts clean instead, but that also discards the records that wait for a shared session. So a
 //! shared session spends one connection on a PUBREL for every packet id, before it begins its incarnation. A
 //! hub that has declared the session needs none of them, because it compares message ids.
 //!
-//! Nothing of this is stored: after a crash the store is still missing or outdated, and it begins again.
+//! The progress of freeing the ids is not stored. After a crash, the node's data is still missing or
+//! outdated, so the session starts freeing them again.
 
 use super::super::outbound::{PACKET_IDS, packet_id};
 use super::super::wire::Wire;
@@ -16,12 +17,13 @@ pub(super) struct StaleIds {
     /// The number of ids whose PUBREL was sent, and of those that the broker has answered.
     sent: u64,
     answered: u64,
-    /// The connections in a row that have had no answer.
+    /// How many connections in a row have had no PUBCOMP from the broker.
     unanswered: u32,
 }
 
 impl StaleIds {
-    /// Resumes with the first packet id that no earlier connection got an answer for.
+    /// Resumes sending PUBRELs on a new connection, from the first packet id that the broker has not
+    /// answered.
     pub(super) fn connected(&mut self, wire: &mut Wire) {
         self.unanswered += 1;
         self.sent = self.answered;
@@ -55,8 +57,8 @@ impl StaleIds {
     }
 }
 
-/// The PUBRELs in flight, which take 16 KiB.
+/// How many PUBRELs are sent at a time. They take 16 KiB.
 const BATCH: u64 = 4_096;
-/// The most connections in a row without an answer (chosen: more than a bad link explains, and few enough to
-/// take only seconds).
+/// After this many connections in a row without a PUBCOMP, the session discards the broker's session instead
+/// (chosen: more than a bad link explains, and few enough to take only seconds).
 const UNANSWERED_MAX: u32 = 5;

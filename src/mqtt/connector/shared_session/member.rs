@@ -1,7 +1,8 @@
 //! An ingress or egress whose records pass through the session of another connector.
 //!
 //! It stays on the worker that owns its name, so its backlog, message ids and dead letters keep their keys.
-//! An egress posts results only while the session can publish. The others wait in its backlog.
+//! An egress passes results to the session's owner only while the session can publish. Until then they wait
+//! in the egress's backlog.
 //!
 //! | the member's former session has left | the member |
 //! |---|---|
@@ -41,7 +42,7 @@ pub(in crate::connector) struct Member {
     results: Results,
     phase: Phase,
     view: SessionView,
-    /// The results that this egress has posted since the start.
+    /// The number and size of the results that this egress has passed to the session's owner since the start.
     posted: Amount,
     received_by_qos: [u64; 3],
     /// The incarnation and number of each entry of a former outbox that the next frame deletes.
@@ -57,19 +58,21 @@ pub(in crate::connector) struct Member {
 }
 
 enum Phase {
-    /// The former session sends its last results. The owner waits meanwhile.
+    /// The egress still sends its last results through the separate session that it had before. The shared
+    /// session does not connect until that is done.
     Finishing {
         former: Box<MqttConnector>,
         is_told: bool,
     },
-    /// The next flush passes on what a former session has left.
+    /// The connector is about to join the shared session. The next flush passes its stored unsent results to
+    /// the session's owner, and discards its former session.
     Joining {
         outbox: Vec<OutboxRecord>,
         stale: Vec<(u64, u64)>,
         retired: Box<Retired>,
     },
     Joined,
-    /// The member's key group is damaged. It only lets the owner connect.
+    /// The connector's stored data is damaged. All it does is tell the session's owner not to wait for it.
     Damaged {
         is_told: bool,
     },
@@ -112,7 +115,8 @@ impl Member {
         }
     }
 
-    /// Advances the phase as far as possible, and tells the owner.
+    /// Takes the next step from the connector's former separate session to the shared one, and tells the
+    /// shared session's owner whether it may connect.
     fn join(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         let news = |is_finished| News::FormerSession { of: self.own, is_finished };
         match &mut self.phase {
@@ -164,8 +168,8 @@ impl Member {
         }
     }
 
-    /// Posts a result to the owner. An ingress posts only results of other egresses, left over from when it
-    /// was the owner.
+    /// Passes a result to the ingress that owns the shared session. An ingress does this only with egresses'
+    /// results that are left over from when it was the owner itself.
     fn post(&mut self, mut record: OutboxRecord, worker: &mut dyn WorkerApi) {
         if self.config.is_egress() {
             record = record.of_egress(self.config.name.as_str());
@@ -174,7 +178,7 @@ impl Member {
         worker.shared().post_at_once(self.owner, Post::Result(record).into_value());
     }
 
-    /// The results that are on their way to the owner, or in its outbox.
+    /// This egress's results that are on their way to the shared session, or wait in its outbox.
     fn outstanding(&self) -> Amount {
         let SessionView { taken, unsent, .. } = self.view;
         Amount {
@@ -234,7 +238,8 @@ impl Connector for Member {
     fn handle_news(&mut self, _: Instant, news: News, _: &mut dyn WorkerApi) {
         let News::Session(view) = news else { return };
         self.view = view;
-        // The owner's counts include results that were posted before this start.
+        // The owner's counts include results that were sent to it before this start. Raise this egress's
+        // counts to match, so that the difference is never negative.
         self.posted.records = self.posted.records.max(view.taken.records);
         self.posted.bytes = self.posted.bytes.max(view.taken.bytes);
     }
@@ -328,7 +333,7 @@ impl Connector for Member {
         let is_joined = matches!(self.phase, Phase::Joined);
         let may_post = self.view.is_ready && self.results.held_until(self.now).is_none();
         Condition {
-            // The owner's worker counts the memory.
+            // The outbox's memory is counted by the worker of the session's owner, so `all` is 0 here.
             bytes: MemoryUse { all: 0, held: 0, outbox: self.outbox_bytes() },
             is_dirty: !self.stale.is_empty(),
             is_away: !self.view.is_reached || self.config.is_paced(),
@@ -349,7 +354,9 @@ impl Connector for Member {
         room(&self.config, self.unsent())
     }
 
-    /// The results in the shared outbox stay: dropping them would need a clean start, and so lose the queue.
+    /// Drops only the unsent results of this egress's former session. Those in the shared outbox stay:
+    /// dropping them would need a clean start, which would also discard the broker's queue of incoming
+    /// records.
     fn drop_unsent(&mut self, now: Instant) -> u64 {
         self.former_mut().map_or(0, |former| former.drop_unsent(now))
     }

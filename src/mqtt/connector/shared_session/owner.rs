@@ -21,15 +21,17 @@ use crate::publish::{OutboxRecord, ReceivedPublish};
 
 pub(in crate::connector) struct Members {
     members: Vec<Member>,
-    /// For each result, the position of its member and its size in bytes. The position is `None` if the
-    /// egress is no longer in the module.
+    /// For each result in the shared outbox: its egress's index in `members`, and its size in bytes. The
+    /// index is `None` if that egress is no longer in the module.
     outbox: VecDeque<(Option<usize>, u64)>,
-    /// The egresses that may still have a former session to finish.
+    /// The egresses that may still be sending through their former sessions. The shared session waits for
+    /// them.
     awaited: Vec<ConnectorIndex>,
     awaits_upgrade: bool,
-    /// The records that the session has received for the members, by QoS.
+    /// How many records the session has received on behalf of other connectors, by QoS.
     passed: [u64; 3],
-    /// When a result has last left the outbox. The results of one egress may wait long behind another's.
+    /// When any result last left the shared outbox. It shows `status` that the session makes progress, even
+    /// while one egress's results wait behind another's.
     finished_at: Option<Instant>,
 }
 
@@ -42,7 +44,8 @@ struct Member {
 }
 
 impl Members {
-    /// Returns `None` unless the settings are those of an owner.
+    /// Finds the other connectors that use the session of `owner`. Returns `None` if that session is not
+    /// shared.
     pub(in crate::connector) fn of(
         owner: &SessionConfig,
         module: &[Arc<dyn ConnectorConfig>],
@@ -71,7 +74,7 @@ impl Members {
         }))
     }
 
-    /// Adds the topics of the members to those of the session.
+    /// Adds the topics of the other connectors that share the session to the session's subscriptions.
     pub(in crate::connector) fn subscribe(&self, session: &mut SessionConfig) {
         let Role::Ingress { subscriptions } = &mut session.role else { return };
         for member in &self.members {
@@ -80,7 +83,7 @@ impl Members {
         }
     }
 
-    /// Counts the results that the start has found in the outbox.
+    /// At a start, attributes each stored result in the shared outbox to its egress.
     pub(in crate::connector) fn recover(&mut self, session: &Session) {
         for record in session.stored_records() {
             self.enter(self.position_of(record), record);
@@ -91,17 +94,19 @@ impl Members {
         self.awaited.retain(|awaited| *awaited != egress);
     }
 
-    /// Whether no egress has a former session. A broker may allow the node only one connection.
+    /// Whether all egresses have closed their former sessions. The shared session waits for that, because a
+    /// broker may allow the node only one connection.
     pub(in crate::connector) fn are_ready(&self) -> bool {
         self.awaited.is_empty()
     }
 
-    /// Whether the session may connect. Nothing is posted before that, so an older board finds no posts.
+    /// Whether the shared session may connect: all boards must support `oneSession`, and all former sessions
+    /// must be closed. Waiting keeps messages that an older board cannot read out of the log.
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
         let awaits_upgrade = !worker.shared().is_supported();
         if awaits_upgrade && !self.awaits_upgrade {
-            // Report the broker as unreached, so that the node becomes ready without waiting for this
-            // session.
+            // The session waits for an older board to be upgraded. Report the broker as unreachable, so that
+            // the node becomes ready without waiting for this session.
             worker.peer().request(SocketRequest::Reached { is_reached: false });
         }
         self.awaits_upgrade = awaits_upgrade;
@@ -121,7 +126,8 @@ impl Members {
         }
     }
 
-    /// Passes a record to the members that subscribe to its topic. Returns the record if it is for the owner.
+    /// Forwards a received record to the other connectors of the session that subscribe to its topic. Returns
+    /// the record instead if it is for the ingress that owns the session.
     pub(in crate::connector) fn pass_on(
         &mut self,
         owner: &SessionConfig,
@@ -146,7 +152,8 @@ impl Members {
         }
         self.passed[publish.qos as usize] += 1;
         if let Some(ingress) = ingress {
-            // Request the commit here: the acknowledgement needs it, even if the post still waits for credit.
+            // Request the commit here. The acknowledgement to the broker needs it, even if flow control still
+            // delays the message to the other ingress.
             if publish.qos != Qos::AtMostOnce {
                 worker.posts().commit();
             }
@@ -169,7 +176,8 @@ impl Members {
         None
     }
 
-    /// Tells each member what has changed for it.
+    /// Tells each connector that shares the session about changes of the connection, and of its unsent
+    /// results.
     pub(in crate::connector) fn tell(&mut self, now: Instant, session: &Session, worker: &mut dyn WorkerApi) {
         let finished = self.outbox.len().saturating_sub(session.stored_entries());
         for (position, bytes) in self.outbox.drain(..finished) {
@@ -188,8 +196,8 @@ impl Members {
         }
     }
 
-    /// Adjusts the session's status: subtracts what the members report themselves, and adds the fields that
-    /// they need.
+    /// Adjusts the owning ingress's status: subtracts the records that the other connectors of the session
+    /// report themselves, and adds when the shared outbox last made progress.
     pub(in crate::connector) fn adjust(&self, status: &mut ConnectorStatus) {
         for (count, passed) in status.received_by_qos.iter_mut().zip(self.passed) {
             *count = count.saturating_sub(passed);

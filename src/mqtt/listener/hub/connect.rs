@@ -35,7 +35,9 @@ impl Hub {
         self.refusal_of(arrival, sessions, context)
     }
 
-    /// Prepares the session of a site for a connection that may come from another board than the last one.
+    /// Notes a site's new connection, and logs if it reveals a second board. Unless the same process had the
+    /// last connection, saves hashes of the unfinished QoS 2 records, so that their repeats are still
+    /// recognised.
     pub(crate) fn on_admitted(
         &mut self,
         session: &mut Session,
@@ -98,8 +100,9 @@ impl Hub {
     }
 }
 
-/// Whether one site asks to end the session of another, as a renamed site or a copied card does. A
-/// refusal would make it try again for a day.
+/// Whether this connection only wants to discard a session that belongs to another or a removed site, as a
+/// renamed site or a copied SD card does. It gets a throwaway session, since after a refusal it would retry
+/// for a day.
 fn would_end_other_site(arrival: &Arrival, sessions: &Sessions, config: &ListenerConfig) -> bool {
     let connect = &arrival.connect;
     let Some(login) = &connect.login else { return false };

@@ -43,16 +43,17 @@ use super::sessions::session::Session;
 
 #[derive(Default)]
 pub(super) struct Hub {
-    /// By the client id of each session of a site.
+    /// What the hub knows of each site's session, by client id.
     sites: BTreeMap<SmolStr, Site>,
     /// The users who are sites but lack a session, each with the reason.
     left_out: BTreeMap<String, String>,
-    /// The records that a restore has lost, by the client id of a session that is not yet declared again.
+    /// How many queued records a restore has discarded, by client id. Kept here until the session is declared
+    /// again.
     lost_in_restore: BTreeMap<String, u64>,
 }
 
 impl Hub {
-    /// Notes that a restore has ended the declared session of this client id, which had queued `records`.
+    /// Notes that a restore discarded the declared session of this client id, with `records` queued records.
     pub(super) fn recover_loss(&mut self, client_id: String, records: u64) {
         self.lost_in_restore.insert(client_id, records);
     }
@@ -72,7 +73,8 @@ impl Hub {
     }
 }
 
-/// Raises a further alarm with this text if the expired session is a site's, and records are lost with it.
+/// Raises the alarm `site-removed` with this text if the expired session is a site's and still had queued
+/// records.
 pub(super) fn on_expired(session: &Session, text: &str, context: &mut ListenerContext<'_>) {
     if session.is_site() && session.queue.records() > 0 {
         context.event(AlarmKind::SiteRemoved, text);

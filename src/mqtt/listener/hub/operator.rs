@@ -5,14 +5,15 @@ use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
 
-/// The stored sessions of the site with this name, and the one with this client id.
+/// Returns the persistent sessions that `name` selects: those of the site with this user name, and the
+/// session with this client id.
 pub(crate) fn named<'a>(name: &str, sessions: &'a Sessions) -> impl Iterator<Item = &'a Session> {
     let is_named = move |it: &&Session| it.id == name || it.is_site() && it.user.as_deref() == Some(name);
     sessions.iter().filter(|session| session.is_persistent).filter(is_named)
 }
 
-/// Returns the numbers of the [`named`] sessions, if all of them would expire anyway. Otherwise returns an
-/// error, because the client of such a session may still resume its handshakes.
+/// Returns the numbers of the [`named`] sessions, for the operator to delete. Returns an error if one of them
+/// is still declared or connected, because its client may still resume its handshakes.
 pub(crate) fn sessions_to_end(name: &str, sessions: &Sessions) -> Result<Vec<u64>, String> {
     let mut numbers = Vec::new();
     for session in named(name, sessions) {

@@ -32,8 +32,8 @@ use crate::listener::sessions::table::Sessions;
 use crate::listener::wire::handshakes::{Arrival, Handshakes, ReplacedConnection, client_name};
 use crate::listener::wire::writer::{Answer, turn_away};
 
-/// Probes the site that has the client id of `arrival`, if it is connected. Returns until when `arrival` must
-/// wait for the answer.
+/// If the client id of `arrival` belongs to a connected site, sends that site a PUBREL to test whether it is
+/// alive. Returns until when the new connection must wait for the answer.
 pub(crate) fn send(
     arrival: &Arrival,
     sessions: &mut Sessions,
@@ -45,8 +45,8 @@ pub(crate) fn send(
     Some(context.now + ANSWER_TIME)
 }
 
-/// Keeps the socket of a silent site open when `arrival` takes its session, since its link may be slow.
-/// Returns when that socket is to be closed.
+/// Keeps a site's old socket open when `arrival` takes over its session, because the answer to the liveness
+/// probe may only be delayed by a slow link. Returns when that socket is to be closed.
 pub(crate) fn await_late_answer(
     now: Instant,
     arrival: &Arrival,
@@ -67,14 +67,15 @@ pub(crate) fn await_late_answer(
     Some(closes_at)
 }
 
-/// Cancels the probe of a site whose connection has just closed. Returns the new connection that was waiting
-/// for the probe's answer, if there is one.
+/// Cancels the liveness probe of a site whose connection has just closed. Returns the new connection that was
+/// waiting for the probe's answer, if there is one.
 pub(crate) fn cancel(session: &Session, handshakes: &mut Handshakes) -> Option<Arrival> {
     if session.is_site() { handshakes.take_held(&session.id) } else { None }
 }
 
 impl Hub {
-    /// Refuses the connections that wait for the session of a site which has answered a probe.
+    /// Refuses the new connections that wait for a site's session, because the site has answered the probe on
+    /// its existing connection. They must come from a second board.
     pub(crate) fn on_probe_answered(
         &mut self,
         session: &Session,
@@ -94,8 +95,8 @@ impl Hub {
         }
     }
 
-    /// Returns whether these bytes of a replaced connection contain the answer to its probe. They may begin
-    /// in the middle of a packet.
+    /// Returns whether these bytes from a site's replaced connection contain the answer to its liveness
+    /// probe, and if so reports a second board. The bytes may begin in the middle of a packet.
     pub(crate) fn take_late_answer(
         &mut self,
         replaced: &ReplacedConnection,
@@ -120,7 +121,8 @@ impl Hub {
     }
 }
 
-/// Returns the open connection with this client id, if it is a site's and can answer a probe.
+/// Returns the open connection with this client id, if it is a site's and can answer a PUBREL sent as a
+/// probe.
 fn probed_connection<'a>(client_id: &str, sessions: &'a mut Sessions) -> Option<&'a mut Connection> {
     let session = sessions.with_id(client_id)?;
     // A device without QoS 2 does not know PUBREL.
@@ -131,9 +133,9 @@ fn probed_connection<'a>(client_id: &str, sessions: &'a mut Sessions) -> Option<
     session.connection.as_deref_mut().filter(|connection| connection.is_open())
 }
 
-/// How long a new connection waits for the answer to a probe (chosen: a mobile link answers within it, and
-/// Tasmota waits 4 s for its CONNACK).
+/// How long a new connection waits while the site's existing connection is tested for an answer (chosen: a
+/// mobile link answers within it, and Tasmota waits 4 s for its CONNACK).
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// How long a replaced connection stays open for a late answer (chosen: a slower link cannot carry records
-/// either).
+/// How long a site's replaced connection stays open for a late answer, which would reveal a second board
+/// (chosen: a slower link cannot carry records either).
 const LATE_ANSWER_TIME: Duration = Duration::from_secs(20);

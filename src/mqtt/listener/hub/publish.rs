@@ -13,7 +13,8 @@ use crate::listener::routing::dispatcher::Dispatcher;
 use crate::listener::sessions::table::Sessions;
 
 impl Hub {
-    /// Returns false unless the record is a site's report, which then goes no further.
+    /// If the record is a site's status report, keeps it for `status` and returns true. It is then not
+    /// routed.
     pub(crate) fn take_report(
         &mut self,
         session_number: u64,
@@ -40,8 +41,8 @@ impl Hub {
     }
 }
 
-/// Notes the topic of a declared session's record that would reach nothing and is not retained. Returns
-/// whether the record is to be refused.
+/// If a declared session's record is not retained and would reach no ingress or subscriber, notes its topic
+/// for `status`. Returns whether to refuse the record, which is done only to a site.
 pub(crate) fn note_unrouted(
     session_number: u64,
     record: &Record,
@@ -53,7 +54,8 @@ pub(crate) fn note_unrouted(
         return false;
     };
     let parts = record.parts();
-    // The dispatcher has its own answers for topics with `$`.
+    // Topics that begin with `$` are skipped here, because the dispatcher refuses them with its own reason
+    // code.
     if parts.retain
         || parts.topic.starts_with('$')
         || dispatcher.connectors.is_taken(&parts)

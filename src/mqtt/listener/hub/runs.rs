@@ -1,24 +1,26 @@
-//! The runs of a site that have had its session. A *run* lasts from a start of the site to its end.
+//! Remembers which runs of a site have used its session. A *run* is one process lifetime, with a random id.
 //!
-//! A restart, a new card and a takeover each begin a run, and the one before never returns. So a run that
-//! does return proves a second board, even if both have one address and were never connected together.
+//! A restart, a new SD card and a failover each begin a new run, and the previous run never connects again.
+//! So an earlier run that does reconnect proves that there is a second board, even if both have the same
+//! address and were never connected at the same time.
 
 use std::net::IpAddr;
 
 use crate::listener::wire::connect::RunId;
 
-/// The newest comes last.
+/// The run id and IP address of each recent process that connected as this site, oldest first.
 #[derive(Default)]
 pub(super) struct Runs(Vec<(Option<RunId>, IpAddr)>);
 
-/// How a run relates to those that have had the session.
+/// How a connecting process of a site (a run) relates to the earlier ones that used the site's session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Succession {
-    /// The run has had the last connection.
+    /// This process of the site also made the previous connection.
     Continues,
-    /// The run is new, or this or the last connection has no run id.
+    /// The process has not connected before, or this or the previous connection sent no run id.
     Unknown,
-    /// The run has had the session before another one, which was at this address.
+    /// The process connected before, but another one at this address has used the session since: a second
+    /// board.
     ReturnsAfter(IpAddr),
 }
 
@@ -38,7 +40,8 @@ impl Runs {
             return Succession::Unknown;
         };
         let later = &self.0[at + 1..];
-        // A connection without an id may be the site's own check of a former address.
+        // Only a later connection with a run id proves a second board. One without may come from the site
+        // itself, when it checks its session at a former address of this hub.
         match later.iter().rfind(|(other, _)| other.is_some()) {
             Some(&(_, address)) => Succession::ReturnsAfter(address),
             None if later.is_empty() => Succession::Continues,
@@ -47,6 +50,6 @@ impl Runs {
     }
 }
 
-/// The most runs that are remembered, in 320 bytes per session (chosen: a clone under test is restarted a few
-/// times).
+/// How many recent processes of a site are remembered, in 320 bytes per session (chosen: a cloned board under
+/// test is restarted a few times).
 const RUNS_MAX: usize = 8;

@@ -28,7 +28,8 @@ pub(super) enum LastReport {
 }
 
 impl Site {
-    /// Notes a new connection, on which the site reports again. Returns how its run relates to earlier ones.
+    /// Notes a new connection and forgets the site's last report, since it sends a new one. Returns whether
+    /// the connection comes from the same process as before, a new one, or an earlier one.
     pub(super) fn on_connected(
         &mut self,
         now: Instant,
@@ -40,7 +41,8 @@ impl Site {
         if let Succession::ReturnsAfter(other) = succession {
             self.on_taken(now, other, address);
         }
-        // If both boards have the same address, the second board cannot be distinguished from the first.
+        // Note a takeover if the second board that was refused earlier has now connected. That cannot be
+        // detected if both boards have the same address.
         if let Some(second) = &mut self.second_board
             && second.persists(now.as_millis())
             && second.address == address.to_string()

@@ -34,7 +34,8 @@ impl Hub {
             sessions.iter().filter(|it| is_undeclared_site(it)).map(Session::status).collect();
     }
 
-    /// Returns what concerns all sites, or `None` if the listener has no `sites`.
+    /// Returns the part of `status` that concerns all sites together, or `None` if the listener has no
+    /// `sites`.
     pub(crate) fn sites_status(
         &self,
         sessions: &Sessions,
@@ -44,8 +45,8 @@ impl Hub {
         let pattern = state.config.sites.as_ref()?;
         let away_max_ms = u64::try_from(pattern.away_max.as_millis()).unwrap_or(u64::MAX);
         let site = |(user, why): (&String, &String)| LeftOutSite { user: user.clone(), why: why.clone() };
-        // Only a declared session fixes the fault. Any other subscriber may just be the operator, who is
-        // debugging it.
+        // Keep reporting a topic's lost results until a declared session subscribes to it. Any other
+        // subscriber may just be the operator, who is debugging the problem.
         let is_fixed = |topic: &str| dispatcher.is_collected(topic, sessions, state);
         let unfixed = state.lost_results.iter().filter(|lost| !is_fixed(&lost.topic));
         Some(SitesStatus {
@@ -104,9 +105,8 @@ impl Hub {
     }
 }
 
-/// Whether the session seems to belong to a site, but is not declared: the site was left out, or its client
-/// id changed after a rename in its application. A site's client id consists of its user and the two parts of
-/// the id of an ingress or egress.
+/// Whether the session seems to belong to a site, but is not declared: the hub could not add the site, or the
+/// site renamed an ingress or egress. A site's client id has the form `user-namespace-name`.
 fn is_undeclared_site(session: &Session) -> bool {
     let is_in_use = session.connection.is_some() || session.queue.records() > 0;
     let rest = || session.id.strip_prefix(session.user.as_deref()?)?.strip_prefix('-');

@@ -45,7 +45,7 @@ pub(crate) trait SessionOwner {
     fn make_room_to_declare(&mut self, context: &mut ListenerContext<'_>) -> Result<(), String>;
 }
 
-/// The stored sessions that were declared and that the module still declares, by their client ids.
+/// The stored sessions, by client id, that module.yaml declared before this start and still declares.
 #[derive(Default)]
 pub(crate) struct RecoveredDeclarations(BTreeMap<String, RecoveredDeclaration>);
 
@@ -56,8 +56,9 @@ struct RecoveredDeclaration {
 }
 
 impl RecoveredDeclarations {
-    /// Adds a stored session if it is still declared. Such a session stores the time of its site's removal in
-    /// `absent_since_ms`, which this call replaces with the time since which its client is absent.
+    /// Remembers a stored session if it is still declared. Such a session stores the time of its site's
+    /// removal in `absent_since_ms`, so this call takes that time out and puts in the time of the client's
+    /// disconnect.
     pub(crate) fn add(&mut self, client_id: &str, stored: &mut StoredSession<'_>, config: &ListenerConfig) {
         let Some(declaration) = &stored.declaration else { return };
         let Some(declared) = config.declared(client_id, stored.user) else { return };
@@ -66,7 +67,8 @@ impl RecoveredDeclarations {
         self.0.insert(client_id.to_owned(), RecoveredDeclaration { declared, former_topics, removed_ms });
     }
 
-    /// Makes the recovered sessions what the module declares, and adds the listed ones that storage lacks.
+    /// Applies module.yaml's current declarations to the recovered sessions, and creates the declared ones
+    /// that are not stored yet.
     pub(crate) fn declare_all(self, owner: &mut impl SessionOwner, context: &mut ListenerContext<'_>) {
         for declared in &Arc::clone(&context.state.config).sessions {
             if !self.0.contains_key(&declared.client_id) {
@@ -90,7 +92,8 @@ impl RecoveredDeclarations {
     }
 }
 
-/// Removes the sites whose users are not among these, and adds the new ones.
+/// Applies the current list of users: marks each site whose user is missing as removed, and adds the new
+/// sites.
 pub(crate) fn follow(
     users: &BTreeSet<String>,
     owner: &mut impl SessionOwner,
@@ -110,7 +113,7 @@ pub(crate) fn follow(
     add(users, owner, context);
 }
 
-/// Gives each site among these users the sessions that it lacks.
+/// Creates the missing sessions of each user that is a site, and notes the reason where that fails.
 pub(crate) fn add(
     users: &BTreeSet<String>,
     owner: &mut impl SessionOwner,
@@ -129,7 +132,7 @@ pub(crate) fn add(
     }
 }
 
-/// The error says why the site lacks a session, and what to do.
+/// Creates or reactivates the declared sessions of one site. The error says why that failed, and what to do.
 fn add_site(
     pattern: &SitePattern,
     user: &str,

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::record::{Parts, Record, SHARED_BYTES_MIN};
 use super::topic_hash::TopicHash;
 
-/// Makes [`SharedRecord`] records, and adds up their memory. Its clones are the same pool.
+/// Creates [`SharedRecord`] values and keeps the total of their memory. Clones of a pool share that total.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool(Rc<Totals>);
 
@@ -27,7 +27,8 @@ struct Totals {
     loaded: RefCell<BTreeMap<u128, Weak<SharedRecord>>>,
 }
 
-/// A record with the places of its parts, so that it is decoded once and not for each subscriber.
+/// An encoded record with the byte ranges of its fields, so that it is decoded once and not for each
+/// subscriber.
 #[derive(Debug)]
 pub(crate) struct SharedRecord {
     record: Record,
@@ -35,7 +36,7 @@ pub(crate) struct SharedRecord {
     properties: Range<usize>,
     payload: Range<usize>,
     pub(crate) topic_hash: TopicHash,
-    /// In milliseconds of runtime time.
+    /// When the record expires, in milliseconds on the node's runtime clock.
     pub(crate) expires_at_ms: Option<u64>,
     /// The record's key in [`Totals::loaded`], if it is there.
     loaded_as: Option<u128>,
@@ -43,7 +44,8 @@ pub(crate) struct SharedRecord {
 }
 
 impl Pool {
-    /// `parts` must be those of `record`.
+    /// Wraps a record so that several queues can share it, and counts its memory. `parts` must be decoded
+    /// from `record`.
     pub(crate) fn share(&self, record: &Record, parts: &Parts<'_>) -> Rc<SharedRecord> {
         self.add(record, parts, None)
     }
@@ -109,7 +111,7 @@ impl SharedRecord {
         &self.bytes()[self.payload.clone()]
     }
 
-    /// Returns one of the record's parts. A large one is not copied.
+    /// Returns `part`, a slice of this record's bytes, as `Bytes`. A large slice is shared instead of copied.
     pub(crate) fn slice(&self, part: &[u8]) -> Bytes {
         self.record.slice(part)
     }
@@ -133,7 +135,8 @@ impl Drop for SharedRecord {
     }
 }
 
-/// Returns where `part` lies in `whole`. An empty part may lie anywhere.
+/// Returns the byte range of the subslice `part` within `whole`. An empty `part` gives `0..0`, since its
+/// pointer may lie outside.
 fn range_in(whole: &[u8], part: &[u8]) -> Range<usize> {
     if part.is_empty() {
         return 0..0;

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use super::topic_hash::TopicHash;
 use crate::config::Qos;
 
-/// The PUBLISHes that still wait after their client's turn, and that no subscriber has received yet.
+/// The arrival order of the PUBLISHes that wait in clients' connections and have reached no subscriber yet.
 #[derive(Debug, Default)]
 pub(crate) struct HeldRecords(Rc<Places>);
 
@@ -20,7 +20,7 @@ pub(crate) struct HeldRecords(Rc<Places>);
 struct Places {
     keys: RefCell<BTreeSet<Key>>,
     next: Cell<u64>,
-    /// How many of the keys have QoS 0.
+    /// How many of the waiting records have QoS 0.
     with_qos_0: Cell<usize>,
     /// Whether a record with QoS 0 may be unblocked, because a record that it waited for is gone.
     has_freed: Cell<bool>,
@@ -54,7 +54,8 @@ impl HeldRecords {
         self.0.has_freed.take()
     }
 
-    /// Whether a record must wait for an earlier one of its topic. One without a place is the latest.
+    /// Whether a record must wait for an earlier one of its topic, which it does if either has QoS 0. `place`
+    /// is its position among the waiting records, or `None` if it has just arrived.
     pub(crate) fn delay(&self, topic: TopicHash, qos: Qos, place: Option<&Place>) -> bool {
         let keys = self.0.keys.borrow();
         if keys.is_empty() {
@@ -79,5 +80,5 @@ impl Drop for Place {
     }
 }
 
-/// About the memory of a record's place.
+/// The approximate memory needed to track one waiting record's position in the arrival order.
 pub(crate) const PLACE_BYTES: usize = size_of::<Place>() + size_of::<Key>();

@@ -16,7 +16,7 @@ use crate::codec::fields::{property, put_binary};
 use crate::config::Qos;
 use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC, ReceivedPublish};
 
-/// Encoded [`Parts`].
+/// An MQTT record at the listener, as the CBOR encoding of its [`Parts`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record(Payload);
 
@@ -36,7 +36,7 @@ pub(crate) struct Parts<'a> {
     /// The hash of the publisher's client id; `None` for an egress.
     #[n(5)]
     pub(crate) origin: Option<u64>,
-    /// In milliseconds of runtime time.
+    /// When the record expires, in milliseconds on the node's runtime clock.
     #[n(6)]
     pub(in crate::listener) expires_at_ms: Option<u64>,
     /// The size of the packet, if it was too large and its payload was skipped.
@@ -45,7 +45,8 @@ pub(crate) struct Parts<'a> {
     /// `Some(true)` if the client may have queued the record while the node was away.
     #[n(8)]
     pub(in crate::listener) is_queued: Option<bool>,
-    /// Identifies the overlapping filter of an ingress that gets this retained value because it is new.
+    /// Set if this is a retained value for an ingress's new filter that overlaps another: that filter's
+    /// identifier.
     #[n(9)]
     pub(in crate::listener) subscription_id: Option<u32>,
     /// `Some(true)` if the publisher is a site of this hub.
@@ -57,12 +58,13 @@ pub(crate) struct Parts<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     Published,
-    /// The record is a retained value, for a filter that is new.
+    /// The record is a retained value, delivered because the ingress has a new filter that matches it.
     Retained,
-    /// The record is a result of an egress that has just moved from a broker.
+    /// The record is a result of an egress that has just switched from a broker to the listener.
     Moved,
-    /// An egress holds the results that waited for the broker, until this topic has a subscriber with at
-    /// least this QoS. The origin is the index of the egress.
+    /// Asks the listener to notify an egress once this topic has a subscriber with at least this QoS. Until
+    /// then the egress holds back the results left from its former broker. The record's `origin` is the
+    /// egress's index.
     Awaited,
 }
 
@@ -99,8 +101,9 @@ impl Record {
         Self::new(&Parts { topic, payload, qos, retain, properties, ..Parts::default() })
     }
 
-    /// Returns the record by which an egress waits for a subscriber of this result's topic. A subscriber with
-    /// QoS 0 may only be watching, so it is enough only if the result is retained or has QoS 0.
+    /// Builds the request with which an egress asks to be told when this result's topic has a subscriber. A
+    /// QoS 0 subscriber may be just a debugging tool, so it suffices only if the result is retained or has
+    /// QoS 0.
     pub(crate) fn awaiting(result: &OutboxRecord, egress: ConnectorIndex) -> Self {
         let qos = u8::from(result.qos != Qos::AtMostOnce && !result.retain);
         Self::new(&Parts { topic: &result.topic, qos, origin: Some(egress.0 as u64), ..Parts::default() })
@@ -146,7 +149,7 @@ impl Record {
         TypedValue::new(smol_str::SmolStr::new_static(name), self.0)
     }
 
-    /// A damaged message has the empty topic, which the dispatcher and each ingress refuse.
+    /// Decodes the record. A damaged one yields an empty topic, which the dispatcher and each ingress refuse.
     pub(crate) fn parts(&self) -> Parts<'_> {
         Parts::decode(&self.0).unwrap_or_default()
     }
@@ -155,7 +158,7 @@ impl Record {
         &self.0
     }
 
-    /// Returns a part of this record. A large one is shared instead of copied.
+    /// Returns `part`, a slice of this record's bytes, as `Bytes`. A large slice is shared instead of copied.
     pub(in crate::listener) fn slice(&self, part: &[u8]) -> Bytes {
         if part.len() < SHARED_BYTES_MIN {
             Bytes::copy_from_slice(part)
@@ -164,7 +167,7 @@ impl Record {
         }
     }
 
-    /// Returns these parts of this record as an ingress receives them.
+    /// Converts this record, decoded as `parts`, into the form in which an ingress receives it.
     pub(crate) fn received(&self, parts: &Parts<'_>, purpose: Purpose) -> ReceivedPublish {
         let mut publish = ReceivedPublish {
             topic: parts.topic.into(),
@@ -243,7 +246,7 @@ fn encoded_bytes_max(parts: &Parts<'_>) -> usize {
     44 + parts.topic.len() + parts.payload.len() + parts.properties.len()
 }
 
-/// The type names of records between connectors.
+/// The type names of the messages in which the listener and its ingresses and egresses exchange records.
 const PUBLISHED: &str = "fogfun.types/published";
 const RETAINED: &str = "fogfun.types/retained";
 const MOVED: &str = "fogfun.types/moved";

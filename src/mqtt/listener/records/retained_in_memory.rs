@@ -11,20 +11,21 @@ use super::pool::SharedRecord;
 use super::topic_hash::TopicHash;
 use crate::listener::config::STALL_MIN;
 
-/// What the listener knows of retained values beyond storage.
+/// The retained values that are only in memory, and the topics whose stored values are not committed yet.
 #[derive(Default)]
 pub(crate) struct RetainedInMemory {
     /// The values that wait for room on storage.
     pub(crate) unwritten: Values,
     pub(crate) unwritten_bytes: usize,
-    /// Since when these have taken so much memory that their publishers should wait.
+    /// Since when the unwritten values have taken so much memory that their publishers should be paused.
     pub(crate) congested_since: Option<Instant>,
     pub(crate) metrics: Values,
-    /// The topics whose values no subscriber may get before this epoch is committed.
+    /// For each topic with an uncommitted retained value, the epoch that must commit before a subscriber gets
+    /// it.
     pub(crate) uncommitted: HashMap<TopicHash, Epoch, FixedState>,
 }
 
-/// Values by their keys. `None` hides the value that storage has.
+/// Retained values by their storage keys. `None` is a deletion, which hides the value that storage still has.
 pub(crate) type Values = BTreeMap<Vec<u8>, Option<Rc<SharedRecord>>>;
 
 impl RetainedInMemory {
@@ -35,13 +36,13 @@ impl RetainedInMemory {
         }
     }
 
-    /// The epoch after whose commit this value may leave.
+    /// The epoch that must be committed before this retained value may be sent to a subscriber.
     pub(crate) fn awaited(&self, value: &SharedRecord) -> Epoch {
         self.uncommitted.get(&value.topic_hash).copied().unwrap_or_default()
     }
 
-    /// Until when a client that has retained a value should wait for storage. Storage that takes longer is
-    /// stuck, and must not stop the client.
+    /// Until when to pause a client that publishes retained values faster than storage accepts them. The
+    /// pause is limited to a second, so that stuck storage does not block the client.
     pub(crate) fn congested_until(&self, now: Instant) -> Option<Instant> {
         self.congested_since.map(|since| since + STALL_MIN).filter(|until| now < *until)
     }

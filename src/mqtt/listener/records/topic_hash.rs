@@ -21,13 +21,13 @@ impl TopicHash {
     }
 }
 
-/// The topics of a queue whose records have ascending positions. `front` is always the position of the first
-/// record that has not left.
+/// The topics that have a record waiting in one queue. Records have ascending positions, and each method's
+/// `front` argument is the position of the first record that is still in the queue.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingTopics {
     /// The position of each topic's last record.
     last: HashMap<TopicHash, u64, FixedState>,
-    /// The records below this position may have any topic.
+    /// The topics of the records below this position are not known, so any topic counts as waiting there.
     unknown_below: u64,
 }
 
@@ -48,7 +48,8 @@ impl WaitingTopics {
         front < self.unknown_below || self.last.get(&topic).is_some_and(|last| front <= *last)
     }
 
-    /// Frees the memory. All records so far have positions below `end`.
+    /// Frees the memory by forgetting all topics. Every topic then counts as waiting until the queue's front
+    /// reaches `end`, which must be above all positions so far.
     pub(crate) fn forget_below(&mut self, end: u64) {
         self.last = HashMap::default();
         self.unknown_below = self.unknown_below.max(end);
@@ -68,7 +69,7 @@ impl WaitingTopics {
 
 /// The topics that are remembered for one queue, in about 240 KiB (chosen: more than a large home has).
 const TOPICS_MAX: Limit<usize> = Limit { real: 14_000, tiny: 64 };
-/// The capacity of an idle queue.
+/// The capacity that the map of topics keeps when it is cleared.
 const TOPICS_KEPT: usize = 3;
 
 #[cfg(test)]

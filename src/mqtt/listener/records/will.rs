@@ -1,4 +1,4 @@
-//! The wills of clients, and how those that are retained outlast the node.
+//! The wills of clients, and how wills with the retain flag survive a restart of the node.
 //!
 //! A retained will is stored lazily with its session, even with a clean one. The next start, or the next
 //! leader, *inherits* it. The client may well be alive then, so an inherited will is published only if
@@ -27,9 +27,11 @@ pub(crate) struct Will {
 enum State {
     /// The will is published when the client's connection closes.
     Own,
-    /// The will is kept for the node's next start, or it was inherited and no client has connected yet.
+    /// The will must not be published yet: the node is stopping, or has restarted and no client has connected
+    /// since.
     Held,
-    /// The will was inherited, and is published at this time unless its client reconnects.
+    /// The will was stored before a restart or failover, and is published at this time unless its client
+    /// reconnects.
     DueAt(Instant),
 }
 
@@ -43,21 +45,23 @@ impl Will {
         Some(Self { record: Record::decode(record)?, delay_s, expiry_s, keep_alive_s, state: State::Held })
     }
 
-    /// Returns `None` unless the will is retained. Any other would be stale news after a restart.
+    /// Returns the will in its stored form, or `None` if it has no retain flag: it would be stale after a
+    /// restart.
     pub(crate) fn to_stored(&self) -> Option<StoredWill<'_>> {
         let Self { delay_s, expiry_s, keep_alive_s, .. } = *self;
         let stored = StoredWill { record: self.record.bytes(), delay_s, expiry_s, keep_alive_s };
         self.record.parts().retain.then_some(stored)
     }
 
-    /// Keeps the will for the next start, because the node stops.
+    /// Keeps a retained will from being published when the node stops. It stays stored for the next start.
     pub(crate) fn hold(&mut self) {
         if self.record.parts().retain {
             self.state = State::Held;
         }
     }
 
-    /// Whether the will waits for its client's return, so that its session must not end yet.
+    /// Whether the will is kept across a restart to see if its client reconnects. Its session must not end
+    /// until then.
     pub(crate) fn is_held(&self) -> bool {
         self.state != State::Own
     }
@@ -71,7 +75,7 @@ impl Will {
         }
     }
 
-    /// The record to publish now for the client with this hash of its id.
+    /// Builds the record that publishes the will now. `origin` is the hash of its client's id.
     pub(crate) fn record(&self, now: Instant, origin: u64) -> Record {
         let expires_at_ms = self.expiry_s.map(|seconds| expiry_ms(now, seconds));
         Record::new(&Parts { origin: Some(origin), expires_at_ms, ..self.record.parts() })
@@ -85,7 +89,8 @@ impl Will {
         TopicHash::of(self.record.parts().topic)
     }
 
-    /// Gives the client of an inherited will its time to return.
+    /// Schedules a will that was stored before a restart. Its client gets a minute to reconnect, or longer if
+    /// its keep-alive or its will delay requires that.
     pub(crate) fn begin_wait(&mut self, now: Instant) {
         let silence = silence_max(self.keep_alive_s).unwrap_or_default();
         let delay = Duration::from_secs(self.delay_s.into());
@@ -93,7 +98,8 @@ impl Will {
     }
 }
 
-/// How long clients have to return after a start (chosen: Wi-Fi devices need up to half a minute).
+/// How long a client has to reconnect after a restart of the node before its stored will is published
+/// (chosen: Wi-Fi devices need up to half a minute).
 const RETURN_TIME_MIN: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The connectors that take records from the dispatcher: ingresses, and egresses that wait for Home
-//! Assistant.
+//! The connectors to which the listener delivers records: ingresses, and egresses that watch Home Assistant.
 //!
-//! A topic that is new to an ingress first gets the retained values, as from a broker. A key of kind Filter
-//! says how far it has read them, so they count once. The dispatcher takes no record meanwhile.
+//! An ingress's new topic filter first gets the retained values, as it would from a broker. A key of kind
+//! Filter stores how far it has read them, so each is delivered only once. The listener accepts no record
+//! until that is done.
 
 use std::any::Any;
 use std::ops::ControlFlow;
@@ -26,13 +26,13 @@ pub(crate) struct SubscribedConnectors {
     ingresses: Vec<(ConnectorIndex, Arc<SessionConfig>)>,
     /// The topics of Home Assistant's birth message, each with an egress that has entities.
     births: Vec<(String, ConnectorIndex)>,
-    /// The ingresses on whose workers the intake is closed.
+    /// The ingresses whose workers currently accept no records.
     closed: Vec<ConnectorIndex>,
     readings: Vec<Reading>,
     has_egress: bool,
 }
 
-/// A filter of an ingress that still gets retained values.
+/// A new topic filter of an ingress, and how far the matching retained values have been delivered to it.
 struct Reading {
     ingress: ConnectorIndex,
     key: Vec<u8>,
@@ -60,8 +60,9 @@ impl SubscribedConnectors {
         connectors
     }
 
-    /// Finds the filters that are new, and deletes those that the module no longer has. These writes go with
-    /// the first frame, so a node without records writes nothing.
+    /// Compares the ingresses' filters with the stored ones: notes which still need retained values, and
+    /// deletes those that the module no longer has. It requests no commit, so a node without records writes
+    /// nothing.
     pub(crate) fn recover(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         let mut stored = Vec::new();
         context.scan(&session_prefix(Kind::Filter, DISPATCHER), &[], &mut |key, value| {
@@ -95,7 +96,8 @@ impl SubscribedConnectors {
         Some(())
     }
 
-    /// Passes retained values to new filters while the intake is open. Returns whether all have theirs.
+    /// Delivers retained values to the ingresses' new filters while the workers accept records. Returns
+    /// whether all have been delivered.
     pub(crate) fn read_retained(&mut self, context: &mut ListenerContext<'_>) -> bool {
         while let Some(reading) = self.readings.last_mut() {
             let is_open = self.closed.is_empty() && context.worker.is_intake_open();
@@ -119,7 +121,7 @@ impl SubscribedConnectors {
         true
     }
 
-    /// Passes a record to each connector that takes it. Returns whether there is one.
+    /// Sends a record to each ingress or egress that subscribes to its topic. Returns whether there was any.
     pub(crate) fn pass(&self, record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
         let mut is_taken = false;
         for to in self.matching(parts) {
@@ -151,7 +153,7 @@ impl SubscribedConnectors {
         self.closed.is_empty()
     }
 
-    /// The topic of an ingress that differs from this one in the fewest levels.
+    /// Returns the ingress topic that differs from `topic` in the fewest levels, as a hint for `status`.
     pub(crate) fn nearest(&self, topic: &str) -> Option<&str> {
         let distance = |it: &&Subscription| {
             let own = it.pattern.filter.split('/');
@@ -173,8 +175,8 @@ impl SubscribedConnectors {
     }
 }
 
-/// The key that the listener writes with its first frame. If it exists, all boards can read the listener's
-/// keys.
+/// The marker key that the listener stores with its first commit. If it exists, the listener has stored data
+/// before, so it need not wait for older boards to be upgraded.
 pub(crate) fn mark_key() -> Vec<u8> {
     filter_key(DISPATCHER, "")
 }

@@ -1,11 +1,11 @@
 //! The dispatcher: it passes every record to all of its receivers, in one global order.
 //!
-//! It serves the ingresses, the retained value and the queues in memory at once. Copies for persistent
-//! sessions may take several epochs, in the order of session numbers. The record is stored meanwhile, with
-//! the last session number that is served, and later records wait behind it.
+//! The ingresses, the retained value and the in-memory queues get a record at once. Storing its copies for
+//! persistent sessions may take several epochs, in the order of session numbers. Until then the record itself
+//! is stored, with the number of the last session that has its copy, and later records wait behind it.
 //!
 //! A client's record with QoS 0 is *relayed*: its subscribers get it at once, even if storage is stuck or the
-//! intake is closed. Only its copy for the ingresses waits, in the client's connection.
+//! workers accept no records. Only its copy for the ingresses waits, in the client's connection.
 //!
 //! Invariants:
 //! - The frame that commits a record holds its copies, or the record itself.
@@ -44,9 +44,10 @@ pub(crate) struct Dispatcher {
     waiting: VecDeque<WaitingRecord>,
     waiting_bytes: usize,
     waiting_topics: WaitingTopics,
-    /// The memory that queues have gained since the last commit.
+    /// The bytes that were added to clients' queues since the last commit, and cannot be sent before the next
+    /// one.
     fresh_bytes: usize,
-    /// The subscriptions that match a record. Kept to save an allocation.
+    /// A scratch buffer for the subscriptions that match a record, reused to save an allocation.
     found: Vec<(u64, Options)>,
 }
 
@@ -68,7 +69,7 @@ struct Receivers {
 enum Spread {
     /// All receivers have the record. The value is the reason code for its publisher.
     Done(u8),
-    /// There is no room for more copies. This is the last session that has one.
+    /// Storage has no room for more copies now. Holds the number of the last session that received one.
     Until(u64),
 }
 
@@ -77,16 +78,18 @@ impl Dispatcher {
         Self { connectors, ..Self::default() }
     }
 
-    /// Adds a record that a start has found, in ascending order.
+    /// Restores a stored record that had not reached all subscribers before the restart. Call it in ascending
+    /// order.
     pub(crate) fn recover(&mut self, number: u64, value: &[u8]) {
         let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
         let record = stored.record.and_then(|bytes| Record::decode(bytes));
-        // A value that cannot be decoded has the empty topic, and is dropped with an event.
+        // Replace an undecodable record by one with an empty topic, which is later dropped and logged.
         let record = record.unwrap_or_else(|| Record::new(&Parts::default()));
         self.push_waiting(WaitingRecord { number, record, served: stored.served });
     }
 
-    /// Takes a record, and returns the reason code for its publisher.
+    /// Delivers a record to the ingresses and subscribers, or stores it for later if storage is short of room
+    /// or earlier records wait. Returns the reason code for the publisher's acknowledgement.
     pub(crate) fn publish(
         &mut self,
         record: Record,
@@ -104,7 +107,8 @@ impl Dispatcher {
         code::SUCCESS
     }
 
-    /// Stores a record for [`resume`](Self::resume). `served` is the last persistent session that has it.
+    /// Stores a record so that [`resume`](Self::resume) delivers it later. `served` is the last persistent
+    /// session that already has its copy.
     pub(crate) fn postpone(
         &mut self,
         record: Record,
@@ -122,7 +126,8 @@ impl Dispatcher {
         self.waiting.front().is_some_and(|first| self.waiting_topics.contains(topic, first.number))
     }
 
-    /// Whether an ingress takes this topic, or a subscriber that may read it and is connected or has a queue.
+    /// Whether a record on this topic would reach an ingress, or a subscriber that may read it and is either
+    /// connected or has a persistent queue.
     pub(crate) fn has_receiver(&self, topic: &str, sessions: &Sessions, state: &ListenerState) -> bool {
         if self.connectors.has_ingress_for(topic) {
             return true;
@@ -132,7 +137,7 @@ impl Dispatcher {
         is_received(topic, &found, sessions, state)
     }
 
-    /// Whether a declared session gets the records of this topic.
+    /// Whether a session that module.yaml declares receives the records of this topic.
     pub(crate) fn is_collected(&self, topic: &str, sessions: &Sessions, state: &ListenerState) -> bool {
         let mut found = Vec::new();
         self.tree.find(topic, &mut found);
@@ -140,7 +145,8 @@ impl Dispatcher {
         is_received(topic, &found, sessions, state)
     }
 
-    /// Passes a client's record with QoS 0 to its subscribers. Returns whether a connector takes it too.
+    /// Sends a client's QoS 0 record to its subscribers. Returns whether an ingress or egress subscribes to
+    /// it too.
     pub(crate) fn relay(
         &mut self,
         record: &Record,
@@ -176,7 +182,7 @@ impl Dispatcher {
         self.finish_spread(&record, &parts, found, None, sessions, context);
     }
 
-    /// Goes on with the records that wait, while there is room.
+    /// Continues delivering the postponed records, in order, while storage has room.
     pub(crate) fn resume(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
         while let Some(mut waiting) = self.waiting.pop_front_if(|_| context.has_room()) {
             if let Spread::Until(last) = self.spread(&waiting.record, waiting.served, sessions, context) {
@@ -189,8 +195,8 @@ impl Dispatcher {
         }
     }
 
-    /// Whether clients may publish. If uncommitted records threaten to fill a queue, clients must wait for
-    /// the next commit.
+    /// Whether the listener may accept records from clients. It may not while postponed records wait, an
+    /// ingress's worker is overloaded, or uncommitted records threaten to fill a queue.
     pub(crate) fn is_open(&self) -> bool {
         self.waiting.is_empty() && !self.is_congested() && self.connectors.are_open()
     }
@@ -252,7 +258,8 @@ impl Dispatcher {
         found
     }
 
-    /// Copies a record to its subscribers, or counts that nothing has taken it.
+    /// Copies a record into its subscribers' queues, and updates the counters of records that reached no
+    /// receiver.
     fn finish_spread(
         &mut self,
         record: &Record,
@@ -290,8 +297,8 @@ impl Dispatcher {
         spread
     }
 
-    /// Offers a new record to the missed results, which are kept for clients that reconnect. Returns whether
-    /// it is the kind of record that they keep.
+    /// Buffers an egress's result for the subscribers that are expected to reconnect after an outage. Returns
+    /// false if buffering is off, or if the record is retained or comes from a client.
     fn keep_for_return(
         &mut self,
         record: &Record,
@@ -348,8 +355,8 @@ impl Dispatcher {
             let Some(qos) = qos else { continue };
             let is_expected = || self.missed.takes(parts) && self.roster.is_owed(session);
             if session.queue.stores(qos) {
-                // The first copy is always stored, because it needs no more room than storing the record to
-                // wait would.
+                // Stop when storage has no room, but always store the first copy: it takes no more room than
+                // postponing the record would.
                 is_full = is_full || last.is_some() && !context.has_room();
                 if is_full || served.is_some_and(|served| session_number <= served) {
                     continue;
@@ -373,7 +380,7 @@ impl Dispatcher {
     }
 }
 
-/// Returns the epoch after whose commit the copies of a record may leave.
+/// Returns the epoch that must be committed before the record's copies may be sent to subscribers.
 fn awaited_by_copies(
     parts: &Parts<'_>,
     found: &[(u64, Options)],
@@ -392,7 +399,8 @@ fn awaited_by_copies(
     context.awaited()
 }
 
-/// Counts a record whose topic the listener refuses, and returns the reason code for its publisher.
+/// If the listener refuses the record's topic, counts the record and returns the reason code for its
+/// publisher.
 fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8> {
     if parts.topic.starts_with(BRIDGE_STATE) {
         context.state.status.discarded += 1;
@@ -412,10 +420,10 @@ fn refusal_of(parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> Option<u8
     None
 }
 
-/// Retains a record that asks for it. Returns false if the record is dropped, because its payload was too
-/// large to be read.
+/// Updates the topic's retained value if the record has the retain flag. Returns false if the record must be
+/// dropped, because its payload was too large to be read.
 fn keep(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) -> bool {
-    // A skipped payload is empty, so it removes the older value.
+    // An oversized record has an empty payload here, so retaining it clears the topic's older value.
     if parts.retain {
         retained::retain(record, parts, context);
     }
@@ -444,9 +452,11 @@ impl WaitingRecord {
     }
 }
 
-/// A Mosquitto bridge publishes its connection state below this topic by default. That raises no alarm.
+/// A Mosquitto bridge publishes its connection state below this topic by default. Such records are discarded
+/// without the alarm that other `$` topics raise.
 const BRIDGE_STATE: &str = "$SYS/broker/connection/";
-/// The memory that queues may gain between two commits: half of what one of them holds.
+/// Publishers are paused once clients' queues have grown by this many bytes since the last commit. It is half
+/// of one queue's default memory limit.
 const FRESH_BYTES_MAX: usize = crate::listener::config::PACKET_BYTES_DEFAULT;
 /// About the memory of a record's entry in a queue.
 const COPY_BYTES: usize = 64;

@@ -1,7 +1,7 @@
-//! Keeps results for a minute, for clients that were disconnected by a downtime or by the stop of a standby.
+//! Buffers results for a minute, for subscribers that a node restart or a standby's stop has disconnected.
 //!
-//! At a broker these clients would have stayed connected. The [roster](super::roster) lists them, each with
-//! the number of the first result that it has missed.
+//! With a separate broker, these clients would have stayed connected. The [roster](super::roster) lists them,
+//! each with the number of the first result that it has missed.
 //!
 //! Such a client gets a result with the first of its filters that matches it. A persistent session still has
 //! its filters, so the dispatcher queues these results for it, even those with QoS 0.
@@ -50,45 +50,49 @@ struct KeptResult {
     number: u64,
     record: Rc<SharedRecord>,
     awaited: Epoch,
-    /// How the result is counted, unless a reconnecting client still receives it.
+    /// Whether a subscriber has received the result. It is counted only when the result leaves the buffer,
+    /// because a reconnecting client may still receive it.
     reception: Reception,
 }
 
-/// Which of the kept results a client's queue lacks.
+/// Selects which of the buffered results must be added to a client's queue.
 #[derive(Clone, Copy)]
 pub(crate) enum Lack<'a> {
-    /// The results that match these new filters, and none that the client had before.
+    /// The results that match these newly subscribed filters, and none of the client's earlier filters.
     Filters(&'a [SmolStr]),
     /// The results with QoS 0, which a persistent session has discarded with its connection.
     Unstored,
 }
 
 impl MissedResults {
-    /// Keeps the results from now on. Returns the number that the next one gets.
+    /// Starts buffering results for clients that will reconnect. Returns the number that the next result
+    /// gets.
     pub(crate) fn begin(&mut self) -> u64 {
         self.is_keeping = true;
         self.next_number
     }
 
-    /// Forgets the results before the number `first`. With `None` it forgets all, and keeps no new ones.
+    /// Discards the buffered results numbered below `first`. With `None` it discards all, and stops
+    /// buffering.
     pub(crate) fn keep_from(&mut self, first: Option<u64>, context: &mut ListenerContext<'_>) {
         self.is_keeping = first.is_some();
         self.remove(context, |_, it| first.is_none_or(|first| it.number < first));
     }
 
-    /// Whether a record that is published now is kept.
+    /// Whether this record would be buffered for reconnecting clients: only an egress's unretained result is.
     pub(crate) fn takes(&self, parts: &Parts<'_>) -> bool {
         self.is_keeping && parts.origin.is_none() && !parts.retain
     }
 
-    /// Keeps a result. Returns how many results are given up for lack of memory.
+    /// Buffers a result for reconnecting clients. Returns how many results were dropped for lack of memory.
     pub(crate) fn push(
         &mut self,
         record: &Record,
         parts: &Parts<'_>,
         context: &mut ListenerContext<'_>,
     ) -> usize {
-        // Request a commit. A crash before it would publish a result again that had waited on storage.
+        // Request a commit, which the result must wait for before it is sent. If the result came from a
+        // stored backlog, a crash before that commit would publish it again.
         context.worker.commit();
         let record = context.state.pool.share(record, parts);
         let bytes_max = (context.state.config.memory_bytes / 16).min(BYTES_MAX);
@@ -97,7 +101,8 @@ impl MissedResults {
             self.remove_topic(record.topic_hash, context);
         } else {
             if self.bytes + record.memory_bytes() > bytes_max {
-                // Drop more than necessary, so that this is rarely repeated.
+                // Free an extra eighth of the buffer, so that results need not be dropped again at the next
+                // push.
                 self.shrink_to(bytes_max / 8 * 7 - record.memory_bytes(), context);
             }
             self.bytes += record.memory_bytes();
@@ -114,8 +119,8 @@ impl MissedResults {
         before + 1 - self.results.len()
     }
 
-    /// Stores the reception of the result that was just pushed, to be counted later. Returns false if that
-    /// result was not kept.
+    /// Notes whether a subscriber received the result that was just buffered, to be counted when it leaves
+    /// the buffer. Returns false if that result did not fit into the buffer.
     pub(super) fn defer_count(&mut self, topic: &str, reception: Reception) -> bool {
         let Some(last) = self.results.back_mut().filter(|it| it.record.topic() == topic.as_bytes()) else {
             return false;
@@ -124,22 +129,23 @@ impl MissedResults {
         true
     }
 
-    /// Counts the last result as unheard at once, if it has had no subscriber.
+    /// If the newest buffered result has reached no subscriber, counts that now rather than when it is
+    /// discarded.
     pub(crate) fn count_last(&mut self, context: &mut ListenerContext<'_>) {
         if let Some(last) = self.results.back_mut() {
             last.count_reception(context);
         }
     }
 
-    /// Forgets the kept results of a topic that has a new retained value. A subscriber would get that value
-    /// first, and then the older results.
+    /// Discards the buffered results of a topic that has a new retained value. Otherwise a reconnecting
+    /// subscriber would get that value first, and the older results after it.
     pub(super) fn on_retained(&mut self, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
         if !self.results.is_empty() && !parts.payload.is_empty() {
             self.remove_topic(TopicHash::of(parts.topic), context);
         }
     }
 
-    /// Queues the results from the number `first` on that the client lacks.
+    /// Adds to a client's queue the buffered results that it has missed, from the number `first` on.
     pub(crate) fn deliver(
         &mut self,
         first: u64,
@@ -164,7 +170,8 @@ impl MissedResults {
             let mut qos = parts.qos().min(granted);
             let is_lacking = match lack {
                 Lack::Filters(_) => is_new,
-                // A stored record may be a later one of this topic.
+                // The stored queue may hold a later record of this topic, which the result must not follow. A
+                // QoS 0 subscription is safe, because nothing is stored for it.
                 Lack::Unstored if session.queue.stored_bytes() > 0 => granted == Qos::AtMostOnce,
                 Lack::Unstored => qos == Qos::AtMostOnce,
             };
@@ -172,7 +179,8 @@ impl MissedResults {
             if !is_lacking || !is_allowed {
                 continue;
             }
-            // The result cannot wait for room on storage, because later records would pass it.
+            // If storage has no room, send the result with QoS 0. Waiting for room would let later records
+            // overtake it.
             if session.queue.stores(qos) && !context.worker.has_room() {
                 qos = Qos::AtMostOnce;
             }
@@ -183,7 +191,8 @@ impl MissedResults {
         }
     }
 
-    /// Returns the topic of a result that is lost unless a client still gets it.
+    /// Returns the topic of a buffered result that has reached no client, and is lost unless one reconnects
+    /// in time.
     pub(crate) fn awaited_topic(&self) -> Option<&str> {
         self.results
             .iter()
@@ -233,12 +242,13 @@ impl KeptResult {
         filters.iter().any(|filter| matches(filter, topic))
     }
 
-    /// Counts the result once, if it is unheard or lost.
+    /// If the result reached no subscriber, adds it to the counters for `status`. A second call counts
+    /// nothing.
     fn count_reception(&mut self, context: &mut ListenerContext<'_>) {
         self.reception.count(self.record.parts().topic, context);
         self.reception = Reception::Heard;
     }
 }
 
-/// The memory of all results, if the listener has plenty: half of what one queue holds.
+/// The most memory for results that are buffered for reconnecting clients: half of one queue's default limit.
 const BYTES_MAX: usize = PACKET_BYTES_DEFAULT;

@@ -1,4 +1,4 @@
-//! The way of a record to all that receive it: ingresses, the retained values and the queues of sessions.
+//! Routes each record to all its receivers: ingresses, the retained values and the queues of client sessions.
 //!
 //! | file | has |
 //! |---|---|

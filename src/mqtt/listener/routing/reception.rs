@@ -1,4 +1,4 @@
-//! Counts the results that miss their subscribers.
+//! Counts the results of egresses that reach no subscriber.
 //!
 //! In MQTT, a topic without a subscriber is not an error. But a hub promises that results wait for its sites,
 //! so a result that reaches no client there indicates a wrong topic, a missing user or a missing permission.
@@ -17,11 +17,11 @@ use crate::listener::sessions::table::Sessions;
 /// to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reception {
-    /// The result has QoS 1 or 2, and no client of a hub has got it.
+    /// The result has QoS 1 or 2, and reached no client although this listener is a hub that sends to sites.
     Lost,
-    /// No subscriber has received the result, or only subscribers with QoS 0, which may only be watching.
+    /// No subscriber received the result, or only QoS 0 subscribers, which may be just debugging tools.
     Unheard,
-    /// A subscriber has got the result, or finds it retained.
+    /// A subscriber received the result, or it was retained for later subscribers.
     Heard,
 }
 
@@ -81,8 +81,8 @@ pub(crate) fn is_received(
     })
 }
 
-/// Whether a result with this QoS reaches a subscriber. One with QoS 0 may only be watching, so it counts
-/// only for a result with QoS 0.
+/// Whether a result with this QoS reaches a subscriber. A QoS 0 subscriber may be just a debugging tool, so
+/// it counts only if the result has QoS 0 too.
 pub(crate) fn is_heard(qos: Qos, found: &[(u64, Options)]) -> bool {
     found.iter().any(|(_, options)| qos.min(Qos::AtLeastOnce) <= options.qos())
 }

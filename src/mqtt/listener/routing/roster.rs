@@ -1,12 +1,14 @@
-//! The stored list of the subscribers that are connected. It says which clients get the
-//! [results that they have missed](super::missed_results) because of a start, or because a standby has
-//! stopped.
+//! The stored list of connected subscribers, which are expected to reconnect after an outage.
 //!
-//! A change is written with the next commit that the listener sees coming, after 10 s, or at a stop. A client
-//! that comes and goes between two of these writes nothing.
+//! After a restart of the node or the stop of a standby, these clients get the [results that they have
+//! missed](super::missed_results).
 //!
-//! To older versions the keys are filters that no ingress has any more. They delete them at their start, so
-//! the list may be stored beside such boards, and is not outdated after one of them has led.
+//! A change of the list is written with the next commit that happens anyway, or else after 10 s or at a stop.
+//! A client that connects and disconnects between two writes causes none.
+//!
+//! Older versions mistake the list's keys for filters of removed ingresses, and delete them at their start.
+//! So the list is safe to store in a cluster with such boards, and is never stale after one of them was the
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -21,14 +23,15 @@ use crate::listener::storage_format::{StoredFilter, number_of, roster_key, roste
 
 #[derive(Default)]
 pub(crate) struct Roster {
-    /// By the hash of client id and user.
+    /// The state of each subscriber, by the hash of its client id and user.
     clients: BTreeMap<u64, Presence>,
-    /// This is 0 if no egress publishes at the listener, or if storage is damaged.
+    /// The most clients in the list. It is 0 if no egress publishes at the listener, or if storage is
+    /// damaged.
     clients_max: usize,
     /// The clients whose change is not stored yet: they have joined or left since the last write.
     unwritten: BTreeSet<u64>,
     write_at: Option<Instant>,
-    /// No gap ends before this time.
+    /// The earliest time at which a client's chance to receive its missed results expires.
     expire_at: Option<Instant>,
 }
 
@@ -36,7 +39,8 @@ pub(crate) struct Roster {
 enum Presence {
     /// A downtime or the stop of a standby disconnected the client, and the client has not subscribed since.
     Expected(Gap),
-    /// The client was expected, and its further subscriptions still get what they have missed.
+    /// The client has reconnected and subscribed. Filters that it adds in time still get the results that it
+    /// missed.
     Returned(Gap),
     Connected,
 }
@@ -44,14 +48,15 @@ enum Presence {
 /// The results that a client has missed.
 #[derive(Clone, Copy)]
 struct Gap {
-    /// The number of the first result.
+    /// The number of the first result that the client missed.
     first: u64,
-    /// The client gets none of them after this time.
+    /// The deadline after which the client no longer gets its missed results.
     until: Instant,
 }
 
 impl Roster {
-    /// Reads the stored list. From then on it takes new clients, up to `clients_max`.
+    /// Reads the stored list of subscribers, and expects all of them to reconnect. `clients_max` limits its
+    /// size.
     pub(crate) fn recover(&mut self, clients_max: usize, context: &mut ListenerContext<'_>) -> Option<()> {
         self.clients_max = clients_max;
         context.scan(&roster_prefix(), &[], &mut |key, _| {
@@ -60,12 +65,14 @@ impl Roster {
         })
     }
 
-    /// Adds a client that is known from elsewhere to have been connected before the start.
+    /// Expects a client to reconnect that is not in the stored list, but is known to have been connected
+    /// before.
     pub(crate) fn inherit(&mut self, session: &Session) {
         self.set(session, Presence::Expected(SINCE_START));
     }
 
-    /// Begins the wait for the clients that were connected before the start.
+    /// Starts the minute in which the subscribers from before the restart can reconnect and get their missed
+    /// results.
     pub(crate) fn begin_wait(&mut self, now: Instant) {
         let until = now + RETURN_TIME;
         for presence in self.clients.values_mut() {
@@ -84,7 +91,8 @@ impl Roster {
         self.set(session, Presence::Connected);
     }
 
-    /// Begins the wait for a subscriber that misses the results from the number `first` on.
+    /// Gives a subscriber whose connection was interrupted a minute to reconnect and get the results from
+    /// `first` on.
     pub(crate) fn on_interrupted(&mut self, now: Instant, session: &Session, first: u64) {
         let until = now + RETURN_TIME;
         self.set(session, Presence::Expected(Gap { first, until }));
@@ -97,8 +105,8 @@ impl Roster {
         }
     }
 
-    /// Ends the gaps whose time is over, and forgets the clients that have stayed away. Returns false if
-    /// nothing was due.
+    /// Stops offering missed results to clients whose time is over, and removes those that did not reconnect.
+    /// Returns false if no deadline was due.
     pub(crate) fn expire(&mut self, now: Instant) -> bool {
         if self.expire_at.is_none_or(|due| due > now) {
             return false;
@@ -113,7 +121,7 @@ impl Roster {
         true
     }
 
-    /// Writes the changes if it is time.
+    /// Writes the list's changes if a commit is coming anyway, or if they have waited for 10 s.
     pub(crate) fn advance(&mut self, context: &mut ListenerContext<'_>) {
         let due = self.write_at.unwrap_or(context.now + LAZILY);
         while let Some(&hash) = self.unwritten.first()
@@ -137,7 +145,7 @@ impl Roster {
         self.write_at.into_iter().chain(self.expire_at).min()
     }
 
-    /// Whether the client gets the results that it has missed.
+    /// Whether this client is still entitled to the results that it missed while it was disconnected.
     pub(crate) fn is_owed(&self, session: &Session) -> bool {
         self.gap_of(session).is_some()
     }
@@ -179,7 +187,8 @@ impl Roster {
             *listed = presence;
             return;
         }
-        // Starts in quick succession may have filled the list with client ids that never return.
+        // If the list is full, evict a client that has not reconnected. Restarts in quick succession may have
+        // filled it with client ids that never return.
         if self.clients.len() >= self.clients_max {
             let is_absent = |it: &Presence| matches!(it, Presence::Expected(_));
             let Some((&absent, _)) = self.clients.iter().find(|(_, it)| is_absent(it)) else { return };
@@ -201,7 +210,8 @@ impl Roster {
         self.note_change(hash);
     }
 
-    /// Notes that a client was added or removed. A second change undoes the first.
+    /// Marks a client's addition or removal as unwritten. If the opposite change is still unwritten, the two
+    /// cancel.
     fn note_change(&mut self, hash: u64) {
         if !self.unwritten.remove(&hash) {
             self.unwritten.insert(hash);
@@ -228,8 +238,9 @@ fn hash_of(session: &Session) -> u64 {
     xxh3_64_with_seed(session.user.as_deref().unwrap_or_default().as_bytes(), session.origin)
 }
 
-/// How long a client may take to return (chosen: devices try again within ten seconds, and then slow down).
+/// How long a subscriber has to reconnect and get its missed results (chosen: devices retry within ten
+/// seconds, and then slow down).
 const RETURN_TIME: Duration = Duration::from_secs(60);
-/// The gap of a client that was connected before the node's start. Its timeout begins once the listener
-/// serves.
+/// What a client that was connected before the node's start has missed: all results. Its deadline is set once
+/// the listener accepts connections.
 const SINCE_START: Gap = Gap { first: 0, until: Instant::MAX };

@@ -1,4 +1,4 @@
-//! Gives a connection whose login is right its session: the one that the client has, or a new one.
+//! Attaches an authenticated connection to a session: the client's existing one, or a new one.
 //!
 //! Invariants:
 //! - A connection that its client has given up never replaces a later one.
@@ -25,8 +25,9 @@ use crate::listener::wire::outdated_connections::{CLOSE_AWAITED, ConnectionOrder
 use crate::listener::wire::writer::turn_away;
 
 impl Server {
-    /// Admits or refuses a connection. Delays it instead if it may turn out to be outdated, if the hub is
-    /// probing the session's current client, or if its client id is taken over repeatedly.
+    /// Accepts or refuses a connection whose login is valid. Delays it instead if its client may have
+    /// abandoned it, if the site that has its session is being tested for liveness, or if its client id is
+    /// taken over repeatedly.
     pub(super) fn on_arrival(&mut self, mut arrival: Arrival, context: &mut ListenerContext<'_>) {
         if let Some(reason) = self.hub.check_arrival(&mut arrival, &self.sessions, context) {
             return turn_away(arrival.connection, arrival.connect.version, reason, &mut context.state.wire);
@@ -57,7 +58,7 @@ impl Server {
         }
     }
 
-    /// Makes a connection wait. The first sweep from `until` on admits it.
+    /// Delays a connection's admission until the first check of timeouts at or after `until`.
     pub(super) fn hold(&mut self, until: Instant, arrival: Arrival) {
         self.handshakes.hold(until, arrival);
         advance(&mut self.sweep_at, until);
@@ -83,7 +84,8 @@ impl Server {
             .map_or(ConnectionOrder::Newer, |last| ConnectionOrder::of(arrival.reached, Some(last), now))
     }
 
-    /// Closes an outdated connection without an answer. Only its records with QoS 0 count.
+    /// Closes, without CONNACK, a delayed connection that its client has abandoned. Only its QoS 0 records
+    /// are published, since the client resends the others.
     fn dismiss(&mut self, arrival: Arrival, order: ConnectionOrder, context: &mut ListenerContext<'_>) {
         let id = quoted_excerpt(&arrival.connect.client_id);
         let address = arrival.peer.ip();
@@ -144,7 +146,8 @@ impl Server {
             session.takeovers = takeovers;
             session.attach(arrival, awaited, context);
         }
-        // A resumed session still has its filters.
+        // A resumed session already has filters and may send no SUBSCRIBE, so register it as a subscriber
+        // now.
         self.on_subscribed(session_number, &[], context);
         if self.is_stopping {
             self.begin_stop();
@@ -187,7 +190,8 @@ impl Server {
         Some(self.session_number)
     }
 
-    /// Evicts abandoned sessions until `bytes` of memory are free. Returns whether that succeeded.
+    /// Deletes offline sessions that hold no records until `bytes` of memory are free. Returns whether that
+    /// succeeded.
     pub(super) fn make_room(&mut self, bytes: usize, context: &mut ListenerContext<'_>) -> bool {
         while bytes > self.allowance(context).room {
             if !self.evict_abandoned(context) {
@@ -197,7 +201,8 @@ impl Server {
         true
     }
 
-    /// Ends the session that has been abandoned the longest. Returns whether there was one.
+    /// Deletes the session that has been offline the longest among those that hold no records. Returns false
+    /// if there is none, or if storage has no room for the deletion.
     pub(super) fn evict_abandoned(&mut self, context: &mut ListenerContext<'_>) -> bool {
         if !context.worker.has_room() {
             return false;
@@ -219,7 +224,7 @@ impl Server {
         }
     }
 
-    /// Returns 128 bits that no client can guess, as text.
+    /// Returns a client id for a client that sent none: `auto-` and 128 bits that no other client can guess.
     fn assigned_id(&self) -> SmolStr {
         let hash = digest(&SHA256, [self.seed, self.session_number].map(u64::to_be_bytes).as_flattened());
         format!("auto-{}", hex::encode(&hash.as_ref()[..16])).into()

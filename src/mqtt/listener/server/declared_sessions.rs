@@ -123,8 +123,8 @@ impl Server {
     }
 }
 
-/// Drops the unfinished handshakes of a declared session whose client has no state, or must forget it.
-/// Returns the epoch for which the CONNACK must wait.
+/// Drops the unfinished handshakes of a declared session whose client connects for the first time or with
+/// Clean Start. Returns the epoch whose commit the CONNACK must wait for.
 pub(super) fn begin_anew(session: &mut Session, context: &mut ListenerContext<'_>) -> Epoch {
     session.unreleased.forget_all(context);
     session.queue.forget_handshakes();

@@ -1,7 +1,7 @@
 //! Passes records to the dispatcher: those of clients, the results of egresses, and wills.
 //!
-//! A client's record is *accepted* while the intake is open, and then answered. A record with QoS 0 is first
-//! *relayed* to its subscribers, for which the intake need not be open.
+//! A client's record is *accepted* only while the workers can process records, and is then acknowledged. A
+//! record with QoS 0 is first *relayed* to its subscribers, even while the workers are overloaded.
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::{ConnectorIndex, Notice};
@@ -15,7 +15,7 @@ use crate::listener::routing::reception::is_heard;
 use crate::listener::wire::reader::Publish;
 
 impl Server {
-    /// Accepts a client's record while the intake is open, and acknowledges it.
+    /// Routes a client's record and acknowledges it. Call it only while the workers accept records.
     pub(super) fn accept(
         &mut self,
         session_number: u64,
@@ -55,7 +55,8 @@ impl Server {
         }
     }
 
-    /// Stores that timers must wait for this client, in the frame of its first record for an ingress.
+    /// At a client's first record for an ingress, stores that this client feeds an ingress. After a restart,
+    /// the functions' timers then wait until it has sent its queued records.
     fn note_publisher(&mut self, session_number: u64, record: &Record, context: &mut ListenerContext<'_>) {
         if let Some(session) = self.sessions.get_mut(session_number)
             && !session.may_feed_ingress
@@ -68,7 +69,8 @@ impl Server {
         }
     }
 
-    /// Passes a client's record with QoS 0 to its subscribers. It then waits only if an ingress takes it.
+    /// Sends a client's QoS 0 record to its subscribers at once, unless an earlier record of its topic still
+    /// waits. The record stays in the connection if it could not be sent, or if an ingress must get it too.
     pub(super) fn relay(
         &mut self,
         session_number: u64,
@@ -124,7 +126,8 @@ impl Server {
         self.dispatcher.relay(record, &mut self.sessions, context)
     }
 
-    /// Takes what an egress has posted.
+    /// Publishes an egress's result, or registers the egress's request to be told when a topic has a
+    /// subscriber.
     pub(in crate::listener) fn take_result(
         &mut self,
         record: Record,
@@ -135,7 +138,8 @@ impl Server {
             self.awaited.push(record);
             return self.release_egresses(context);
         }
-        // The subscribers get this result when they return after the next start.
+        // The shutdown has closed all connections. Store the result, so that the subscribers get it when they
+        // reconnect after the next start.
         if self.is_closed && !self.dispatcher.roster.is_empty() {
             return self.dispatcher.postpone(record, None, context);
         }
@@ -155,7 +159,7 @@ impl Server {
         }
     }
 
-    /// Tells each waiting egress whose topic has a subscriber.
+    /// Notifies each egress that holds back its results for a topic which now has a subscriber.
     pub(super) fn release_egresses(&mut self, context: &mut ListenerContext<'_>) {
         self.awaited.retain(|record| {
             let parts = record.parts();

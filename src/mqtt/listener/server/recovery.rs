@@ -14,8 +14,8 @@ use crate::listener::sessions::session::{NEVER_EXPIRES, Session, granted_expiry_
 use crate::listener::storage_format::{DISPATCHER, StoredLoss, StoredSession, number_of, session_number_of};
 
 impl Server {
-    /// Reads the stored sessions, and measures their queues. If storage has lost epochs, all sessions end,
-    /// since new records with their old packet ids would be dropped as repeats.
+    /// Reads the stored sessions, and measures their queues. If storage is outdated, as after a restore, it
+    /// deletes all sessions instead, since new records with their old packet ids would be dropped as repeats.
     pub(in crate::listener) fn recover(
         &mut self,
         is_outdated: bool,
@@ -88,7 +88,8 @@ impl Server {
         Some(())
     }
 
-    /// Returns false if the key's session has ended.
+    /// Loads one stored filter, queued record or packet id into its session. Returns false, and schedules the
+    /// key for deletion, if that session no longer exists.
     fn recover_key(&mut self, kind: Kind, key: &[u8], value: &[u8]) -> bool {
         let session_number = session_number_of(key);
         self.session_number = self.session_number.max(session_number);

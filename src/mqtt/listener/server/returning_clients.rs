@@ -1,4 +1,4 @@
-//! Wires the roster and the missed results to the sessions of the clients that return.
+//! Gives subscribers that reconnect after an outage the results that they have missed.
 
 use smol_str::SmolStr;
 
@@ -7,21 +7,24 @@ use crate::listener::context::ListenerContext;
 use crate::listener::routing::missed_results::Lack;
 
 impl Server {
-    /// Reads the roster. The stored sessions must have been read.
+    /// Reads the stored list of the subscribers that were connected before the start. Read the sessions
+    /// first.
     pub(super) fn recover_roster(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
-        // The clients of the last start may all return under other ids.
+        // Allow twice `connections_max`, because all clients from before the restart may reconnect under new
+        // ids.
         let clients_max = context.state.config.connections_max.saturating_mul(2);
         let clients_max = if self.dispatcher.connectors.has_egress() { clients_max } else { 0 };
         self.dispatcher.roster.recover(clients_max, context)?;
-        // An older version has stored no roster, but the retained wills of its clean sessions.
+        // An older version stored no list of subscribers. But a clean session that was stored for its
+        // retained will shows that its client was connected.
         for session in self.sessions.iter().filter(|session| !session.is_persistent) {
             self.dispatcher.roster.inherit(session);
         }
         Some(())
     }
 
-    /// Adds a connected client with filters to the roster, and queues the missed results that match the
-    /// filters that it has just `added`.
+    /// Adds a connected client with filters to the stored list of subscribers, and queues the results that it
+    /// missed during an outage and that match the filters just `added`.
     pub(super) fn on_subscribed(
         &mut self,
         session_number: u64,
@@ -38,9 +41,8 @@ impl Server {
         }
     }
 
-    /// Queues the missed results again for a session that has just lost its connection. An interrupted
-    /// connection with a will is kept for a while, and the results queued in that time were discarded with
-    /// it.
+    /// Queues a client's missed results again after its connection is removed. An interrupted connection with
+    /// a will is kept for a while, and the QoS 0 results queued in that time were discarded with it.
     pub(super) fn requeue_missed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
         if let Some(session) = self.sessions.get_mut(session_number)
             && !self.dispatcher.roster.is_subscribed(session)
@@ -61,7 +63,8 @@ impl Server {
         }
     }
 
-    /// Forgets the missed results and the clients that have stayed away, once their time is over.
+    /// Discards the buffered results for the clients that did not reconnect in time, and stops expecting
+    /// those clients.
     pub(super) fn end_returns_if_due(&mut self, context: &mut ListenerContext<'_>) {
         if !self.dispatcher.roster.expire(context.now) {
             return;

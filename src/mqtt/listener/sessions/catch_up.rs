@@ -1,5 +1,6 @@
-//! Watches the clients whose connections a downtime has interrupted, until they have sent what they had
-//! queued. Timers wait for those that may have published to an ingress.
+//! After an outage of the node, detects when each client has finished sending the records that it had queued.
+//!
+//! The functions' timers wait until then for each client that may publish to an ingress.
 //!
 //! A client with a queue publishes again as soon as it has its CONNACK, or its last acknowledgement. So a
 //! client is done once it has been *idle*, with nothing unanswered, for 200 ms. A sensor that sends steadily
@@ -24,21 +25,25 @@ use crate::listener::context::ListenerContext;
 
 #[derive(Default)]
 pub(crate) struct CatchUp {
-    /// The sessions that may still bring records of the downtime, by session number.
+    /// The sessions whose clients may still send records that they queued during the outage, by session
+    /// number.
     watched: BTreeMap<u64, WatchedClient>,
     stage: Stage,
     next_beat: Option<Instant>,
-    /// After a freeze, any record before this time may have waited in a socket.
+    /// After the process was frozen, a record read before this time counts as queued: it may have waited in a
+    /// socket.
     reading_until: Option<Instant>,
 }
 
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Timers begin to wait. The next turn finds the clients that are connected, as after a freeze.
+    /// The functions' timers have just been held back. The next `advance` starts watching the connected
+    /// clients.
     Beginning,
     #[default]
     Waiting,
-    /// Timers no longer wait. The next turn stores that.
+    /// The functions' timers have been released. The next `advance` stores that no client is expected any
+    /// more.
     Ending,
     Over,
 }
@@ -46,17 +51,19 @@ enum Stage {
 #[derive(Default)]
 struct WatchedClient {
     activity: Activity,
-    /// Whether timers wait for the client.
+    /// Whether the functions' timers are held back until this client has sent its queued records.
     is_awaited: bool,
-    /// Until this time its records count as queued.
+    /// Until this time, the client's records are marked as queued during the outage rather than as live.
     queued_until: Option<Instant>,
-    /// Whether the client seems to have stayed connected, as through a freeze.
+    /// Whether the client seems to have stayed connected through the outage, as when the node was only
+    /// frozen.
     has_stayed: bool,
-    /// The client's first pause, in beats. If it has a queue, that is its round trip.
+    /// The client's first pause in sending, in 10 ms ticks. If it is sending a backlog, that is its round
+    /// trip time.
     first_pause: Option<u32>,
-    /// The sum of its last long pauses, in beats.
+    /// The total length of the client's latest consecutive long pauses, in 10 ms ticks.
     paused: u32,
-    /// The beats since its last burst in which it could have sent a record, and did not.
+    /// The 10 ms ticks since the client's last burst in which it could have sent a record, and did not.
     slack: u32,
     records_in_beat: u32,
 }
@@ -65,9 +72,9 @@ struct WatchedClient {
 enum Activity {
     #[default]
     Absent,
-    /// A packet of the client waits for the intake, or is incomplete.
+    /// A packet of the client waits for the worker to accept it, or has only partly arrived.
     Blocked,
-    /// An answer waits for a commit, and the last record has come this many beats ago.
+    /// The client's acknowledgement waits for a commit. Its last record arrived this many 10 ms ticks ago.
     Unanswered {
         beats: u32,
     },
@@ -85,8 +92,8 @@ impl CatchUp {
         };
     }
 
-    /// Called after the node was frozen. Counts as queued the records that wait in the sockets or in the
-    /// clients.
+    /// Called after the node was frozen. Starts marking as queued the records that have waited in sockets or
+    /// in the connected clients.
     pub(crate) fn on_freeze(&mut self, now: Instant, sessions: &Sessions) {
         self.reading_until = Some(now + BEAT * SILENCE_BEATS);
         let queued_until = Some(now + RETURN_MAX);
@@ -97,7 +104,8 @@ impl CatchUp {
         }
     }
 
-    /// Looks at a session after its turn. Each stored session has a turn at the start.
+    /// Updates whether a client is idle, blocked or awaiting an acknowledgement, after its session was
+    /// served. Also starts watching a client that is expected to reconnect after the outage.
     pub(crate) fn observe(&mut self, now: Instant, session: &Session) {
         let do_timers_wait = matches!(self.stage, Stage::Beginning | Stage::Waiting);
         if session.is_expected && do_timers_wait {
@@ -106,7 +114,8 @@ impl CatchUp {
                 .entry(session.session_number)
                 .or_insert(WatchedClient { queued_until, ..WatchedClient::default() });
         }
-        // Schedule a beat: any new connection may have ended an awaited session, and a beat detects that.
+        // Schedule a check: a new connection may have replaced a session that the timers wait for, and only
+        // the periodic check notices that.
         if session.connection.is_some() && do_timers_wait && !self.watched.is_empty() {
             self.next_beat.get_or_insert(now + BEAT);
         }
@@ -133,7 +142,7 @@ impl CatchUp {
         self.next_beat.get_or_insert(now + BEAT);
     }
 
-    /// Notes a client's record. Returns whether it counts as queued.
+    /// Notes a client's record. Returns whether to mark it as queued during the outage rather than as live.
     pub(crate) fn on_record(&mut self, now: Instant, session_number: u64, qos: Qos) -> bool {
         let mut queued_until = self.reading_until;
         if qos != Qos::AtMostOnce
@@ -145,7 +154,8 @@ impl CatchUp {
         queued_until.is_some_and(|until| now < until)
     }
 
-    /// Counts the pauses, and forgets the sessions that are done or have ended.
+    /// Every 10 ms, updates the clients' idle times, and stops watching those that have sent their backlog or
+    /// whose session has ended.
     pub(crate) fn advance(&mut self, sessions: &mut Sessions, context: &mut ListenerContext<'_>) {
         match self.stage {
             Stage::Beginning => self.await_connected(context.now, sessions),
@@ -191,7 +201,8 @@ impl CatchUp {
         self.stage = Stage::Over;
         for (session_number, watched) in &mut self.watched {
             watched.is_awaited = false;
-            // Stop expecting the client, so that a device that is gone delays only one start.
+            // Stop expecting the client, so that a device that is gone for good delays the timers after only
+            // one restart.
             if let Some(session) = sessions.get_mut(*session_number).filter(|session| session.is_expected) {
                 session.is_expected = false;
                 session.store(context);
@@ -213,7 +224,8 @@ impl WatchedClient {
     }
 
     fn on_record(&mut self) {
-        // The client has not waited for its answer, so it could have sent this record earlier.
+        // The client sent this record without waiting for its acknowledgement. So it could have sent it
+        // earlier, and the time since its last record counts as idle.
         if let Activity::Unanswered { beats } = &mut self.activity {
             self.slack += std::mem::take(beats);
         }
@@ -223,7 +235,8 @@ impl WatchedClient {
         }
     }
 
-    /// Returns whether the client is done.
+    /// Advances the client's idle time by one 10 ms tick. Returns whether it seems to have sent its whole
+    /// backlog.
     fn beat(&mut self) -> bool {
         self.records_in_beat = 0;
         match self.activity {
@@ -248,12 +261,15 @@ impl WatchedClient {
 
 const BEAT: Duration = Duration::from_millis(10);
 const SILENCE_BEATS: u32 = 20;
-/// A shorter pause may be the jitter of a client that has more to send (chosen).
+/// A pause counts as long if it exceeds twice the client's round trip by this many 10 ms ticks. A shorter one
+/// may be the jitter of a client that has more to send (chosen).
 const PAUSE_BEATS_MIN: u32 = 4;
-/// The most beats of waiting for one client (chosen: in this time, a client that awaits each answer sends 200
-/// queued records at a round trip of 10 ms).
+/// The most idle time, in 10 ms ticks, for which timers wait for one client's backlog (chosen: in these 2 s,
+/// a client that awaits each acknowledgement sends 200 queued records at a round trip of 10 ms).
 const SLACK_BEATS_MAX: u32 = 200;
-/// This many records within a beat come from a queue. Chosen: fewer than a usual window of 10 or 20.
+/// This many records within 10 ms show that a client is sending a backlog (chosen: below a usual window of 10
+/// or 20).
 const BURST_RECORDS: u32 = 8;
-/// A client that returns later was away for a reason of its own. Chosen: paho retries within two minutes.
+/// For this long after an outage, a reconnecting client's records may be marked as queued. A client that
+/// returns later was offline for another reason (chosen: paho retries within two minutes).
 const RETURN_MAX: Duration = Duration::from_secs(150);

@@ -1,6 +1,7 @@
-//! Deletes the keys of sessions that have ended, a slice at a time.
+//! Deletes the stored keys of sessions that have ended, in small batches.
 //!
-//! A session ends with the delete of its Client key. A start finds the other keys again if they are left.
+//! Deleting a session's Client key ends the session. If a crash leaves its other keys behind, the next start
+//! finds them and deletes them.
 
 use std::ops::ControlFlow;
 
@@ -12,7 +13,7 @@ use crate::listener::storage_format::session_prefix;
 
 #[derive(Default)]
 pub(crate) struct Cleanup {
-    /// Each prefix whose keys must go, with the last key that is deleted.
+    /// Each key prefix that is still to be deleted, with the last key under it that was deleted so far.
     prefixes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -40,7 +41,8 @@ impl Cleanup {
             if read.is_none() {
                 return;
             } else if left == 0 {
-                // A fold frees the memory of deletes only after their commit.
+                // Commit now: deletions occupy memory until they are written to the database, which requires
+                // their commit.
                 context.worker.commit();
                 return context.resume_soon();
             }

@@ -1,18 +1,18 @@
 //! The connection of a client that the listener has accepted: what waits in it, and whether it is alive.
 //!
-//! A PUBLISH waits here while the intake is closed, and the packets after it are still handled. The listener
-//! stops reading the socket only when too many PUBLISHes wait. That time does not count against the
+//! A PUBLISH waits here while the workers accept no records, and the packets after it are still handled. The
+//! listener stops reading the socket only when too many PUBLISHes wait. That time does not count against the
 //! keep-alive.
 //!
-//! A record with QoS 0 is relayed to its subscribers first, and waits only for the ingresses. If no waiting
-//! PUBLISH has been passed on for a second, the connection is *stuck*, and such records are dropped to make
-//! room. If its client publishes with QoS 0, more of its other records may wait then, so that QoS 0 is still
-//! read.
+//! A record with QoS 0 is sent to its subscribers first, and waits only for the ingresses. If no waiting
+//! PUBLISH has been accepted for a second, the connection is *stuck*, and waiting QoS 0 records are dropped
+//! to make room. A stuck connection whose client also publishes with QoS 0 may buffer more QoS 1 and 2
+//! records, so that the QoS 0 records behind them are still read.
 //!
-//! A client that is not read gets no PINGRESP, and may give up its connection although it is alive. So after
-//! such a *stall* it has one and a half times its keep-alive to return, before its will is published.
-//! A client also gets time to return if its connection has waited long for its admission, or if a standby
-//! has ended it.
+//! A client whose socket is not read gets no PINGRESP, and may close its connection although it is alive. So
+//! after such a *stall* it has one and a half times its keep-alive to reconnect, before its will is
+//! published. A client also gets time to reconnect if its CONNECT waited long for an answer, or if a standby
+//! closed its connection.
 
 use std::net::SocketAddr;
 
@@ -39,7 +39,7 @@ pub(crate) struct Connection {
     pub(crate) lateness: Lateness,
     pub(crate) is_bridge: bool,
     pub(super) is_resumed: bool,
-    /// Whether the client's next packets wait until storage has taken the retained values.
+    /// Whether reading from this client is paused until storage has caught up with the retained values.
     pub(crate) is_throttled: bool,
     /// Whether the client has published with QoS 0.
     pub(super) uses_qos_0: bool,
@@ -54,21 +54,22 @@ pub(crate) struct Connection {
     is_ended: bool,
     pub(crate) silence_max: Option<Duration>,
     pub(crate) heard_at: Instant,
-    /// The end of a short extra wait for a client that has missed its keep-alive, in which the shell reads
-    /// its socket.
+    /// Set once the client has missed its keep-alive: the end of a short extra wait, in case its packet is
+    /// still unread in the socket.
     doubted_until: Option<Instant>,
     /// Since when the socket is not read because PUBLISHes wait.
     held_since: Option<Instant>,
-    /// The end of the client's time to return.
+    /// Until this time, a closed connection does not trigger the client's will, so that the client can
+    /// reconnect.
     grace_until: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reading {
     On,
-    /// The listener cannot take more packets.
+    /// The socket is not read, because the listener cannot process more packets of this client now.
     Paused,
-    /// The client does not read its answers.
+    /// The socket is not read, because the client does not read the acknowledgements that are sent to it.
     Choked,
 }
 
@@ -81,7 +82,8 @@ enum Progress {
 }
 
 impl Connection {
-    /// `origin` is the hash of the client id.
+    /// Creates the connection of an admitted client. `origin` is the hash of the client id, and `connack` is
+    /// sent once its epoch is committed.
     pub(crate) fn new(
         now: Instant,
         arrival: Arrival,
@@ -129,7 +131,7 @@ impl Connection {
         self.grace_until = self.grace_until.max(now + RETURN_TIME_MAX);
     }
 
-    /// Counts the client's silence from now.
+    /// Restarts the client's keep-alive timeout from now.
     pub(crate) fn excuse(&mut self, now: Instant) {
         self.heard_at = now;
         self.doubted_until = None;
@@ -158,7 +160,8 @@ impl Connection {
         self.waiting.push_back(publish);
     }
 
-    /// Returns the first PUBLISH that waits, unless one in another connection must go on before it.
+    /// Removes and returns the first waiting PUBLISH, unless an earlier record of its topic waits in another
+    /// connection.
     pub(super) fn pop_waiting(&mut self, context: &mut ListenerContext<'_>) -> Option<Publish> {
         if self.waiting.iter().next()?.is_delayed_by(&context.state.held) {
             context.resume_soon();
@@ -168,8 +171,8 @@ impl Connection {
         self.waiting.pop_front()
     }
 
-    /// Removes the first record with QoS 0 that has waited for others of its topic, and is free now. Returns
-    /// it with its index.
+    /// Removes the first QoS 0 record that waited for earlier records of its topic and no longer has to.
+    /// Returns it with its index.
     pub(crate) fn take_freed(&mut self, is_free: impl Fn(&Publish) -> bool) -> Option<(usize, Publish)> {
         let is_freed = |it: &Publish| it.qos == Qos::AtMostOnce && it.place.is_some() && is_free(it);
         let (index, mut publish) = self.waiting.take_first(is_freed)?;
@@ -182,18 +185,19 @@ impl Connection {
         self.waiting.insert(index, publish);
     }
 
-    /// Whether an earlier copy of this record waits, for its turn or for its PUBACK.
+    /// Whether this QoS 1 record repeats one that still waits to be accepted, or whose PUBACK is not sent
+    /// yet.
     pub(super) fn has_copy_of(&self, publish: &Publish) -> bool {
         let is_copy = |it: &Publish| (it.qos, it.id, it.hash) == (Qos::AtLeastOnce, publish.id, publish.hash);
         self.waiting.iter().any(is_copy) || self.writer.owes_puback(publish.id, publish.hash)
     }
 
-    /// Whether a record of this topic waits that its subscribers have not got.
+    /// Whether a record of this topic waits in this connection and has not been sent to its subscribers.
     pub(crate) fn holds(&self, topic: TopicHash) -> bool {
         self.waiting.iter().any(|publish| publish.topic == topic && !publish.is_relayed)
     }
 
-    /// When the connection counts as stuck, unless a PUBLISH goes on before.
+    /// When the connection will count as stuck, unless one of its waiting PUBLISHes is accepted before then.
     pub(super) fn stuck_at(&self) -> Option<Instant> {
         match self.progress {
             Progress::At(time) if self.has_waiting() => Some(time + STALL_MIN),
@@ -201,8 +205,9 @@ impl Connection {
         }
     }
 
-    /// Drops the oldest records with QoS 0 of a stuck connection, until the socket can be read again. Those
-    /// that wait only for an ingress go first. Returns how many.
+    /// If no waiting PUBLISH was accepted for a second, drops the oldest QoS 0 records until the socket can
+    /// be read again. Those that the subscribers already have are dropped first. Returns how many were
+    /// dropped.
     pub(super) fn unblock(&mut self, bounds: WaitingBounds, context: &mut ListenerContext<'_>) -> u64 {
         if self.stuck_at().is_some_and(|at| at <= context.now) {
             self.progress = Progress::Stuck;
@@ -214,7 +219,8 @@ impl Connection {
         if !self.is_ended && self.reader.peek() == Some(kind::DISCONNECT) {
             self.close_socket(context);
         }
-        // While memory is short, nothing is kept for a client that has left. None of it was acknowledged.
+        // If memory is short and the client has disconnected, drop all its waiting records. None was
+        // acknowledged.
         if self.is_ended && bounds.usual < SMALL_BYTES_MAX {
             let dropped = self.waiting_at_most_once();
             self.waiting = WaitingPublishes::default();
@@ -233,7 +239,8 @@ impl Connection {
         dropped
     }
 
-    /// The records with QoS 0 that wait. The client sends all others again.
+    /// Counts the waiting QoS 0 records. Only these are lost with the connection, as the client resends the
+    /// others.
     pub(super) fn waiting_at_most_once(&self) -> u64 {
         self.waiting.iter().filter(|publish| publish.qos == Qos::AtMostOnce).count() as u64
     }
@@ -250,12 +257,13 @@ impl Connection {
         self.on_closed();
     }
 
-    /// Drops the repeats of a record that is released. They would count as new ones.
+    /// Drops the waiting PUBLISHes with this packet id after its PUBREL. They are repeats, but would now look
+    /// new.
     pub(super) fn forget_waiting(&mut self, id: u16) {
         self.waiting.retain(|publish| publish.id != id);
     }
 
-    /// Ends the turn, and pauses or resumes the reading of the socket.
+    /// Called after the client was served: frees spare buffers, and pauses or resumes reading its socket.
     pub(crate) fn finish(&mut self, bounds: WaitingBounds, context: &mut ListenerContext<'_>) {
         self.reader.compact();
         if !self.is_ended {
@@ -277,7 +285,7 @@ impl Connection {
         self.held_since = is_held.then(|| self.held_since.unwrap_or(context.now));
     }
 
-    /// When the client will have been silent for too long, or its time to return ends.
+    /// When the client's keep-alive expires or, if the socket is closed, when its time to reconnect ends.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         if self.reading == Reading::Paused {
             return None;
@@ -297,12 +305,13 @@ impl Connection {
         Err(Refusal { code: code::KEEP_ALIVE_TIMEOUT, text: "nothing within its keep-alive interval" })
     }
 
-    /// Whether the client has paused within a large packet for so long that others may have its memory.
+    /// Whether the client has stalled within a large packet for so long that it may be disconnected to free
+    /// memory.
     pub(crate) fn has_paused(&self, now: Instant) -> bool {
         self.large_bytes() > 0 && now >= self.heard_at + PACKET_PAUSE_MIN
     }
 
-    /// Whether the CONNACK has left.
+    /// Whether the CONNACK has been sent.
     pub(super) fn is_welcomed(&self) -> bool {
         self.connack.is_none()
     }
@@ -325,8 +334,8 @@ impl Connection {
             && !self.may_return(now)
     }
 
-    /// Whether the client may still be alive if this connection closes now, because the boards may be the
-    /// cause.
+    /// Whether the client still has time to reconnect before its will is published. It gets that time if a
+    /// stall of the node or the stop of a standby may have caused its disconnect.
     pub(super) fn may_return(&self, now: Instant) -> bool {
         now < self.grace_end(now)
     }
@@ -387,19 +396,21 @@ impl Connection {
     }
 }
 
-/// The bytes of PUBLISHes that may wait in one connection, and of a packet that needs no special care.
+/// The bytes of PUBLISHes that may normally wait in one connection. A packet above this size counts as large,
+/// and is charged to a memory budget that all clients share.
 pub(crate) const SMALL_BYTES_MAX: usize = 16 * 1024;
-/// The bytes that may wait in a stuck connection whose client also publishes with QoS 0 (chosen: the window
-/// of common clients with records of several KiB).
+/// The bytes of PUBLISHes that may wait in a stuck connection whose client also publishes with QoS 0, so that
+/// its QoS 0 records are still read (chosen: a common client's window of records of several KiB each).
 pub(crate) const STUCK_BYTES_MAX: usize = 256 * 1024;
-/// Answers may take this many times the memory of the PUBLISHes that wait: some 6,000 of them.
+/// The listener stops reading a client when its unsent acknowledgements take this many times the memory
+/// allowed for its waiting PUBLISHes. That is about 6,000 acknowledgements.
 const ANSWERS_PER_WAITING: usize = 16;
 /// After this pause within a packet, a client counts as stalled (chosen: a working link delivers some bytes
 /// sooner).
 const PACKET_PAUSE_MIN: Duration = Duration::from_secs(10);
-/// How long a will waits for a client that has lost its connection through the boards (chosen: a standby
-/// restarts in less, and devices try again within ten seconds).
+/// How long a will is delayed if the cluster may have caused its client's disconnect (chosen: a standby
+/// restarts in less, and devices retry within ten seconds).
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);
-/// The extra wait for a client that has missed its keep-alive (chosen: the shell reads a thousand sockets in
-/// less).
+/// The extra wait after a client's keep-alive expires, in case its packet is still unread in the socket
+/// (chosen: reading a thousand sockets takes less).
 const DOUBT: Duration = Duration::from_millis(200);

@@ -17,7 +17,7 @@ pub(crate) struct Delivery {
     pub(crate) identifiers: Vec<u8>,
 }
 
-/// Whether the client may have got a record before.
+/// Whether a record is sent for the first time, or is resent and so gets the DUP flag.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
     First,
@@ -30,7 +30,7 @@ impl Delivery {
         self.record.bytes().len() + self.identifiers.len()
     }
 
-    /// Returns false if the record is too large for the client.
+    /// Sends the record as a PUBLISH. Returns false if it exceeds the client's Maximum Packet Size.
     pub(crate) fn send(
         &self,
         id: Option<u16>,

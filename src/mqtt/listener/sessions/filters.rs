@@ -1,7 +1,8 @@
 //! The filters of one session, and how far each has read the retained values.
 //!
-//! Invariant: a retained value never follows a newer record of its topic. If such a record comes while a
-//! filter is still reading, the value is sent ahead of it, and the reading skips that topic later.
+//! Invariant: a retained value is never sent after a newer record of its topic. If such a record arrives
+//! while a filter's retained values are still being delivered, that topic's value is sent first, and skipped
+//! later.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -29,7 +30,7 @@ pub(crate) struct Filters {
     session_number: u64,
     is_persistent: bool,
     all: SmallMap<SmolStr, Options>,
-    /// The filters that still get retained values.
+    /// The filters whose retained values are still being delivered, each with its progress.
     readings: VecDeque<Reading>,
     /// The new filters whose SUBACK waits for the commit of `unconfirmed_until`.
     unconfirmed: Vec<SmolStr>,
@@ -42,7 +43,8 @@ struct Reading {
     filter: SmolStr,
     /// The key after which the unread values begin.
     after: Vec<u8>,
-    /// The hashes of the topics behind that key whose values were sent ahead of their turn.
+    /// The hashes of the topics after `after` whose retained values were already sent early, and must be
+    /// skipped.
     sent_ahead: Vec<u64>,
 }
 
@@ -55,12 +57,12 @@ pub(crate) struct Subscriber<'a> {
     pub(crate) queue: &'a mut Queue,
 }
 
-/// Why a reading of retained values has paused.
+/// Why the delivery of retained values to a subscriber has stopped for now.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Pause {
-    /// The queue is long, or no value is left.
+    /// The client's queue is long enough for now, or all retained values are delivered.
     Done,
-    /// The turn has arranged a retry.
+    /// The work had to yield, or lacked memory or storage. A retry is already scheduled.
     Retry,
 }
 
@@ -116,7 +118,8 @@ impl Filters {
         options.qos() as u8
     }
 
-    /// Adds a filter of a declared session. One that the client has set keeps its options.
+    /// Adds a filter that module.yaml declares for this session. If the client has already subscribed to it,
+    /// its options are kept, except that QoS 0 is raised to 1.
     pub(crate) fn declare(&mut self, filter: &str, tree: &mut FilterTree, context: &mut ListenerContext<'_>) {
         let known = self.all.get(filter).copied();
         let options = known.map_or(Options::OF_DECLARED, Options::queueing);
@@ -150,7 +153,8 @@ impl Filters {
         self.all.keys().for_each(|filter| tree.remove(filter, self.session_number));
     }
 
-    /// The epoch for which a record of this topic must wait, so that it follows the SUBACK of its filter.
+    /// The epoch that must be committed before a record of this topic is sent, so that it follows its
+    /// filter's SUBACK.
     pub(crate) fn awaited(&mut self, topic: &str, context: &ListenerContext<'_>) -> Epoch {
         self.forget_confirmed(context);
         let is_unconfirmed = self.unconfirmed.iter().any(|filter| matches(filter, topic));
@@ -179,7 +183,8 @@ impl Filters {
             cost += page.cost;
             let is_unsent = |record: &Rc<SharedRecord>| !reading.sent_ahead.contains(&record.topic_hash.0);
             let mut records: Vec<_> = page.records.into_iter().filter(is_unsent).collect();
-            // A value that waits for its commit would hold up those behind it.
+            // Queue the committed values first, because one that waits for its commit would hold up those
+            // behind it.
             records.sort_by_key(|record| context.state.retained.awaited(record));
             let filter = reading.filter.clone();
             match page.after {
@@ -199,8 +204,8 @@ impl Filters {
         Pause::Done
     }
 
-    /// Queues the retained value of a topic now, for each filter that has not read it yet. Returns whether a
-    /// filter has given up its other values instead, because this has happened too often.
+    /// Queues a topic's retained value now, ahead of a newer record, for each filter that has not got it yet.
+    /// Returns whether a filter exceeded the limit on such early values, and so gets no more retained values.
     pub(super) fn send_ahead(
         &mut self,
         topic: &str,
@@ -209,7 +214,8 @@ impl Filters {
     ) -> bool {
         let value = match retained::read_page(topic, &[], context) {
             Some(page) if page.records.is_empty() => return false,
-            // A value that cannot be read now is skipped, because it would come too late.
+            // If the retained value cannot be read now, skip it for good: later it would arrive after a newer
+            // record.
             page => page.and_then(|mut page| page.records.pop()),
         };
         let key = retained_key(topic);
@@ -271,7 +277,8 @@ impl Filters {
             return;
         }
         let qos = parts.qos().min(options.qos());
-        // The SUBACK of a persistent session waits for a commit, and so does its progress.
+        // For a persistent session, send the value only after the commit that stores the subscription and its
+        // progress through the retained values. The SUBACK waits for the same commit.
         let awaited =
             if self.is_persistent { context.awaited() } else { context.state.retained.awaited(&record) };
         let mut identifiers = Vec::new();
@@ -294,7 +301,7 @@ impl Filters {
         }
     }
 
-    /// Ends a reading, and stores that.
+    /// Stops delivering retained values for the filter at index `at`, and stores that it needs no more.
     fn end_reading(&mut self, at: usize, context: &mut ListenerContext<'_>) {
         if let Some(reading) = self.remove_reading(at) {
             self.store(&reading.filter, None, context);
@@ -337,5 +344,6 @@ pub(crate) fn add_identifier(options: Options, properties: &mut Vec<u8>) {
     }
 }
 
-/// The values that one reading sends ahead of their turn. They add 9 KiB to the stored filter (chosen).
+/// The most retained values that one filter sends early, ahead of newer records. Their hashes add 9 KiB to
+/// the stored filter (chosen).
 const SENT_AHEAD_MAX: Limit<usize> = Limit { real: 1_024, tiny: 8 };

@@ -1,4 +1,4 @@
-//! Decides about the [wills](crate::listener::records::will) that an earlier start has stored.
+//! Decides whether to publish the [wills](crate::listener::records::will) that were stored before a restart.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use crate::listener::records::record::Record;
 use crate::listener::records::topic_hash::TopicHash;
 use crate::listener::records::will::Will;
 
-/// The sessions whose inherited wills are still to be decided.
+/// The sessions with a will from before the restart, which is published unless their client reconnects in
+/// time.
 #[derive(Default)]
 pub(crate) struct InheritedWills {
     /// The topic of each will, and the session number of its session.
@@ -28,7 +29,8 @@ impl InheritedWills {
         self.sessions.retain(|(_, other)| *other != session_number);
     }
 
-    /// Begins the wait of all wills, if this is the first client since the start.
+    /// When the first client connects after a restart, which shows that the network works, starts the
+    /// countdown of all wills stored before it.
     pub(crate) fn on_connected(&mut self, now: Instant, sessions: &mut Sessions) {
         if std::mem::replace(&mut self.has_wait_begun, true) {
             return;
@@ -40,7 +42,7 @@ impl InheritedWills {
         }
     }
 
-    /// Discards the wills that this record makes outdated.
+    /// Discards the wills from before the restart that have this record's topic, because the record is newer.
     pub(crate) fn on_published(
         &mut self,
         record: &Record,

@@ -1,7 +1,8 @@
 //! Recognises the records that a site resends after a second board has had its session.
 //!
-//! A packet id protects a record only while one client has the session. So before another run of a site
-//! gets it, the hub notes the [`Fingerprint`] of each unreleased record. No packet removes one.
+//! A packet id identifies a repeat only while one client uses the session. So before another process of a
+//! site gets the session, the hub notes the [`Fingerprint`] of each QoS 2 record that awaits PUBREL. No
+//! packet from a client removes a fingerprint.
 //!
 //! | situation | rule |
 //! |---|---|
@@ -22,9 +23,11 @@ use crate::listener::wire::reader::Publish;
 
 #[derive(Debug, Default)]
 pub(crate) struct InterruptedRecords {
-    /// The oldest comes first.
+    /// The hashes of the QoS 2 records that awaited PUBREL when another process took over the session, oldest
+    /// first.
     fingerprints: Vec<Fingerprint>,
-    /// Whether the current run has brought a new record.
+    /// Whether the site's current process has sent a new record. It resends old ones first, so no more
+    /// repeats follow.
     has_caught_up: bool,
 }
 
@@ -37,7 +40,8 @@ impl InterruptedRecords {
         self.fingerprints = value.chunks(Fingerprint::BYTES).filter_map(Fingerprint::decode).collect();
     }
 
-    /// Adds the `unreleased` records. The first of them will be the first to be forgotten.
+    /// Remembers the records that await PUBREL, because another process of the site is taking over the
+    /// session. When room runs out, they are forgotten in the given order.
     pub(super) fn begin_run(
         &mut self,
         unreleased: impl Iterator<Item = Fingerprint>,
@@ -73,7 +77,7 @@ impl InterruptedRecords {
 impl Fingerprint {
     const BYTES: usize = 8;
 
-    /// Returns `None` for a record without a message id.
+    /// Hashes a record's message id, topic and payload. Returns `None` for a record without a message id.
     pub(crate) fn of(publish: &Publish) -> Option<Self> {
         let message_id = publish.record.parts().message_id()?;
         NonZeroU64::new(xxh3_64_with_seed(message_id.as_bytes(), publish.hash)).map(Self)
@@ -88,7 +92,7 @@ impl Fingerprint {
     }
 }
 
-/// Twice the most records that a FogFun has in flight. The `receive_maximum` of a Pi 3B+ lowers it to 500,
-/// which take 4 KB for each session.
+/// The most record hashes kept per session: twice what a FogFun client can have in flight. The
+/// `receive_maximum` of a Pi 3B+ lowers it to 500, which take 4 KB for each session.
 const FINGERPRINTS_MAX: usize = 4_096;
 const _: () = assert!(FINGERPRINTS_MAX as u64 == 2 * crate::client::session::WINDOW_MAX);

@@ -1,5 +1,7 @@
-//! Measures how late the records for a connected client are. An absent client is not late, and neither is
-//! one that has vanished while its keep-alive runs out.
+//! Measures how long records wait for a connected subscriber, for `status`.
+//!
+//! A client does not count as slow while it is disconnected, or has vanished and its keep-alive has yet to
+//! expire.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};
@@ -8,7 +10,8 @@ use fogfun_core::watch::{Arrivals, Trend};
 use super::queue::Queue;
 use crate::listener::context::quoted_excerpt;
 
-/// Belongs to one connection, so the records of an absence count from the client's return.
+/// Tracks how long records wait for a subscriber. It belongs to one connection, so records that were queued
+/// while the client was offline count only from its reconnect.
 #[derive(Debug, Default)]
 pub(crate) struct Lateness {
     arrivals: Arrivals,
@@ -23,7 +26,8 @@ impl Lateness {
         self.trend.observe(now, numbers.end.saturating_sub(numbers.start) + queue.unnumbered().len() as u64);
     }
 
-    /// Returns `None` if no record waits. `alive_at` is when the client is last known to have been there.
+    /// Describes how far the client is behind, or returns `None` if no record waits. `alive_at` is when the
+    /// client was last known to be alive.
     pub(crate) fn status(
         &self,
         now: Instant,

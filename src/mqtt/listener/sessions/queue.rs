@@ -6,9 +6,9 @@
 //! Each record with QoS 1 or 2 has a number, and the packet id 1 + number mod 65,534. A persistent session
 //! stores it until its handshake ends, and reads it back by pages. All other records are only in memory.
 //!
-//! A record with QoS 0 is [unnumbered](super::unnumbered_records), and passes the numbered ones if they wait
-//! for a commit or for the window. Only if one of these has its topic does it get a number, and wait behind
-//! it.
+//! A record with QoS 0 is [unnumbered](super::unnumbered_records), and overtakes numbered records that wait
+//! for a commit or for room in the in-flight window. If one of those has the same topic, the QoS 0 record
+//! gets a number too, and waits behind it.
 //!
 //! Invariants:
 //! - A record leaves once the epoch that it awaits is committed, and after the earlier ones of its topic.
@@ -40,16 +40,17 @@ pub(crate) struct Queue {
     entries: VecDeque<Entry>,
     /// The memory of the entries, with their records.
     entry_bytes: usize,
-    /// The topics of the unsent records that have a number, on storage too.
+    /// The topics of the numbered records that are not sent yet, including those that are only on storage.
     topics: WaitingTopics,
     unnumbered: UnnumberedRecords,
     flights: VecDeque<Flight>,
     next: u64,
     /// The lowest number that the current connection has not sent.
     unsent: u64,
-    /// Records below this number may have been sent before.
+    /// Records below this number may have been sent before, and so are resent with the DUP flag.
     dup_below: u64,
-    /// Records below this number are in flight, or were when a connection ended.
+    /// The first record number that a full queue may drop. Earlier ones are in flight, or were at a
+    /// disconnect.
     droppable: u64,
     /// The highest number that the client has acknowledged.
     acknowledged: u64,
@@ -57,11 +58,12 @@ pub(crate) struct Queue {
     /// committed already.
     uncommitted: u64,
     stored_in: Epoch,
-    /// Records below this number are finished, as of the commit of `settled_in`.
+    /// Records below this number are deleted once the epoch `settled_in` is committed. Their packet ids are
+    /// then free.
     settled: u64,
     settled_in: Epoch,
     stored_records: u64,
-    /// The stored entries whose record is gone, and of which only PUBREL is left.
+    /// How many stored entries hold only a pending PUBREL, and no record any more.
     stored_releases: u64,
     stored_bytes: u64,
 }
@@ -70,27 +72,29 @@ pub(crate) struct Queue {
 struct Entry {
     number: u64,
     awaited: Epoch,
-    /// `None` if only PUBREL is left to send.
+    /// The record to send; `None` if only its PUBREL is left to send.
     delivery: Option<Delivery>,
-    /// 0 unless the entry is a copy of a stored one.
+    /// The size of this entry on storage, or 0 if it exists only in memory.
     stored_bytes: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Flight {
     number: u64,
-    /// The kind of packet that the client is to send.
+    /// The acknowledgement that is expected next from the client: PUBACK, PUBREC or PUBCOMP.
     expects: u8,
     stored_bytes: u32,
 }
 
 impl Queue {
-    /// `first` is the number of the first record, unless a start finds stored ones.
+    /// Creates an empty queue whose records are numbered from `first`, unless stored ones are recovered
+    /// afterwards.
     pub(crate) fn new(stored_as: Option<u64>, first: u64) -> Self {
         Self { stored_as, next: first, unsent: first, settled: first, ..Self::default() }
     }
 
-    /// Counts a stored record at a start, in ascending order. Any of them may have been sent.
+    /// Accounts for a stored record after a restart; call it in ascending order. The record may have been
+    /// sent before, so it will get the DUP flag.
     pub(crate) fn recover(&mut self, number: u64, value: &[u8]) {
         if self.stored_records == 0 {
             self.unsent = number;
@@ -112,7 +116,8 @@ impl Queue {
         self.stored_as.is_some() && qos != Qos::AtMostOnce
     }
 
-    /// Adds a record that leaves after `awaited`, which is `None` if the client is absent.
+    /// Queues a record, to be sent once the epoch `awaited` is committed. That is `None` if the client is
+    /// offline.
     pub(crate) fn push(
         &mut self,
         delivery: Delivery,
@@ -139,12 +144,13 @@ impl Queue {
         }
     }
 
-    /// Sends what may leave, while the socket has room. Returns how many records had expired or were too
-    /// large for the client.
+    /// Sends the records that are ready, while the socket has room. Returns how many were discarded instead,
+    /// because they had expired or were too large for the client.
     pub(crate) fn send(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
         let mut discarded = 0;
         while writer.has_room() {
-            // This may find that the first unsent records were dropped, so it comes before the comparison.
+            // Call `is_ready` before `first_unsent`: it reads storage, and may find that the oldest records
+            // were dropped.
             let is_ready = self.is_ready(writer, context);
             let precedes = self.unnumbered.first_precedes(context.state.committed);
             let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
@@ -175,13 +181,14 @@ impl Queue {
         discarded
     }
 
-    /// Gives up the records whose acknowledgement the client has skipped, once their packet ids or their
-    /// places in the window are needed. Some devices never acknowledge a record that exceeds their buffer.
-    /// Returns how many.
+    /// Drops the in-flight records that the client has skipped while acknowledging later ones, once their
+    /// packet ids or their places in the window are needed. Some devices never acknowledge a record that
+    /// exceeds their buffer. Returns how many were dropped.
     pub(super) fn give_up_skipped(&mut self, writer: &mut Writer, context: &mut ListenerContext<'_>) -> u64 {
         let acknowledged = self.acknowledged;
         let needed = self.first_unsent() + WINDOW_MAX as u64;
-        // The window of MQTT 5 is the client's own, and must not be exceeded.
+        // Free a window slot only before MQTT 5. An MQTT 5 client sets its own Receive Maximum, which the
+        // listener must not exceed.
         let needs_window = writer.version != Version::V5 && self.flights.len() >= writer.window;
         let is_in_the_way = |flight: &mut Flight| {
             let holds_id = flight.number < acknowledged && needed >= flight.number + PACKET_IDS;
@@ -242,8 +249,8 @@ impl Queue {
         self.entry_bytes = 0;
     }
 
-    /// Notes that the absent client has lost its state. It gets each stored record as a new one, and no
-    /// PUBREL for those that it had taken.
+    /// Notes that the client has lost its session state. Each stored record is then sent as a new one, and
+    /// pending PUBRELs are discarded.
     pub(crate) fn forget_handshakes(&mut self) {
         self.dup_below = 0;
         self.droppable = 0;
@@ -267,8 +274,8 @@ impl Queue {
         dropped
     }
 
-    /// Drops the oldest stored records until the rest takes `bytes_max`, or a slice of them. Returns how
-    /// many.
+    /// Drops the oldest stored records until the rest fit into `bytes_max`, but at most 1,024 in one call.
+    /// Returns how many.
     pub(super) fn drop_from_storage(&mut self, bytes_max: u64, context: &mut ListenerContext<'_>) -> u64 {
         let mut excess = self.stored_bytes.saturating_sub(bytes_max);
         let mut oldest = Vec::new();
@@ -283,8 +290,8 @@ impl Queue {
             ControlFlow::Continue(())
         });
         for &(number, stored_bytes, has_release) in &oldest {
-            // Keep the PUBREL: the client may still hold the packet id, and would mistake a later record for
-            // a repeat.
+            // If a dropped QoS 2 record may have been sent, still send its PUBREL. Otherwise the client may
+            // keep the packet id, and mistake a later record for a repeat.
             if has_release && number < self.dup_below {
                 self.empty(number, stored_bytes, context);
             } else {
@@ -302,12 +309,12 @@ impl Queue {
         self.entries.front().is_some_and(waits) || self.unnumbered.awaits_commit(context)
     }
 
-    /// Whether the next record is on storage, and could not be read.
+    /// Whether the next record to send may be only on storage, and must be read first.
     pub(super) fn is_unread(&self) -> bool {
         self.stored_as.is_some() && self.unsent < self.entries.front().map_or(self.next, |entry| entry.number)
     }
 
-    /// Whether so little waits that a page of retained values may follow.
+    /// Whether the queue is short enough to add another batch of retained values.
     pub(crate) fn is_short(&self) -> bool {
         self.entry_bytes() < PAGE_BYTES
             && self.stored_records <= (self.flights.len() + self.entries.len()) as u64
@@ -321,8 +328,8 @@ impl Queue {
             + (unstored + flights + self.unnumbered.len()) as u64
     }
 
-    /// The numbers from the oldest record that the client has yet to acknowledge, up to the next record. A
-    /// record whose acknowledgement it has skipped holds up nothing, and does not count.
+    /// The range of record numbers that the client has yet to acknowledge. It starts after any record that
+    /// the client has skipped by acknowledging a later one.
     pub(super) fn unfinished(&self) -> Range<u64> {
         let skipped = self.flights.partition_point(|flight| flight.number < self.acknowledged);
         self.flights.get(skipped).map_or_else(|| self.first_unsent(), |flight| flight.number)..self.next
@@ -356,7 +363,8 @@ impl Queue {
         self.stored_bytes
     }
 
-    /// The number of the first numbered record that may still have to leave, or else of the next one.
+    /// The number of the first numbered record that may still be unsent. If all are sent, the next number to
+    /// assign.
     fn first_unsent(&self) -> u64 {
         if self.is_unread() {
             self.unsent
@@ -365,7 +373,8 @@ impl Queue {
         }
     }
 
-    /// Stores a record, unless it is only to be in memory. Returns its stored bytes.
+    /// Writes a record to storage if it has QoS 1 or 2 and the session is persistent. Returns its stored
+    /// size, or 0.
     fn store(&mut self, number: u64, delivery: &Delivery, context: &mut ListenerContext<'_>) -> u32 {
         if delivery.qos == Qos::AtMostOnce {
             return 0;
@@ -413,11 +422,13 @@ impl Queue {
         context.is_committed(self.settled_in)
     }
 
-    /// Returns false if the record is discarded instead.
+    /// Sends a queue entry's PUBLISH or PUBREL. Returns false if the record was discarded as expired or too
+    /// large.
     fn send_entry(&mut self, entry: &Entry, writer: &mut Writer, context: &mut ListenerContext<'_>) -> bool {
         let Entry { number, stored_bytes, .. } = *entry;
         let Some(delivery) = &entry.delivery else {
-            // This client has never had the record.
+            // The client has lost its state and does not know this packet id, so delete the entry without a
+            // PUBREL.
             if number >= self.dup_below {
                 self.delete(number, stored_bytes, context);
                 self.pass(number, None);
@@ -448,7 +459,8 @@ impl Queue {
         is_sent
     }
 
-    /// Notes that the connection is past this record.
+    /// Marks record `number` as sent or skipped on this connection. `flight` is the acknowledgement to
+    /// expect, if any.
     fn pass(&mut self, number: u64, flight: Option<Flight>) {
         self.flights.extend(flight);
         self.unsent = number + 1;
@@ -456,7 +468,7 @@ impl Queue {
         self.droppable = self.droppable.max(self.unsent);
     }
 
-    /// Sends PUBREL, and returns the flight that waits for PUBCOMP.
+    /// Sends PUBREL for an in-flight record, and returns its new state, in which it awaits PUBCOMP.
     fn release(
         &mut self,
         mut flight: Flight,
@@ -471,7 +483,7 @@ impl Queue {
         Flight { expects: kind::PUBCOMP, ..flight }
     }
 
-    /// Removes the record from its stored entry. Returns the entry's new size.
+    /// Replaces a stored record by a stub that only says that its PUBREL is pending. Returns the stub's size.
     fn empty(&mut self, number: u64, stored_bytes: u32, context: &mut ListenerContext<'_>) -> u32 {
         let Some(session_number) = self.stored_as else { return 0 };
         let value = to_cbor(&StoredDelivery::default());
@@ -484,22 +496,23 @@ impl Queue {
 
     fn delete(&mut self, number: u64, stored_bytes: u32, context: &mut ListenerContext<'_>) {
         let Some(session_number) = self.stored_as else { return };
-        // Damaged storage may return other records than were counted.
+        // Subtract with saturation, because damaged storage may return other records than were counted.
         self.stored_records = self.stored_records.saturating_sub(1);
         self.stored_releases = self.stored_releases.saturating_sub((stored_bytes == RELEASE_BYTES).into());
         self.stored_bytes = self.stored_bytes.saturating_sub(stored_bytes.into());
-        // A release that a crash brings back only repeats a PUBREL.
+        // Deleting a PUBREL stub is not urgent: if a crash undoes it, only the PUBREL is repeated, not the
+        // record.
         let delay = if stored_bytes == RELEASE_BYTES { LAZILY } else { SOON };
         context.write_lazily(queued_key(session_number, number), None, delay);
     }
 
-    /// Removes the entries that can be read again.
+    /// Frees the in-memory entries that are also on storage, from where they can be read again.
     fn forget_copies(&mut self) {
         self.entries.retain(|entry| entry.stored_bytes == 0);
         self.entry_bytes = self.entries.iter().map(Entry::memory_bytes).sum();
     }
 
-    /// Reads the stored records that precede the entries in memory, or a page of them.
+    /// Loads one batch of the unsent stored records that precede the entries in memory.
     fn read_page(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         let end = self.entries.front().map_or(self.next, |entry| entry.number);
         let pool = context.state.pool.clone();
@@ -511,7 +524,8 @@ impl Queue {
                 return ControlFlow::Break(());
             }
             bytes += value.len() + size_of::<Entry>();
-            // A value that cannot be decoded leaves as a PUBREL, which ends its handshake.
+            // A stored record that cannot be decoded is treated as a pending PUBREL, which ends its
+            // handshake.
             let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
             let delivery = stored.record.and_then(|bytes| pool.load(bytes)).map(|record| Delivery {
                 record,
@@ -528,7 +542,7 @@ impl Queue {
             ControlFlow::Continue(())
         })?;
         self.unsent = page.first().map_or(end, |entry| entry.number);
-        // If the page is the whole queue, its topics are known again.
+        // If this batch holds the whole queue, rebuild the set of waiting topics from it.
         if end == self.next && bytes < PAGE_BYTES {
             self.topics.clear();
         }
@@ -566,7 +580,7 @@ fn id_of(number: u64) -> u16 {
     u16::try_from(1 + number % PACKET_IDS).unwrap_or(u16::MAX)
 }
 
-/// Whether a stored entry has lost its record, so that only PUBREL is left.
+/// Whether a stored queue entry is only a stub for a pending PUBREL, without a record.
 pub(crate) fn is_release(value: &[u8]) -> bool {
     stored_bytes_of(value) == RELEASE_BYTES
 }
@@ -578,16 +592,18 @@ fn stored_bytes_of(value: &[u8]) -> u32 {
 
 /// Selects records whatever epoch they wait for, because a record that is dropped need not be committed.
 const ANY_EPOCH: Epoch = Epoch(u64::MAX);
-/// The bytes of a stored entry without its record.
+/// The stored size of a queue entry that holds only a pending PUBREL.
 const RELEASE_BYTES: u32 = 24;
 /// The number of packet ids in use. Some clients cannot handle the packet id 65,535.
 const PACKET_IDS: u64 = 65_534;
-/// The packet id that no record has.
+/// The packet id that no record uses. The hub sends a PUBREL with it to test whether a site is alive.
 pub(crate) const UNUSED_ID: u16 = u16::MAX;
 const _: () = assert!(PACKET_IDS < UNUSED_ID as u64);
-/// Beyond this many bytes in memory, a stored record is read back when its turn comes.
+/// Once a queue has this many bytes in memory, further stored records are not cached, but read back when due.
 const COPIES_BYTES_MAX: usize = 256 * 1024;
-/// The stored records that one call drops, which bounds its part of a frame.
+/// The most stored records that one call drops from a queue, which limits the size of the resulting log
+/// entry.
 const DROPPED_AT_ONCE: usize = 1_024;
-/// The later records that a client must have acknowledged, before an earlier one counts as skipped (chosen).
+/// An unacknowledged record counts as skipped once the client has acknowledged one this many records later
+/// (chosen).
 const LATER_ACKS_MIN: u64 = 100;

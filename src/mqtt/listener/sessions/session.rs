@@ -1,7 +1,8 @@
 //! A client session: its filters, queue and held packet ids, and its connection if it has one.
 //!
 //! A *persistent* session (`is_persistent`) is stored and outlives its connection; its client is then
-//! *absent*. A *clean* session writes nothing but a retained will and its entry in the roster.
+//! *absent*. A *clean* session stores nothing but a retained will and its entry in the list of connected
+//! subscribers.
 
 mod packets;
 mod sending;
@@ -36,50 +37,56 @@ use crate::listener::wire::writer::Welcome;
 pub(crate) struct Session {
     pub(crate) session_number: u64,
     pub(crate) id: SmolStr,
-    /// The hash of the id.
+    /// The hash of the client id.
     pub(crate) origin: u64,
     /// The user whose password was checked.
     pub(crate) user: Option<String>,
     pub(crate) is_persistent: bool,
     /// Set if module.yaml declares the session.
     pub(crate) declared: Option<Arc<DeclaredSession>>,
-    /// Since when `usersFile` lacks the user of a site's session.
+    /// For a site's session: since when the site's user has been missing from `usersFile`.
     pub(crate) removed_at: Option<Instant>,
-    /// False until the first client of a declared session.
+    /// Whether a client has ever connected. Only a session that module.yaml declares exists before that.
     pub(crate) has_connected: bool,
-    /// Whether a stop or a crash has ended the client's connection, so that it is likely to return with
-    /// records.
+    /// Whether a stop or crash of the node closed the client's connection, so that the client is likely to
+    /// reconnect with queued records.
     pub(crate) is_expected: bool,
-    /// Whether an ingress has taken a record of this session, or an older version has left that unknown.
+    /// Whether this client has ever published a record to an ingress. Also true if an older version stored
+    /// the session without that fact.
     pub(crate) may_feed_ingress: bool,
     pub(crate) filters: Filters,
     pub(crate) unreleased: UnreleasedIds,
     pub(crate) queue: Queue,
     pub(crate) connection: Option<Box<Connection>>,
-    /// The records that the queue has lost since the start.
+    /// How many records were dropped from this session's queue since the node's start.
     pub(crate) dropped: u64,
-    /// The records that a restored snapshot had queued, until the operator accepts their loss.
+    /// How many queued records a restore from a snapshot discarded. It is reset when the operator accepts the
+    /// loss.
     pub(crate) lost_in_restore: u64,
     /// Whether the client has published with QoS 2.
     pub(crate) uses_qos_2: bool,
-    /// When a count of takeovers of this client id began, and that count.
+    /// The start of the current counting period, and how often a new connection took over this client id
+    /// since.
     pub(crate) takeovers: (Instant, u32),
-    /// When the last connection reached a board; `None` if an older version has stored the session.
+    /// When the client's last connection first arrived at any board; `None` if an older version stored the
+    /// session.
     pub(crate) reached_at: Option<Instant>,
     expiry_s: u32,
     pub(crate) absent_since: Instant,
-    /// The number at which the queue goes on after a start, if it is empty then.
+    /// A record number above all that the queue has used. If the queue is empty after a restart, it continues
+    /// here.
     unused_number: Option<u64>,
     pub(crate) will: Option<Box<Will>>,
-    /// Whether storage has a key of this session.
+    /// Whether this session is currently written to storage.
     is_stored: bool,
     /// Whether a retained will is still to be stored, because storage had no room.
     owes_will: bool,
-    /// When to forget the held ids that the current connection has not used.
+    /// When to forget the unreleased QoS 2 packet ids that the client has not repeated on the current
+    /// connection.
     forget_at: Option<Instant>,
 }
 
-/// What a client may do at the moment.
+/// The limits that currently apply to a client, given the listener's load and free memory.
 #[derive(Clone, Copy)]
 pub(crate) struct Allowance {
     /// Whether the dispatcher accepts records. The worker's intake must be open too.
@@ -89,7 +96,7 @@ pub(crate) struct Allowance {
     pub(crate) room: usize,
 }
 
-/// What the listener must do for a client.
+/// What the server must do next for a client, after its session has handled one packet.
 pub(crate) enum Step {
     /// The client has nothing more for now.
     Done,
@@ -102,7 +109,7 @@ pub(crate) enum Step {
     Subscribed(Vec<SmolStr>),
     /// The client has removed these filters.
     Unsubscribed(Vec<SmolStr>),
-    /// The client has answered a probe.
+    /// The client, a site, has answered the PUBREL that tests whether it is alive.
     Alive,
     /// The client has ended its connection.
     Left,
@@ -144,8 +151,8 @@ impl Session {
         }
     }
 
-    /// Gives the session a connection, whose CONNACK waits for `awaited`. That is `None` if the session is
-    /// resumed.
+    /// Attaches a connection to the session. The CONNACK is sent once the epoch `awaited` is committed.
+    /// `None` means that the session is resumed, so the CONNACK is sent at once and says "session present".
     pub(crate) fn attach(
         &mut self,
         mut arrival: Arrival,
@@ -190,7 +197,8 @@ impl Session {
         }
     }
 
-    /// Notes that the connection has ended, although the client may be alive.
+    /// Notes that the standby which forwarded this connection has dropped it. The client may be alive, so its
+    /// will is delayed.
     pub(crate) fn on_interrupted(&mut self, now: Instant) {
         self.await_return(now);
         if let Some(connection) = &mut self.connection {
@@ -202,7 +210,8 @@ impl Session {
     pub(crate) fn detach(&mut self, reason: Option<u8>, context: &mut ListenerContext<'_>) -> Option<Record> {
         let connection = self.connection.take()?;
         self.is_expected = self.is_persistent && reason == Some(code::SHUTTING_DOWN);
-        // The client is alive, and has reconnected because the boards did not serve it.
+        // Discard the will: the client is alive, and reconnected only because the node stalled or a standby
+        // stopped.
         if reason == Some(code::TAKEN_OVER) && connection.may_return(context.now) {
             self.will = None;
         }
@@ -251,7 +260,7 @@ impl Session {
         context.state.status.discarded += queued.saturating_sub(self.queue.records());
     }
 
-    /// Closes the socket of a client that holds memory which others need.
+    /// Disconnects a client that reads a large record too slowly, to free the memory that the record holds.
     pub(super) fn cut_off(&mut self, context: &mut ListenerContext<'_>) {
         let text =
             format!("{} reads a large record too slowly, and the listener's memory is full", self.name());
@@ -292,7 +301,8 @@ impl Session {
         self.connection.is_none() && self.expires_at().is_some_and(|at| at <= now)
     }
 
-    /// Since when the client of a persistent session has been absent, if its end would lose only filters.
+    /// Since when the client has been offline, if the session can be evicted: it is persistent, is not
+    /// declared, and holds no records, handshakes or will.
     pub(super) fn abandoned_since(&self) -> Option<Instant> {
         let is_empty = self.queue.is_empty() && self.unreleased.count() == 0 && self.will.is_none();
         let may_end = self.is_persistent && (self.declared.is_none() || self.removed_at.is_some());
@@ -313,7 +323,7 @@ impl Session {
         self.may_publish(&record, context).then_some(record)
     }
 
-    /// Discards a will that has waited for the client's return.
+    /// Discards a will that was kept across a restart to see whether its client reconnects.
     pub(crate) fn discard_held_will(&mut self, context: &mut ListenerContext<'_>) {
         if self.will.take_if(|will| will.is_held()).is_some() {
             self.store(context);
@@ -324,7 +334,7 @@ impl Session {
         Identity { client_id: &self.id, user: self.user.as_deref() }
     }
 
-    /// The client in words, with its address if it is connected.
+    /// Names the client for a log line, with its address if it is connected.
     pub(crate) fn name(&self) -> String {
         let place = self
             .connection
@@ -358,8 +368,9 @@ impl Session {
             + of_connection
     }
 
-    /// Keeps packet ids from beginning again after a start. libmosquitto keeps a second copy of a repeated
-    /// QoS 2 record, and delivers that in place of the next record with the same id.
+    /// Stores how far the queue's numbering has advanced, so that packet ids do not start over after a
+    /// restart. libmosquitto keeps a second copy of a repeated QoS 2 record, and would deliver that in place
+    /// of the next record with the same id.
     pub(crate) fn reserve_numbers(&mut self, context: &mut ListenerContext<'_>) {
         let next = self.queue.next_number();
         if self.is_persistent && next > self.unused_number.unwrap_or(0) {
@@ -368,18 +379,20 @@ impl Session {
         }
     }
 
-    /// Writes the session lazily, if it is persistent or has a retained will.
+    /// Writes the session to storage without requesting a commit, if it is persistent or has a retained will.
     pub(crate) fn store(&mut self, context: &mut ListenerContext<'_>) {
         let will = self.will.as_deref().and_then(Will::to_stored);
-        // Storage that is stuck takes no new wills, which would pile up in memory with each new client id.
+        // Do not store a new will while storage is stuck: unwritten wills would pile up in memory with each
+        // new client id.
         let stores_will =
             will.is_some() && (self.is_stored || !context.state.is_damaged && context.worker.has_room());
         self.owes_will = will.is_some() && !self.is_persistent && !stores_will;
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(context);
         }
-        // Store a session with a will as connected. An older version rewrites such a session at its start,
-        // and so deletes the will, which would otherwise become outdated.
+        // Store a session with a will as if its client were connected. An older version then rewrites the
+        // session at its start and drops the will, which would otherwise survive that version's run and be
+        // stale.
         let is_absent = self.connection.is_none() && will.is_none();
         let absent_since_ms = is_absent.then(|| self.absent_since.as_millis());
         let declaration = self.declared.as_ref().map(|declared| StoredDeclaration {
@@ -406,7 +419,7 @@ impl Session {
         self.is_stored = true;
     }
 
-    /// Deletes the key of a clean session, if it has one.
+    /// Deletes a clean session from storage, where it is kept only for its retained will.
     pub(crate) fn delete_stored_will(&mut self, context: &mut ListenerContext<'_>) {
         if std::mem::take(&mut self.is_stored) {
             context.write_lazily(client_key(&self.id), None, LAZILY);
@@ -422,7 +435,8 @@ impl Session {
         }
     }
 
-    /// Holds the will back for a while, in case the connection ends. A takeover meanwhile discards it.
+    /// Delays the client's will if this connection closes soon. If the client reconnects in time, the will is
+    /// discarded.
     fn await_return(&mut self, now: Instant) {
         if self.will.is_some()
             && let Some(connection) = &mut self.connection
@@ -435,8 +449,8 @@ impl Session {
         if self.declared.is_some() { NEVER_EXPIRES } else { granted_expiry_s(wanted_s, context) }
     }
 
-    /// Returns `None` for a declared session that is not removed, and while a session only holds a will whose
-    /// time is not known.
+    /// When the session expires. Returns `None` while it is declared, and while it holds a will from before a
+    /// restart whose countdown has not begun.
     pub(crate) fn expires_at(&self) -> Option<Instant> {
         let since = if self.declared.is_some() { self.removed_at? } else { self.absent_since };
         let at = since + Duration::from_secs(self.expiry_s.into());
@@ -459,15 +473,16 @@ pub(crate) fn granted_expiry_s(wanted_s: u32, context: &ListenerContext<'_>) -> 
     wanted_s.min(u32::try_from(context.state.config.session_expiry.as_secs()).unwrap_or(u32::MAX))
 }
 
-/// The session expiry of a declared session [3.1.2.11.2].
+/// The Session Expiry Interval that means "never", which a declared session has [3.1.2.11.2].
 pub(crate) const NEVER_EXPIRES: u32 = u32::MAX;
 /// About the memory of a session without filters, with its entries in the tables.
 pub(crate) const SESSION_BYTES: usize = size_of::<Session>() + 256;
-/// The memory for its filters, and as much for its will, that a session gets even if memory is full (chosen:
+/// Even if memory is full, a session gets this many bytes for its filters, and as many for its will (chosen:
 /// six filters, where Tasmota has three). `connectionsMax` bounds the number of such sessions.
 pub(crate) const SMALL_SESSION_BYTES: usize = 2 * 1024;
 /// How many record numbers one write of the session reserves. A start skips at most this many packet ids
 /// (chosen).
 const NUMBERS_RESERVED: u64 = 64;
-/// A client that resumes repeats its unfinished records at once. After this time it has forgotten the rest.
+/// A client that resumes its session repeats its unfinished QoS 2 records at once. A packet id that it has
+/// not repeated within this time is forgotten.
 const UNMENTIONED_MAX: Duration = Duration::from_secs(60);

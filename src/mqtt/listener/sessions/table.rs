@@ -1,7 +1,7 @@
-//! All client sessions, the lists of those that need a turn, and their total use of memory and storage.
+//! All client sessions, the lists of those that have work to do, and their total use of memory and storage.
 //!
-//! Invariant: a session that has changed is *touched*, and gets a turn before the listener's call ends. So no
-//! packet and no commit visits a session that it does not concern.
+//! Invariant: a session that has changed is marked as *touched*, and is served (gets a *turn*) before the
+//! listener's call ends. So a packet or a commit costs no work for the sessions that it does not concern.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +22,8 @@ pub(crate) struct Sessions {
     touched: VecDeque<u64>,
     /// The sessions that wait for a commit.
     awaiting: Vec<u64>,
-    /// The sessions that are [blocked](Client::is_blocked).
+    /// The sessions that [must be retried](Client::is_blocked) once the node accepts records or storage has
+    /// room.
     blocked: Vec<u64>,
     usage: Usage,
     persistent: usize,
@@ -30,7 +31,7 @@ pub(crate) struct Sessions {
 
 pub(crate) struct Slot {
     pub(crate) session: Session,
-    /// The session's part of the sums.
+    /// The memory and storage that this session contributed to the totals when it was last counted.
     usage: Usage,
     is_touched: bool,
     is_awaiting: bool,
@@ -44,9 +45,9 @@ pub(crate) struct Usage {
     pub(crate) sessions: usize,
     /// The memory of queues, without the shared records.
     pub(crate) queues: usize,
-    /// What the shell buffers for sockets that are full.
+    /// The bytes that the host buffers for clients whose sockets are full.
     pub(super) sockets: usize,
-    /// The memory of large packets that are incomplete, or wait for the intake.
+    /// The memory of large packets that are partly received, or wait for the worker to accept them.
     pub(crate) large: usize,
     pub(crate) stored: u64,
 }
@@ -70,7 +71,7 @@ impl Sessions {
         Some(slot.session)
     }
 
-    /// Notes whose connection this is. `None` if it has ended.
+    /// Maps a connection to its session. `None` removes the mapping of a closed connection.
     pub(crate) fn assign(&mut self, connection: ConnectionNumber, session_number: Option<u64>) {
         match session_number {
             Some(session_number) => self.by_connection.insert(connection, session_number),
@@ -86,17 +87,18 @@ impl Sessions {
         self.get(*self.by_id.get(id)?)
     }
 
-    /// Returns a session during its own turn.
+    /// Returns a session without scheduling it to be served. Use it for the session that is being served
+    /// already.
     pub(crate) fn get_mut(&mut self, session_number: u64) -> Option<&mut Session> {
         self.all.get_mut(&session_number).map(|slot| &mut slot.session)
     }
 
-    /// Returns a session's connection during its own turn.
+    /// Returns a session's connection without scheduling the session to be served.
     pub(crate) fn connection_mut(&mut self, session_number: u64) -> Option<&mut Connection> {
         self.get_mut(session_number)?.connection.as_deref_mut()
     }
 
-    /// Returns a session in order to change it.
+    /// Returns a session for a change, and schedules it to be served before the listener's call ends.
     pub(crate) fn touch(&mut self, session_number: u64) -> Option<&mut Session> {
         self.touch_slot(session_number).map(|slot| &mut slot.session)
     }
@@ -135,12 +137,14 @@ impl Sessions {
         !self.blocked.is_empty()
     }
 
-    /// Returns the next session that needs a turn. [`end_turn`](Self::end_turn) must follow.
+    /// Returns the next session that must be served. The caller must call [`end_turn`](Self::end_turn)
+    /// afterwards.
     pub(crate) fn pop_touched(&mut self) -> Option<u64> {
         self.touched.pop_front()
     }
 
-    /// Enters a session in the lists of what it waits for.
+    /// Called after a session was served. Notes whether it waits for a commit or a retry, and updates the
+    /// totals.
     pub(crate) fn end_turn(&mut self, session_number: u64, context: &ListenerContext<'_>) {
         let Some(slot) = self.all.get_mut(&session_number) else { return };
         slot.is_touched = false;
@@ -153,7 +157,7 @@ impl Sessions {
         self.recount(session_number);
     }
 
-    /// Brings the sums up to date with one session.
+    /// Updates the totals of memory and storage with one session's current use.
     pub(crate) fn recount(&mut self, session_number: u64) {
         let Some(slot) = self.all.get_mut(&session_number) else { return };
         let session = &slot.session;

@@ -29,7 +29,8 @@ pub(crate) struct UnnumberedRecords {
 #[derive(Debug)]
 struct Entry {
     position: u64,
-    /// The number of the first numbered record that came after this one.
+    /// The number of the first QoS 1 or 2 record that was queued after this QoS 0 record. It orders the two
+    /// kinds.
     precedes: u64,
     awaited: Epoch,
     since: Instant,
@@ -37,7 +38,8 @@ struct Entry {
 }
 
 impl UnnumberedRecords {
-    /// Adds a record that leaves after `awaited`, and that came before the record with the number `precedes`.
+    /// Queues a QoS 0 record, to be sent once the epoch `awaited` is committed. `precedes` is the number that
+    /// the next QoS 1 or 2 record will get.
     pub(crate) fn push(
         &mut self,
         delivery: Delivery,
@@ -58,14 +60,14 @@ impl UnnumberedRecords {
         }
     }
 
-    /// Returns the number that the oldest record precedes, among those that wait for no epoch above
-    /// `committed`.
+    /// For the oldest QoS 0 record that may be sent once `committed` is committed, returns the number of the
+    /// QoS 1 or 2 record that follows it.
     pub(super) fn first_precedes(&self, committed: Epoch) -> Option<u64> {
         let lane = if self.is_first_after_commit(committed) { &self.after_commit } else { &self.at_once };
         lane.front().map(|entry| entry.precedes)
     }
 
-    /// Removes the oldest record that waits for no epoch above `committed`.
+    /// Removes and returns the oldest record that may be sent once the epoch `committed` is committed.
     pub(crate) fn pop(&mut self, committed: Epoch) -> Option<Delivery> {
         let is_after_commit = self.is_first_after_commit(committed);
         let lane = if is_after_commit { &mut self.after_commit } else { &mut self.at_once };
@@ -74,7 +76,7 @@ impl UnnumberedRecords {
         Some(entry.delivery)
     }
 
-    /// Gives back the memory that the records which have left took.
+    /// Releases the spare capacity that sent records have left.
     pub(super) fn shrink(&mut self) {
         for lane in [&mut self.at_once, &mut self.after_commit] {
             if lane.len() <= lane.capacity() / 2 {
@@ -103,7 +105,8 @@ impl UnnumberedRecords {
         self.entry_bytes
     }
 
-    /// The memory without the records, which are shared.
+    /// The memory of the queue's own structures. The records are not counted, because several queues share
+    /// them.
     pub(super) fn own_bytes(&self) -> usize {
         let entries = self.at_once.capacity() + self.after_commit.capacity();
         entries * size_of::<Entry>() + self.topics.memory_bytes()

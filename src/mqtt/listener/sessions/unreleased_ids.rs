@@ -1,11 +1,12 @@
 //! The packet ids of the QoS 2 records that a client has published and not yet released.
 //!
-//! A held id makes a PUBLISH a repeat if it comes on the same connection, or has the same content [4.3.3-10].
-//! Otherwise the device has rebooted and forgotten its ids, and the record is new. DUP does not decide,
-//! because FogFun's own egress repeats without it.
+//! A PUBLISH with one of these ids is a repeat if the id was already used on the same connection, or if its
+//! content is the same [4.3.3-10]. Otherwise the device has rebooted and forgotten its ids, and the record is
+//! new. The DUP flag is ignored, because FogFun's own egress resends without it.
 //!
-//! A new card or a copy of one uses the packet ids of a declared session again. So the content of its records
-//! includes their message ids, and for a site [`InterruptedRecords`] outlasts the packet ids.
+//! A site with a new or copied SD card reuses the packet ids of its declared session. So for declared
+//! sessions the compared content includes the message id, and for a site [`InterruptedRecords`] remembers the
+//! records even after their packet ids are gone.
 
 use super::interrupted_records::{Fingerprint, InterruptedRecords};
 use crate::listener::context::{LAZILY, ListenerContext};
@@ -24,11 +25,13 @@ pub(crate) struct UnreleasedIds {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entry {
     hash: u64,
-    /// Set if the session is declared, and the record has a message id.
+    /// The hash of the record with its message id. Set only if the session is declared and the record has
+    /// such an id.
     fingerprint: Option<Fingerprint>,
     /// Whether the current connection has sent a PUBLISH with the id.
     is_mentioned: bool,
-    /// Whether a second PUBREC was due. PUBCOMP must not overtake that.
+    /// Whether the client repeated the PUBLISH, so that a second PUBREC is sent. The PUBCOMP must not
+    /// overtake it.
     pub(super) is_repeated: bool,
 }
 
@@ -45,7 +48,7 @@ impl UnreleasedIds {
         }
     }
 
-    /// Holds the record's id. Returns false if the record is a repeat.
+    /// Remembers a QoS 2 record's packet id until its PUBREL. Returns false if the record is a repeat.
     pub(crate) fn hold(
         &mut self,
         publish: &Publish,
@@ -69,17 +72,20 @@ impl UnreleasedIds {
         !is_repeated
     }
 
-    /// Notes that the record with this id was neither a repeat nor refused.
+    /// Notes that the record with this packet id was accepted as new. That shows that a site has finished
+    /// resending.
     pub(crate) fn on_accepted(&mut self, id: u16) {
         if self.ids.get(&id).is_some_and(|entry| entry.fingerprint.is_some() && entry.is_mentioned) {
             self.interrupted.on_new_record();
         }
     }
 
-    /// Lets the unreleased records outlast their ids, because another board may get the session.
+    /// Saves hashes of the records that await PUBREL, so that their repeats are recognised even if another
+    /// board takes over the session and reuses their packet ids.
     pub(crate) fn keep_fingerprints(&mut self, context: &mut ListenerContext<'_>) {
         let Some(session_number) = self.stored_as else { return };
-        // A forgotten record ends the search for later ones, so the last record must be forgotten first.
+        // Pass the records in reverse, so that the last one is evicted first. A resent record whose hash was
+        // evicted looks new, and that stops the check for repeats among all later ones.
         let unreleased = self.ids.iter().rev().filter_map(|(_, entry)| entry.fingerprint);
         self.interrupted.begin_run(unreleased, session_number, context);
     }
@@ -102,7 +108,7 @@ impl UnreleasedIds {
         self.forget_unmentioned(context);
     }
 
-    /// Forgets the ids that the current connection has not used.
+    /// Forgets the unreleased packet ids for which the client has sent no PUBLISH on the current connection.
     pub(super) fn forget_unmentioned(&mut self, context: &mut ListenerContext<'_>) {
         let Some(session_number) = self.stored_as else { return };
         self.ids.retain(|id, entry| {
@@ -130,7 +136,8 @@ impl Entry {
         }
     }
 
-    /// The hash comes last, because older versions read only the last eight bytes.
+    /// Encodes the entry for storage. The hash comes last, because older versions read only the last eight
+    /// bytes.
     fn encode(&self) -> Vec<u8> {
         match self.fingerprint {
             Some(fingerprint) => [fingerprint.encode(), self.hash.to_be_bytes()].concat(),

@@ -17,7 +17,8 @@ pub(crate) struct WaitingPublishes {
 #[derive(Clone, Copy)]
 pub(crate) struct WaitingBounds {
     pub(crate) usual: usize,
-    /// For a stuck connection whose client also publishes with QoS 0, which must go on.
+    /// The higher limit for a stuck connection whose client also publishes with QoS 0, so that QoS 0 is still
+    /// read.
     pub(crate) with_qos_0: usize,
 }
 
@@ -46,7 +47,8 @@ impl WaitingPublishes {
         self.bytes = self.publishes.iter().map(bytes_of).sum();
     }
 
-    /// Ends a turn. The records that outlast it get their places among those of other connections.
+    /// Called after the client was served. Enters the records that still wait into the arrival order of all
+    /// connections, so that later records of their topics do not overtake them.
     pub(crate) fn finish(&mut self, held: &HeldRecords) {
         if self.publishes.is_empty() {
             self.publishes.shrink_to(1);

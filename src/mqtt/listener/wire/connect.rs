@@ -15,9 +15,9 @@ use crate::web_socket::is_request;
 #[derive(Debug)]
 pub(crate) struct Connect {
     pub(crate) version: Version,
-    /// Whether the client is a Mosquitto that bridges, and says so in its protocol level.
+    /// Whether the client is a Mosquitto bridge, which sets the top bit of its protocol level.
     pub(crate) is_bridge: bool,
-    /// Empty if the listener is to assign one.
+    /// The client id; empty if the listener must assign one.
     pub(crate) client_id: SmolStr,
     pub(crate) is_clean_start: bool,
     pub(crate) keep_alive_s: u16,
@@ -30,7 +30,7 @@ pub(crate) struct Connect {
     pub(crate) run_id: Option<RunId>,
 }
 
-/// The hash of the text by which a CONNECT names its run.
+/// The hash of the random id that a site sends in CONNECT. It changes with each start of the site's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RunId(u64);
 
@@ -53,7 +53,8 @@ impl Connect {
         Ok(Some((Self::of(fields, *version)?, header.end)))
     }
 
-    /// Checks the listener's own limits.
+    /// Builds a `Connect` from the parsed fields, or refuses it if it breaks one of the listener's own
+    /// limits.
     fn of(fields: ConnectFields<'_>, version: Version) -> Result<Self, Refusal> {
         let ConnectFields {
             is_bridge,
@@ -115,6 +116,6 @@ fn connack_bytes_max(client_id: &str, expiry_s: u32) -> usize {
 const TLS_HANDSHAKE: u8 = 0x16;
 /// The largest CONNECT, in bytes (chosen: a will is short).
 pub(super) const CONNECT_BYTES_MAX: usize = 16 * 1024;
-/// The window of a persistent session whose client cannot announce one, as at Mosquitto. A reconnect repeats
-/// all records in the window. A clean session repeats none, so only its socket bounds it.
+/// How many records may be in flight to a persistent session before MQTT 5, as at Mosquitto. It is small
+/// because a reconnect repeats them all. A clean session repeats none, so it has no such limit.
 const RECEIVE_MAXIMUM_V311: u16 = 20;

@@ -4,8 +4,9 @@
 //! The listener refuses only a wrong login, a foreign web page and what it cannot understand. Otherwise a
 //! CONNECT waits, since some clients give up for good when they are refused.
 //!
-//! Any web page can open a WebSocket to its reader's network, even to the loopback address. The browser names
-//! the page's origin, and the page knows no password. So an origin that is not listed needs a checked login.
+//! Any web page can make the visitor's browser open a WebSocket into the local network, even to the loopback
+//! address. But the browser sends the page's origin, and the page knows no password. So a client with an
+//! origin that is not listed must log in.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -34,8 +35,8 @@ enum Stage {
         bytes: Vec<u8>,
         since: Instant,
     },
-    /// The CONNECT is complete, and the shell checks the login and the leadership. If `held_until` is set,
-    /// that check is done and the connection is being delayed.
+    /// The CONNECT is complete, and the host is checking the login and that this board is the leader. If
+    /// `held_until` is set, that check is done and the connection is being delayed.
     Complete {
         arrival: Box<Arrival>,
         held_until: Option<Instant>,
@@ -43,13 +44,13 @@ enum Stage {
     Replaced(ReplacedConnection),
 }
 
-/// What a connection brings to its session.
+/// A connection whose CONNECT is complete, with everything needed to attach it to a session.
 pub(crate) struct Arrival {
     pub(crate) connection: ConnectionNumber,
     pub(crate) peer: SocketAddr,
     pub(crate) reached: Reached,
     pub(crate) connect: Connect,
-    /// The bytes behind the CONNECT.
+    /// The bytes that the client has sent after its CONNECT.
     pub(crate) bytes: Vec<u8>,
     pub(crate) is_encrypted: bool,
     pub(crate) is_paused: bool,
@@ -57,13 +58,15 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
-    /// Whether the client may have given this connection up before it got an answer.
+    /// Whether the client may have abandoned this connection: it is closed, or has waited a second for its
+    /// CONNACK.
     pub(crate) fn may_be_given_up(&self, now: Instant) -> bool {
         self.is_ended || now >= self.reached.latest() + STALL_MIN
     }
 }
 
-/// A connection that has lost its session, and whose socket stays open for a while.
+/// A site's old connection after a new one took over its session. The socket stays open for a while, because
+/// an answer on it would reveal a second board.
 pub(crate) struct ReplacedConnection {
     pub(crate) client_id: SmolStr,
     pub(crate) address: IpAddr,
@@ -135,7 +138,8 @@ impl Handshakes {
             }
         };
         let config = &context.state.config;
-        // Some devices send a default login, which an open listener must not refuse.
+        // Without `usersFile`, ignore any login: some devices always send a default one, and must not be
+        // refused.
         if config.users_file.is_none() {
             connect.login = None;
         }
@@ -180,7 +184,8 @@ impl Handshakes {
         self.0.remove(&connection);
     }
 
-    /// Returns the connection if it may have a session.
+    /// Handles the result of the login check. Returns the connection if the login is valid, and otherwise
+    /// refuses it.
     pub(crate) fn on_admitted(
         &mut self,
         connection: ConnectionNumber,
@@ -201,12 +206,14 @@ impl Handshakes {
         None
     }
 
-    /// Makes an admitted connection wait, so that two devices with one client id take turns slowly.
+    /// Delays an authenticated connection by 2 s, so that two devices with one client id displace each other
+    /// slowly.
     pub(crate) fn brake(&mut self, now: Instant, arrival: Arrival) {
         self.hold(now + BRAKE, arrival);
     }
 
-    /// Makes an admitted connection wait. [`handle_timeout`](Self::handle_timeout) returns it.
+    /// Delays an authenticated connection until `until`. [`handle_timeout`](Self::handle_timeout) then
+    /// returns it.
     pub(crate) fn hold(&mut self, until: Instant, arrival: Arrival) {
         let connection = arrival.connection;
         self.0.insert(connection, Stage::Complete { arrival: Box::new(arrival), held_until: Some(until) });
@@ -254,7 +261,7 @@ impl Handshakes {
         self.0.values().filter_map(Stage::due).min()
     }
 
-    /// Closes the connections whose CONNECT is late, and returns the next one that is held no longer.
+    /// Closes the connections whose CONNECT timed out, and returns the next connection whose delay has ended.
     pub(crate) fn handle_timeout(&mut self, context: &mut ListenerContext<'_>) -> Option<Arrival> {
         loop {
             let is_due = |stage: &Stage| stage.due().is_some_and(|due| due <= context.now);
@@ -294,13 +301,14 @@ impl Handshakes {
     }
 }
 
-/// Says why a client without a checked login is refused; `None` if it gets in.
+/// Returns why a client that has not logged in is refused, or `None` if it is allowed to connect.
 fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> Option<String> {
     if config.users_file.is_some() && !config.is_login_optional {
         return Some("sent no user name".to_owned());
     }
     let origin = foreign_origin?;
-    // A page that was opened as a file has the origin `null`, and any other page can have it too.
+    // Do not advise listing the origin `null`. A page opened from a file has it, but any other page can have
+    // it too.
     let remedy = if origin.contains("://") {
         "if that is your own page or client, list it under `origins` in the listener's `webSocket`"
     } else {
@@ -309,7 +317,7 @@ fn lack_without_login(config: &ListenerConfig, foreign_origin: Option<&str>) -> 
     Some(format!("has the origin {origin} and is not authenticated; {remedy}"))
 }
 
-/// The client in words, for the log.
+/// Names a client by its id for a log line.
 pub(crate) fn client_name(id: &str) -> String {
     if id.is_empty() {
         "a client without an id".to_owned()
@@ -329,8 +337,9 @@ impl Stage {
     }
 }
 
-/// The connections without a complete CONNECT. Each may take 16 KiB.
+/// The most connections that may have an incomplete CONNECT at a time. Each may take 16 KiB.
 const INCOMPLETE_MAX: usize = 64;
 pub(crate) const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-/// The delay of a connection whose client id is taken over repeatedly. Tasmota waits 4 s for its CONNACK.
+/// The delay of a connection whose client id is taken over repeatedly. It is below the 4 s that Tasmota waits
+/// for its CONNACK.
 pub(crate) const BRAKE: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Recognises a connection that its client has given up, so that it cannot take over the living session.
+//! Recognises a delayed connection that its client has abandoned, so that it cannot replace a newer one.
 //!
 //! ```text
 //! client ── CONNECT, PUBLISH 1 ─▶ a frozen standby ················▶ leader: outdated
@@ -8,11 +8,12 @@
 //! its password. It is *outdated* if its client id has had a connection that reached a board later. So each
 //! session knows when its last connection did, and a persistent session stores that for the next leader.
 //!
-//! An outdated connection gets no answer, and touches no session and no will. Its client repeats the records
-//! with QoS 1 and 2, since they were never acknowledged. Those with QoS 0 come only once, so they count.
+//! An outdated connection gets no answer, and affects no session and no will. Its client resends the records
+//! with QoS 1 and 2, since they were never acknowledged. Those with QoS 0 are sent only once, so the listener
+//! still publishes them.
 //!
-//! The times cannot always decide: an older standby reports none, and the kernel measures coarsely. Then the
-//! connection is outdated if its client has closed it.
+//! The arrival times cannot always show which connection is newer: a standby of an older version reports
+//! none, and the kernel measures coarsely. A connection then counts as outdated if its client has closed it.
 
 use std::collections::VecDeque;
 
@@ -25,7 +26,7 @@ use crate::codec::cursor::Header;
 use crate::codec::fields::kind;
 use crate::listener::io::Reached;
 
-/// How a connection relates to the last one that its client id has had.
+/// Whether a connection is newer or older than the last one with the same client id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ConnectionOrder {
     Newer,
@@ -34,8 +35,8 @@ pub(crate) enum ConnectionOrder {
 }
 
 impl ConnectionOrder {
-    /// `last` is when the client id's last connection reached a board. It is `None` for a session that an
-    /// older version has stored.
+    /// Compares a connection's arrival time with `last`, that of the last connection with the same client id.
+    /// `last` is `None` for a session that an older version has stored.
     pub(crate) fn of(reached: Reached, last: Option<Instant>, now: Instant) -> Self {
         let time = reached.latest();
         let has_waited = now > time + ERROR_MAX;
@@ -51,7 +52,7 @@ impl ConnectionOrder {
     }
 }
 
-/// When the last connections of ended sessions reached a board, by the hash of their client ids.
+/// For recently ended sessions: the hash of the client id, and when its last connection arrived at a board.
 #[derive(Default)]
 pub(crate) struct EndedSessions(VecDeque<(u64, Instant)>);
 
@@ -69,8 +70,8 @@ impl EndedSessions {
     }
 }
 
-/// Turns an outdated connection into a closed one of an unnamed client, which has only the records with
-/// QoS 0. Returns `None` if there are none.
+/// Reduces an abandoned connection to its QoS 0 records, as a closed connection without client id or will, so
+/// that they are published without affecting the client's session. Returns `None` if there are none.
 pub(crate) fn only_qos_0(mut arrival: Arrival, order: ConnectionOrder) -> Option<Arrival> {
     let mut records = Vec::new();
     let mut rest = &arrival.bytes[..];
@@ -78,7 +79,8 @@ pub(crate) fn only_qos_0(mut arrival: Arrival, order: ConnectionOrder) -> Option
         && let Some((packet, behind)) = rest.split_at_checked(header.end)
     {
         if header.first & !RETAIN == kind::PUBLISH {
-            // An old value must not replace one that a later connection has retained.
+            // If the connection is known to be older, clear RETAIN, so that its value cannot replace a newer
+            // retained one.
             records.push(if order == ConnectionOrder::Older { kind::PUBLISH } else { header.first });
             records.extend_from_slice(&packet[1..]);
         }
@@ -95,12 +97,14 @@ pub(crate) fn only_qos_0(mut arrival: Arrival, order: ConnectionOrder) -> Option
     Some(arrival)
 }
 
-/// How long a connection of unknown order waits for its end. If the client has closed it, the end follows
-/// right behind its bytes (chosen).
+/// If it is unknown whether a connection is the client's newest, it is delayed this long to see whether it
+/// closes. If the client has abandoned it, the close follows right behind its bytes (chosen).
 pub(crate) const CLOSE_AWAITED: Duration = Duration::from_millis(500);
-/// The error of a time of arrival: three readings of a kernel's clock that ticks 100 times a second.
+/// The uncertainty of a connection's arrival time: three readings of a kernel clock that ticks 100 times a
+/// second.
 const ERROR_MAX: Duration = Duration::from_millis(30);
-/// The ended sessions that are remembered. They take 16 KiB (chosen: the default `connectionsMax`).
+/// For how many ended sessions the last connection's arrival time is remembered, in 16 KiB (chosen: the
+/// default `connectionsMax`).
 const ENDED_MAX: usize = 1_024;
 /// The flag in the first byte of a PUBLISH.
 const RETAIN: u8 = 1;

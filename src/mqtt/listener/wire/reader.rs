@@ -68,7 +68,8 @@ pub(crate) struct Publish {
     pub(crate) is_retained: bool,
     /// Whether the subscribers have the record already, so that it only waits for the ingresses.
     pub(crate) is_relayed: bool,
-    /// `None` unless the record waits beyond its client's turn.
+    /// The record's position in the arrival order of all connections. It is set only if the record has had to
+    /// wait.
     pub(crate) place: Option<Box<Place>>,
     pub(crate) topic: TopicHash,
     /// The hash of topic and payload; 0 with QoS 0.
@@ -76,14 +77,14 @@ pub(crate) struct Publish {
 }
 
 impl Publish {
-    /// Whether the record must wait for one that another connection holds.
+    /// Whether the record must wait for an earlier record of its topic that waits in some connection.
     pub(crate) fn is_delayed_by(&self, held: &HeldRecords) -> bool {
         !self.is_relayed && held.delay(self.topic, self.qos, self.place.as_deref())
     }
 }
 
 impl Reader {
-    /// `bytes` have arrived behind the CONNECT.
+    /// Creates the reader of a connection. `bytes` are those that have already arrived after the CONNECT.
     pub(crate) fn new(version: Version, origin: u64, packet_bytes_max: usize, bytes: Vec<u8>) -> Self {
         Self {
             version,
@@ -99,7 +100,8 @@ impl Reader {
     }
 
     pub(crate) fn push(&mut self, bytes: &[u8]) {
-        // Doubling the buffer of a large packet would take memory that is not counted.
+        // Grow by an eighth instead of doubling, because the spare capacity is not counted in the listener's
+        // memory.
         if self.bytes.len() + bytes.len() > self.bytes.capacity() {
             self.bytes.reserve_exact(bytes.len() + self.bytes.len() / 8);
         }
@@ -147,7 +149,8 @@ impl Reader {
             if self.version == Version::V5 || !is_publish {
                 return refuse(code::TOO_LARGE, "a packet that exceeds `packetBytesMax`");
             }
-            // Such a client cannot be told the limit, and would send the packet again for ever.
+            // Before MQTT 5 a client cannot be told the size limit, and would resend the packet after every
+            // disconnect. So skip the payload instead of closing the connection.
             match self.publish(now, first, Cursor(&bytes[start..]), u32::try_from(end).ok()) {
                 Err(TRUNCATED) => {}
                 publish => self.skipping = Some(Box::new((end, publish?))),
@@ -253,7 +256,7 @@ impl Reader {
     fn control(&self, mut first: u8, mut body: Cursor<'_>) -> Result<Packet, Refusal> {
         use property::*;
         let version = self.version;
-        // MQTT 3.1 sets DUP when it repeats any packet.
+        // Ignore the DUP bit, which MQTT 3.1 sets on any repeated packet, not only on PUBLISH.
         if version == Version::V31 {
             first &= !8;
         }
@@ -322,9 +325,10 @@ const AUTH: u8 = 0xF0;
 /// The bits for DUP and QoS in the first byte of a PUBLISH.
 const DUP_AND_QOS: u8 = 0b1110;
 const DUP_WITH_QOS_0: u8 = 0b1000;
-/// The topic aliases of one connection (chosen; Mosquitto has 10).
+/// The most topic aliases that one connection may define (chosen; Mosquitto allows 10).
 pub(super) const ALIASES_MAX: u8 = 16;
-/// The topics of all aliases of one connection, in bytes (chosen: 256 for each).
+/// The most bytes that the aliased topics of one connection may total (chosen: 256 for each).
 const ALIAS_BYTES_MAX: usize = 4 * 1024;
-/// The filters in one packet, which take 256 KiB when they are decoded. Home Assistant sends some hundred.
+/// The most filters in one SUBSCRIBE or UNSUBSCRIBE. They take 256 KiB when decoded. Home Assistant sends a
+/// few hundred.
 const FILTERS_MAX: usize = 8_192;

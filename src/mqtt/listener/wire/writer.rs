@@ -28,28 +28,31 @@ use crate::listener::records::record::SHARED_BYTES_MIN;
 pub(crate) struct Writer {
     pub(crate) connection: ConnectionNumber,
     pub(crate) version: Version,
-    /// Whether [`close`](Self::close) leaves the socket open, because a late answer to a probe is awaited.
+    /// Whether [`close`](Self::close) leaves the socket open, to see if a replaced site still answers its
+    /// liveness probe.
     pub(crate) leaves_socket: bool,
     /// The most records that may be in flight to the client.
     pub(crate) window: usize,
     packet_bytes_max: usize,
-    /// In the order of their epochs.
+    /// The acknowledgements that wait for a commit, each with the epoch that it waits for, in epoch order.
     answers: VecDeque<(Epoch, Answer)>,
     answer_bytes: usize,
-    /// The PUBACKs and PUBRECs among the answers.
+    /// How many of the waiting `answers` are PUBACKs or PUBRECs.
     unanswered: usize,
     /// The bytes that were transmitted since the socket was last known to have taken all.
     unwritten: usize,
-    /// A large record among those bytes, and how many of them are shared with it.
+    /// A large record that the socket has not accepted yet, and how many of the unwritten bytes are shared
+    /// with it rather than copied.
     in_socket: Option<(Rc<SharedRecord>, usize)>,
-    /// Set while the shell owes `Drained`.
+    /// Set while the socket may be full, until the host reports with `Drained` that it has accepted all
+    /// bytes.
     draining: Option<Drain>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Drain {
     since: Instant,
-    /// The bytes of the answers that were written since then.
+    /// The bytes of the acknowledgements that were transmitted while waiting for the socket to drain.
     answer_bytes: usize,
 }
 
@@ -104,7 +107,8 @@ impl Writer {
         }
     }
 
-    /// Sends an answer once `awaited` is committed. Only those for records wait for each other.
+    /// Sends an acknowledgement once the epoch `awaited` is committed. A PUBACK or PUBREC also waits behind
+    /// earlier acknowledgements, to keep their order.
     pub(crate) fn answer(&mut self, awaited: Epoch, answer: Answer, context: &mut ListenerContext<'_>) {
         if context.is_committed(awaited) && (self.answers.is_empty() || !answer.is_of_record()) {
             return self.write_answer(&answer, &mut context.state.wire);
@@ -142,7 +146,8 @@ impl Writer {
         self.answer_bytes + self.draining.map_or(0, |draining| draining.answer_bytes)
     }
 
-    /// What the shell buffers for a client that reads slowly, without the shared parts of a large record.
+    /// The bytes that the host buffers for a client that reads slowly, without those shared with a large
+    /// record.
     pub(crate) fn buffered_bytes(&self) -> usize {
         let shared_bytes = self.in_socket.as_ref().map_or(0, |(_, bytes)| *bytes);
         self.draining.map_or(0, |_| self.unwritten - shared_bytes)
@@ -162,7 +167,8 @@ impl Writer {
         self.unwritten < UNWRITTEN_BYTES_MAX && self.draining.is_none()
     }
 
-    /// Ends the turn. If the socket may be full, asks the shell to report when it has room.
+    /// Called after the client was served. If the socket may be full, asks the host to report when it has
+    /// room.
     pub(crate) fn finish(&mut self, context: &mut ListenerContext<'_>) {
         if self.unwritten >= UNWRITTEN_BYTES_MAX && self.draining.is_none() {
             self.on_congested(context.now);
@@ -227,7 +233,8 @@ impl Writer {
 
     /// Closes the connection. An MQTT 5 client first gets a DISCONNECT with the reason, if there is one.
     pub(crate) fn close(&self, reason: Option<u8>, wire: &mut Wire) {
-        // Mosquitto gives no reason for a stop either, and `mosquitto_sub` 2.0.11 exits if it gets one.
+        // Send no DISCONNECT at a shutdown. Mosquitto sends none either, and `mosquitto_sub` 2.0.11 exits if
+        // it gets one.
         let reason = reason.filter(|reason| *reason != code::SHUTTING_DOWN);
         if let Some(reason) = reason
             && self.version == Version::V5
@@ -267,7 +274,8 @@ impl Writer {
             }
             _ => out.extend_from_slice(&[answer.kind, 2, high, low]),
         }
-        // A SUBACK or UNSUBACK for many filters may exceed what the client takes [3.1.2-24, -25].
+        // Drop a SUBACK or UNSUBACK that exceeds the client's Maximum Packet Size, as one for many filters
+        // may [3.1.2-24, -25].
         if out.len() - before > self.packet_bytes_max {
             return out.truncate(before);
         }
@@ -291,7 +299,7 @@ pub(crate) struct Welcome<'a> {
 impl Welcome<'_> {
     /// Encodes the CONNACK that answers `connect`.
     pub(crate) fn connack(&self, connect: &Connect) -> Vec<u8> {
-        // In MQTT 3.1 the flag is reserved.
+        // The Session Present flag stays 0 under MQTT 3.1, where that bit is reserved.
         let mut body = vec![u8::from(self.is_present && connect.version != Version::V31), code::SUCCESS];
         if connect.version == Version::V5 {
             let [high, low] = self.config.receive_maximum.to_be_bytes();
@@ -348,7 +356,8 @@ fn put_number(out: &mut Vec<u8>, id: u8, number: u32) {
     out.extend_from_slice(&number.to_be_bytes());
 }
 
-/// The bytes after which the listener waits for the socket to take them (chosen: one read of a client).
+/// After transmitting this many bytes, the listener sends the client no more records until the socket has
+/// accepted them (chosen: about what a client reads at once).
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 16 * 1024;
-/// The largest window, whatever a client announces. Each record in flight takes 16 bytes.
+/// The most records in flight to one client, whatever its Receive Maximum is. Each takes 16 bytes.
 pub(crate) const WINDOW_MAX: usize = 1_024;

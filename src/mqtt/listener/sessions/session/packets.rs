@@ -25,7 +25,8 @@ use crate::listener::wire::reader::{Packet, Publish};
 use crate::listener::wire::writer::Answer;
 
 impl Session {
-    /// Handles one packet, or lets one PUBLISH that waits go on.
+    /// Does one unit of work for the client: passes on a waiting PUBLISH if possible, or else handles its
+    /// next packet.
     pub(in crate::listener) fn step(
         &mut self,
         allowance: Allowance,
@@ -63,14 +64,16 @@ impl Session {
                         return Ok(Step::Relay(publish));
                     }
                 }
-                // Some devices repeat a record each second, on the same connection. One PUBACK answers all.
+                // Ignore a repeat of a record that is not acknowledged yet, since one PUBACK answers both.
+                // Some devices repeat a record each second on the same connection.
                 if !publish.is_dup || !connection.has_copy_of(&publish) {
                     connection.push_waiting(context.now, publish);
                 } else {
                     context.state.status.repeats += 1;
                 }
             }
-            // The damaged storage may hold the id, so the client must release it again after the repair.
+            // Do not answer PUBREL while storage is damaged. It may hold this packet id, so the client must
+            // send the PUBREL again after the repair.
             Some(Packet::Ack { kind: kind::PUBREL, .. }) if context.state.is_damaged => {}
             Some(Packet::Ack { kind: kind::PUBREL, id, .. }) => {
                 let held = self.unreleased.release(id, context);
@@ -120,8 +123,8 @@ impl Session {
         Ok(Step::Again)
     }
 
-    /// Checks that the client may write the record's topic, and also its response topic, on which another
-    /// client would answer for it. Counts the record otherwise.
+    /// Checks that the access list lets the client publish to the record's topic, and to its response topic,
+    /// where another client would publish on its behalf. Otherwise logs and counts the record as forbidden.
     pub(in crate::listener) fn may_publish(
         &self,
         record: &Record,
@@ -131,7 +134,8 @@ impl Session {
             return true;
         }
         let parts = record.parts();
-        // The dispatcher refuses these topics to all clients.
+        // Skip the access list for topics that begin with `$`: the dispatcher refuses them for all clients
+        // anyway.
         if parts.topic.starts_with('$') {
             return true;
         }
@@ -171,7 +175,7 @@ impl Session {
             return;
         };
         let kind = if publish.qos == Qos::AtLeastOnce { kind::PUBACK } else { kind::PUBREC };
-        // A failure ends the handshake [4.3.3-9].
+        // Under MQTT 5, a PUBREC with a failure code ends the handshake, so free the packet id [4.3.3-9].
         if kind == kind::PUBREC && reason >= code::FAILURE && connection.writer.version == Version::V5 {
             self.unreleased.release(publish.id, context);
         }
@@ -208,7 +212,8 @@ impl Session {
         Ok(Step::Publish(publish))
     }
 
-    /// Returns the filters that are new.
+    /// Handles SUBSCRIBE: adds the filters, sends SUBACK and queues retained values. Returns the filters that
+    /// are new.
     fn subscribe(
         &mut self,
         id: u16,
@@ -222,7 +227,8 @@ impl Session {
         } else {
             0
         };
-        // A device needs few filters, and gets them even if others have filled the memory.
+        // Always allow a session a few filters, which is all that a device needs, even if others have filled
+        // the memory.
         room = room.max(SMALL_SESSION_BYTES.saturating_sub(self.filters.memory_bytes()));
         let mut reasons = Vec::with_capacity(filters.len());
         let mut added = Vec::new();
@@ -248,7 +254,8 @@ impl Session {
             }
         }
         self.answer_filters(Answer { reasons: reasons.into(), ..Answer::new(kind::SUBACK, id, 0) }, context);
-        // The retained values precede what the client's next packets cause.
+        // Queue the retained values now, so that they precede any record that the client's next packets
+        // cause.
         self.read_retained(context);
         added
     }

@@ -13,7 +13,8 @@ use crate::listener::sessions::delivery::Delivery;
 use crate::listener::sessions::filters::{Filters, Pause, Subscriber};
 
 impl Session {
-    /// Queues a record that leaves after `awaited`, and enforces the bounds of the queue.
+    /// Queues a record, to be sent once the epoch `awaited` is committed. Drops the oldest records if the
+    /// queue is full.
     pub(in crate::listener) fn deliver(
         &mut self,
         mut delivery: Delivery,
@@ -21,11 +22,13 @@ impl Session {
         awaited: Epoch,
         context: &mut ListenerContext<'_>,
     ) {
-        // The stored filters of declared topics keep QoS 2, so that a change of `qos` can be taken back.
+        // Apply a declared session's `qos` limit here. Its stored filters keep QoS 2, so that raising `qos`
+        // again works.
         if let Some(declared) = &self.declared {
             delivery.qos = delivery.qos.min(declared.qos_max);
         }
-        // A retained record has replaced the value that is still to be read.
+        // If retained values are still being delivered, send this topic's value before the newer record. That
+        // is unnecessary if the record is retained itself, because it has replaced that value.
         if self.filters.is_reading() && !parts.retain {
             let (filters, mut subscriber) = self.as_subscriber();
             if filters.send_ahead(parts.topic, &mut subscriber, context) {
@@ -33,14 +36,16 @@ impl Session {
                 context.event(AlarmKind::ClientQueueFull, &text);
             }
         }
-        // MQTT allows a record before its SUBACK, which may be far off while the node accepts no records.
+        // A record normally waits for its filter's SUBACK. A QoS 0 record does not while the node is
+        // overloaded, because the SUBACK may then take long. MQTT allows this order.
         let is_urgent = parts.is_relayed() && !context.worker.is_intake_open();
         let awaited =
             if is_urgent { awaited } else { awaited.max(self.filters.awaited(parts.topic, context)) };
-        // An absent client gets QoS 0 only while the listener expects it back.
+        // A QoS 0 record stays in memory even for an offline client. The caller passes one only if that
+        // client is expected to reconnect after an outage.
         let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
         self.queue.push(delivery, is_in_memory.then_some(awaited), context);
-        // Drop more than necessary, so that drops and their events are rare.
+        // A full queue drops an extra sixteenth, so that drops and their log lines are rare.
         let bytes_max =
             self.declared.as_ref().map_or(context.state.config.queue_bytes_max, |it| it.queue_bytes_max);
         if self.queue.stored_bytes() > bytes_max {
@@ -68,7 +73,8 @@ impl Session {
         }
     }
 
-    /// Ends the client's turn: sends what may leave.
+    /// Called after the client's packets are handled: sends the queued records and retained values that are
+    /// ready.
     pub(in crate::listener) fn finish(&mut self, allowance: Allowance, context: &mut ListenerContext<'_>) {
         if self.owes_will {
             self.store(context);
@@ -87,7 +93,8 @@ impl Session {
         }
     }
 
-    /// Whether the session waits only for the dispatcher or for storage, and not for an input or a commit.
+    /// Whether the session has work that waits for the node to accept records or for storage, and so must be
+    /// retried even without a new packet or a commit.
     pub(in crate::listener) fn is_blocked(&self) -> bool {
         let can_send = |connection: &Connection| {
             connection.writer.has_room() && (self.wants_retained() || self.queue.is_unread())
