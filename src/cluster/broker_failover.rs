@@ -38,13 +38,15 @@ pub struct View<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BrokerFailoverOutput {
-    /// Probe the broker of each session, then call [`BrokerFailover::handle_probed`].
+    /// Probe the broker of each session, then call [`BrokerFailover::handle_probed`] with the same
+    /// `asked_ms`.
     Probe { asked_ms: u64 },
-    /// Transfer leadership to this board, after sending the current round of gossip.
+    /// Transfer leadership to the board `to`, after sending the current round of gossip.
     HandOver { to: BoardId },
 }
 
-/// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
+/// Moves leadership away from a leader that cannot reach its brokers. Each process has one. After each call,
+/// drain [`poll_output`](Self::poll_output).
 pub struct BrokerFailover {
     /// The number of the module's MQTT sessions and Kafka connectors.
     sessions: usize,
@@ -55,13 +57,13 @@ pub struct BrokerFailover {
 
 /// The state that exists only while this board leads.
 struct Lead {
-    /// Since when each session has had no broker.
+    /// For each session: since when it has been disconnected from its broker; `None` while it is connected.
     away: Vec<Option<Instant>>,
-    /// When the current question was asked.
+    /// When the leader asked all boards to probe the brokers; `None` unless it is waiting for their answers.
     asked: Option<Instant>,
-    /// The result of the leader's own probe for the current question.
+    /// The number of sessions whose broker the leader's own probe reached; `None` until that probe finishes.
     probed: Option<usize>,
-    /// The earliest time for the next question.
+    /// The earliest time at which the leader may ask the boards to probe again.
     asks_at: Instant,
 }
 
@@ -70,7 +72,7 @@ impl BrokerFailover {
         Self { sessions, lead: None, info: ReachInfo::default(), outputs: VecDeque::new() }
     }
 
-    /// This board's node has been built, and its sessions are starting to connect.
+    /// Starts to watch the broker sessions. Call it when this board, as the new leader, has built its node.
     pub fn handle_built(&mut self, now: Instant) {
         self.lead =
             Some(Lead { away: vec![Some(now); self.sessions], asked: None, probed: None, asks_at: now });
@@ -96,7 +98,8 @@ impl BrokerFailover {
         }
     }
 
-    /// Advances the protocol. Call it at each round of gossip, before [`peer_info`](Self::peer_info).
+    /// Asks for broker probes, answers the leader, or hands over, as is due. Call it at each round of gossip,
+    /// before [`peer_info`](Self::peer_info).
     pub fn handle_turn(&mut self, now: Instant, view: &View<'_>) {
         for (_, peer_info) in view.table.others() {
             if let Some(other) = peer_info.reach.filter(|other| self.info.moved_ms < other.moved_ms) {
@@ -116,8 +119,8 @@ impl BrokerFailover {
         self.lead.as_ref().is_some_and(|lead| lead.away.iter().all(Option::is_none))
     }
 
-    /// Starts the pause between leadership transfers, for a transfer that is not caused by the brokers.
-    /// Returns false if a pause is still running.
+    /// Records a leadership transfer that is not caused by the brokers, and starts the pause before the next
+    /// one. Returns false, and records nothing, if the previous pause is still running.
     pub fn begin_move(&mut self, runtime_ms: u64) -> bool {
         let may_move = self.info.is_over(runtime_ms);
         if may_move {
@@ -202,7 +205,7 @@ impl BrokerFailover {
 }
 
 impl ReachInfo {
-    /// Whether the pause after the last move is over.
+    /// Whether leadership may be transferred again, because the pause after the last transfer is over.
     fn is_over(&self, runtime_ms: u64) -> bool {
         self.since_move(runtime_ms).is_none_or(|since| since >= self.pause_ms)
     }
@@ -215,25 +218,31 @@ impl ReachInfo {
         self.pause_ms = pause_ms.min(PAUSE_MAX.as_millis());
     }
 
-    /// `None` if leadership has never moved, or if the recorded time is in the future.
+    /// Milliseconds since the last leadership transfer. `None` if there was none, or if its recorded time is
+    /// in the future.
     fn since_move(&self, runtime_ms: u64) -> Option<u64> {
         if self.moved_ms == 0 { None } else { runtime_ms.checked_sub(self.moved_ms) }
     }
 }
 
-/// How long a session must be without its broker before the leader asks: longer than a broker's restart.
+/// How long a session must be disconnected before the leader asks all boards to probe the brokers. A broker
+/// restarts in less time.
 const AWAY_MIN: Duration = Duration::from_secs(5);
-/// How long the leader waits for all answers. A follower's probe takes at most 15 s.
+/// How long the leader waits for the results of the followers' broker probes, which take at most 15 s.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(20);
-/// How long the leader waits for its own probe, which takes long if its packets are dropped.
+/// How long the leader waits for its own broker probe, which hangs if the network drops its packets.
 const OWN_PROBE_MAX: Duration = Duration::from_secs(3);
-/// Delay between an unsuccessful question and the next. Each board probes an absent broker this often.
+/// If no follower reaches more brokers than the leader, the leader asks all boards to probe again after this
+/// time.
 const ASK_EVERY: Duration = Duration::from_secs(20);
-/// The pause after a first move. A second fault rarely follows sooner.
+/// After a first leadership transfer, no further one happens for this long. A second fault rarely follows
+/// sooner.
 const PAUSE_MIN: Duration = Duration::from_secs(30);
-/// The longest pause. After repeated moves, output may stall this long although another board could serve.
+/// The longest pause between leadership transfers. After repeated transfers, output may stall this long
+/// although another board could serve.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
-/// A move within this many pauses of the previous move doubles the pause.
+/// The pause between leadership transfers doubles if a transfer follows the previous one within this many
+/// times the current pause.
 const PAUSES_REMEMBERED: u64 = 4;
 
 #[cfg(test)]

@@ -15,12 +15,12 @@ use minicbor::{Decode, Encode};
 use super::log::Position;
 use super::members::{BoardId, Members};
 
-/// The digest of a board's base at one log entry.
+/// A hash of a board's database (its base) at one log entry. Boards compare these to detect divergence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Checkpoint {
     #[n(0)]
     pub position: Position,
-    /// Covers all keys and values.
+    /// A hash of all keys and values in the board's database.
     #[n(1)]
     pub digest: u64,
     /// The runtime time at which the digest was taken.
@@ -44,7 +44,8 @@ pub struct AgreedCheckpoint {
 }
 
 impl Checkpoints {
-    /// Records a board's current report. `None`, as after a copy of a base, withdraws its earlier reports.
+    /// Records the checkpoint that `board` gossips. `None` deletes the board's earlier reports, for example
+    /// because its database was replaced by a copy.
     pub fn note(&mut self, board: BoardId, checkpoint: Option<Checkpoint>) {
         let Some(checkpoint) = checkpoint else {
             self.reports.remove(&board);
@@ -62,7 +63,8 @@ impl Checkpoints {
         self.reports.retain(|board, _| is_known(*board));
     }
 
-    /// The latest whole checkpoint. `None` if there is none, or if the cluster has a single voter.
+    /// The latest checkpoint at which a majority of the voters reported the same digest. `None` if there is
+    /// none, or if the cluster has a single voter.
     pub fn whole(&self, members: &Members) -> Option<AgreedCheckpoint> {
         if members.majority() < 2 {
             return None;
@@ -79,15 +81,16 @@ impl Checkpoints {
         })
     }
 
-    /// The boards from which this one may copy a base, if it differs from a majority. If several boards
-    /// differ, the one with the lowest id is repaired first, and the next at a later checkpoint.
+    /// If the digest of `own` differs from the majority's: the boards of that majority, whose database it may
+    /// copy. If several boards differ, only the one with the lowest id gets `Some`; the next is repaired at a
+    /// later checkpoint.
     pub fn repairs_from(&self, own: BoardId, members: &Members) -> Option<BTreeSet<BoardId>> {
         let AgreedCheckpoint { same, other, .. } = self.whole(members)?;
         (other.first() == Some(&own)).then_some(same)
     }
 
-    /// The boards that disagree at a checkpoint after the last whole one, so that no majority decides between
-    /// them. Empty until all connected voters have reported that checkpoint.
+    /// The boards that report conflicting digests, with no majority for any, at a checkpoint after the last
+    /// agreed one. Empty until all connected voters have reported that checkpoint.
     pub fn disputed(&self, members: &Members, is_here: impl Fn(BoardId) -> bool) -> BTreeSet<BoardId> {
         let whole = self.whole(members).map_or(Position::default(), |whole| whole.checkpoint.position);
         let later = self.positions().into_iter().rev().take_while(|position| whole < *position);
@@ -103,7 +106,7 @@ impl Checkpoints {
         self.reports.values().flatten().map(|checkpoint| checkpoint.position).collect()
     }
 
-    /// The voters' reports for this entry.
+    /// The digest that each voter has reported for the checkpoint at `position`.
     fn at(&self, position: Position, members: &Members) -> BTreeMap<BoardId, Checkpoint> {
         let of = |board: &BoardId| {
             let reports =

@@ -22,7 +22,8 @@ pub(super) struct DiskState {
     /// The durable log matches the log in memory up to this index.
     pub(super) synced: u64,
     pub(super) ballot: Ballot,
-    /// The value that `synced` will have when the write in flight completes.
+    /// The last log index that has been handed to the disk. `synced` reaches it when the write in flight
+    /// completes.
     given: u64,
     write: Option<InFlight>,
     slowest: Duration,
@@ -30,7 +31,7 @@ pub(super) struct DiskState {
 
 #[derive(Clone, Debug)]
 struct InFlight {
-    /// The last entry of this write that has not been truncated since.
+    /// The index of this write's last entry. It is lowered if the log is truncated during the write.
     last: u64,
     ballot: Ballot,
     began: Instant,
@@ -79,7 +80,8 @@ impl DiskState {
         }
     }
 
-    /// Records that the disk holds another board's base, and that the log restarts after this index.
+    /// Records that a copy of another board's database was installed, so the log on disk continues after
+    /// `last`.
     pub(super) fn restart(&mut self, last: u64) {
         self.synced = last;
         self.given = last;
@@ -102,6 +104,6 @@ impl DiskState {
 
 /// Bytes of entries in one write, which the store encodes in memory. Further entries wait for the next write.
 const WRITE_BYTES_MAX: u64 = 1024 * 1024;
-/// A longer sync means that the disk is stalled or failing (chosen: garbage collection in an SD card takes a
-/// second or two).
+/// The cap on a measured sync time. A longer sync means that the disk is stalled or failing (chosen: garbage
+/// collection in an SD card takes a second or two).
 const SLOW_MAX: Duration = Duration::from_secs(3);

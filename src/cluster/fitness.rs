@@ -32,16 +32,18 @@ use super::broker_failover::{BrokerFailover, View};
 use super::members::BoardId;
 use super::peer_info::{Fault, Table};
 
-/// Each process has one. After each call, drain [`poll_output`](Self::poll_output).
+/// Tracks what would keep this board from serving, and makes a leader hand over to a healthier board. Each
+/// process has one. After each call, drain [`poll_output`](Self::poll_output).
 pub struct Fitness {
     probes: Probes,
-    /// The obstacles that were observed in the programs and in the node's function calls.
+    /// The faults of this board's programs and function calls that would keep it from serving.
     seen: Vec<Fault>,
-    /// Whether unreachable functions explain the failing calls. The calls may keep failing until their next
-    /// retry.
+    /// Whether calls fail only because the functions were unreachable, so that the failure is not reported as
+    /// a second fault. It stays set while calls fail, since they may do so until their next retry.
     is_failure_explained: bool,
     failed: Option<FunctionsFailure>,
-    /// Whether the leader was in trouble at the last round.
+    /// Whether, at the last round of gossip, the leader reported an obstacle or this board led with a session
+    /// disconnected. Each change triggers a probe.
     is_alarmed: bool,
     /// Whether this board's node runs, with all its sessions connected.
     is_connected: bool,
@@ -51,9 +53,10 @@ pub struct Fitness {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FitnessOutput {
-    /// Probe the endpoints, and the brokers if asked. Then call [`Fitness::handle_probed`].
+    /// Probe the functions' endpoints, and the brokers too if `with_brokers`. Then call
+    /// [`Fitness::handle_probed`].
     Probe { with_brokers: bool },
-    /// Transfer leadership to this board, after sending the current round of gossip.
+    /// Transfer leadership to the board `to`, after sending the current round of gossip.
     HandOver { to: BoardId },
 }
 
@@ -62,7 +65,7 @@ struct Probes {
     due: Instant,
     /// When the probe in progress began.
     began: Option<Instant>,
-    /// When the first of the failed probes in a row began.
+    /// Since when every probe has failed; `None` if the last probe succeeded.
     failing_since: Option<Instant>,
     obstacles: Vec<Fault>,
 }
@@ -70,7 +73,8 @@ struct Probes {
 /// The functions failed on every message when this board last led.
 struct FunctionsFailure {
     text: String,
-    /// The latest leader on which they failed too. If they recover there, this board was not the cause.
+    /// The latest other leader on which the functions failed too. If they recover there, this board was not
+    /// the cause, and forgets the failure.
     shared_with: Option<BoardId>,
 }
 
@@ -78,18 +82,20 @@ struct FunctionsFailure {
 #[derive(Clone, Copy)]
 enum Departure {
     Stays,
-    /// A fitter board has been available since then.
+    /// A board that could serve better has been available from `since` on. The leader waits before it hands
+    /// over.
     Waits {
         since: Instant,
     },
-    /// The handover has begun, and is repeated then if this board still leads.
+    /// The leader has begun to hand over, and tries again at `again_at` if it still leads.
     Leaves {
         again_at: Instant,
     },
 }
 
 impl Fitness {
-    /// `failed` is the previous process's [`failure`](Self::failure).
+    /// `failed` says how the functions failed when this board last led: the previous process's
+    /// [`failure`](Self::failure).
     pub fn new(now: Instant, failed: Option<String>) -> Self {
         Self {
             probes: Probes { due: now, began: None, failing_since: None, obstacles: Vec::new() },
@@ -103,17 +109,19 @@ impl Fitness {
         }
     }
 
-    /// This board's node has been built, so its calls will show again whether the functions work.
+    /// Forgets that the functions failed when this board last led. Call it when the node has been built,
+    /// whose calls will show again whether they work.
     pub fn handle_built(&mut self) {
         self.failed = None;
     }
 
-    /// Records the obstacles that are currently observed in the programs and in the node's function calls.
+    /// Records the current faults of this board's programs and function calls, which would keep it from
+    /// serving.
     pub fn handle_seen(&mut self, obstacles: Vec<Fault>) {
         self.seen = obstacles;
     }
 
-    /// Handles the result of [`FitnessOutput::Probe`].
+    /// Handles the result of [`FitnessOutput::Probe`]: the brokers and endpoints that this board cannot use.
     pub fn handle_probed(&mut self, now: Instant, obstacles: Vec<Fault>) {
         let probes = &mut self.probes;
         let began = probes.began.take().unwrap_or(now);
@@ -124,8 +132,8 @@ impl Fitness {
         probes.obstacles = if has_lasted { obstacles } else { Vec::new() };
     }
 
-    /// Advances the protocol. Call it at each round of gossip. `broker_failover` keeps the pause between
-    /// moves.
+    /// Starts a probe if one is due, and makes a leader hand over to a healthier board. Call it at each round
+    /// of gossip. `broker_failover` enforces the pause between leadership transfers.
     pub fn handle_turn(&mut self, now: Instant, view: &View<'_>, broker_failover: &mut BrokerFailover) {
         let is_leader = view.leader == Some(view.own);
         self.is_connected = broker_failover.is_connected();
@@ -150,7 +158,8 @@ impl Fitness {
         }
     }
 
-    /// The obstacles that this board gossips. `damage` describes what is wrong with its base.
+    /// The faults that would keep this board from serving, for its gossip. `damage` describes what is wrong
+    /// with its database.
     pub fn obstacles(&self, damage: Option<&str>) -> Vec<Fault> {
         let probed =
             self.probes.obstacles.iter().filter(|it| it.kind != FaultKind::NoBroker || !self.is_connected);
@@ -180,7 +189,8 @@ impl Fitness {
         }
     }
 
-    /// Probes when that is due, and whenever the leader's trouble begins or ends: all boards may share it.
+    /// Requests a probe when one is due, and also when the leader's trouble (`is_alarmed`) begins or ends,
+    /// because this board may have the same fault.
     fn probe(&mut self, now: Instant, is_alarmed: bool) {
         let probes = &mut self.probes;
         if std::mem::replace(&mut self.is_alarmed, is_alarmed) != is_alarmed {
@@ -219,14 +229,14 @@ impl Fitness {
     }
 }
 
-/// The fittest of the `candidates`, if they are fitter than `own`.
+/// The `candidates` with the least serious faults. Empty unless they could serve better than `own`.
 pub fn fitter(own: BoardId, table: &Table, candidates: &BTreeSet<BoardId>) -> BTreeSet<BoardId> {
     let handicap = |board: &BoardId| Handicap::of(table, *board);
     let least = candidates.iter().map(handicap).min().filter(|least| *least < handicap(&own));
     candidates.iter().filter(|board| Some(handicap(board)) == least).copied().collect()
 }
 
-/// The obstacles that `board` gossips. A version that does not gossip them counts as having none.
+/// The faults that keep `board` from serving, from its gossip. Empty if its version does not gossip them.
 pub fn obstacles_of(table: &Table, board: BoardId) -> &[Fault] {
     table.of(board).and_then(|peer_info| peer_info.obstacles.as_deref()).unwrap_or_default()
 }
@@ -235,12 +245,13 @@ pub(super) fn has(faults: &[Fault], kind: &FaultKind) -> bool {
     faults.iter().any(|fault| fault.kind == *kind)
 }
 
-/// A board's obstacles by kind. The most serious kinds come first. Damage is the least serious, because it
-/// stops only the affected key groups.
+/// Counts a board's obstacles by kind, to rank the boards: the lower value serves better. Fields are ordered
+/// from most to least serious. Damage is last, because it stops only the affected key groups.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct Handicap {
     brokers: usize,
-    /// Also counts obstacles of unknown kinds, which later versions may report.
+    /// Obstacles that make functions unreachable, and those of unknown kinds, which later versions may
+    /// report.
     unreachable: usize,
     failing: usize,
     damage: usize,
@@ -263,14 +274,15 @@ impl Handicap {
 
 /// Interval between successful probes. Each costs the broker a connection and two lines of its log (chosen).
 const PROBE_EVERY: Duration = Duration::from_secs(20);
-/// Probes must fail for this long to count, and are repeated this often meanwhile. A restart takes less.
+/// A broker or endpoint counts as unreachable once probes have failed for this long, which outlasts its
+/// restart. A failed probe is also repeated after this time.
 pub const OUTAGE_MIN: Duration = Duration::from_secs(3);
 /// How long another board must look fitter before the leader hands over. This gives that board time to
 /// discover whether it has the same obstacle.
 const PATIENCE: Duration = Duration::from_secs(9);
 /// Interval between attempts to hand over. Each holds up commits for half a second at most.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(3);
-/// Obstacles in a board's gossip. Each takes less than 700 bytes.
+/// The most obstacles that a board reports in its gossip. Each takes less than 700 bytes.
 const OBSTACLES_MAX: usize = 4;
 
 const _: () = assert!(2 * OUTAGE_MIN.as_ticks() < PATIENCE.as_ticks());

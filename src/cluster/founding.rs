@@ -33,7 +33,8 @@ pub struct MemberList {
     /// True if the cluster exists; false if the list is a proposal for founding it.
     #[n(1)]
     pub is_founded: bool,
-    /// Milliseconds since the operator started this branch; `None` as in [`Members::began_at_seconds`].
+    /// Milliseconds since the operator started this branch of the log by a recovery or restore. `None` when
+    /// [`Members::began_at_seconds`] is.
     #[n(2)]
     pub began_ago_ms: Option<u64>,
     /// The periods in which this branch had a leader, as start and end in milliseconds ago.
@@ -63,7 +64,8 @@ impl Founding {
         self.heard.insert(from, list);
     }
 
-    /// The proposal to send to all boards whenever it changes, and to each board that connects.
+    /// The members that this board proposes for a new cluster; `None` unless it sees exactly `--boards`
+    /// boards, itself included. Send it to all boards whenever it changes, and to each board that connects.
     pub fn member_list(&self) -> Option<MemberList> {
         if self.open.len() + 1 != self.wanted {
             return None;
@@ -92,7 +94,8 @@ impl Founding {
         others.map(|list| (list.members.cluster, list.members.voters.len())).collect()
     }
 
-    /// Whether this board may ask to join. Between two clusters, the operator has to choose.
+    /// Whether this board may ask to join: its peers belong to exactly one cluster. If they belong to
+    /// several, the operator has to choose.
     pub fn may_join(&self) -> bool {
         self.others().len() == 1
     }
@@ -114,8 +117,8 @@ impl Founding {
         self.may_join() && (self.reaches_majority() || admission.is_some())
     }
 
-    /// Whether this board waits because the cluster is complete. Its own `--boards` counts only if the leader
-    /// has not gossiped whether the cluster is complete.
+    /// Whether this board waits as a spare, because the cluster has all its voters. The leader's `admission`
+    /// decides that; without one, this board's own `--boards` does.
     pub fn waits_as_spare(&self, admission: Option<&Admission>) -> bool {
         let is_complete = admission.map_or_else(|| self.is_spare(), |it| it.is_complete);
         self.can_be_admitted(admission) && is_complete
@@ -149,7 +152,7 @@ impl Founding {
 }
 
 impl MemberList {
-    /// A list without information about the branch.
+    /// A list of only the `members`, without the age and history of their branch of the log.
     pub fn of(members: Members, is_founded: bool) -> Self {
         Self { members, is_founded, began_ago_ms: None, served: None, refused: None }
     }

@@ -9,15 +9,15 @@ use super::message::{MalformedMessage, Message};
 pub enum Frame {
     MemberList(MemberList),
     Raft(Message),
-    /// A message between the copiers of two bases.
+    /// A message of the protocol by which one board copies another's database.
     Copy(Bytes),
     /// The sender asks to join.
     Join,
-    /// The sender was asked to stop.
+    /// The sender's process was asked to stop, and will exit soon.
     Leave,
     /// Rows of the [gossip table](super::peer_info).
     Gossip(Bytes),
-    /// A message between the schedulers of two boards' helpers.
+    /// A message of the scheduler, which spreads function calls over the helper processes of all boards.
     Compute(Bytes),
 }
 

@@ -6,7 +6,8 @@
 
 use embassy_time::{Duration, Instant};
 
-/// Disjoint periods in ascending order, in milliseconds of the monotonic clock plus `EPOCH_MS`.
+/// The periods in which the cluster had a leader, as start and end, disjoint and ascending. Times are
+/// milliseconds of the monotonic clock plus `EPOCH_MS`.
 #[derive(Debug, Default)]
 pub struct LeaderPeriods(Vec<(u64, u64)>);
 
@@ -58,7 +59,8 @@ impl LeaderPeriods {
             is_one
         });
         while self.0.len() > SPANS_MAX {
-            // Bridge a short outage if there is one, so that a flapping network does not erase the past.
+            // There are too many periods. Merge two across a short outage if possible, and drop the oldest
+            // only otherwise, so that a flapping network does not erase the history.
             let short = self.0.windows(2).position(|pair| pair[1].0 < pair[0].1 + OUTAGE_MAX.as_millis());
             let (begin, _) = self.0.remove(short.unwrap_or(0));
             if let Some(next) = short {
@@ -74,16 +76,18 @@ fn millis(at: Instant) -> u64 {
 
 /// The number of recent periods that are kept. A period ends only when the majority is lost for a while.
 pub const SPANS_MAX: usize = 16;
-/// Gaps up to this long are bridged. An election takes less, unless disks hang.
+/// Two periods with a leader count as one if at most this time lies between them. An election takes less,
+/// unless disks hang.
 const GAP_MAX: Duration = Duration::from_secs(2);
-/// How long before or after a recovery a period with a leader still counts as service (chosen: longer than a
-/// board takes to reboot). After a longer outage the recovered board wins, since it has done the work
-/// meanwhile.
+/// If one board is recovered alone, the other boards win only if they had a leader within this time both
+/// before and after the recovery (chosen: longer than a reboot). After a longer outage the recovered board
+/// wins, since it has done the work.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// How long a branch must have a leader after a recovery to count as in service. A stalled board may believe
-/// in a lost leader for some seconds, but not for this long (chosen).
+/// To win against a board that was recovered alone, the other boards must have had a leader for this long
+/// after the recovery. A stalled board may believe in a lost leader for some seconds, but not for this long
+/// (chosen).
 const SERVICE_MIN: Duration = Duration::from_secs(5);
-/// An offset of 35 years, for periods that began before this board booted.
+/// 35 years, added to the monotonic clock so that times from before this board booted are not negative.
 const EPOCH_MS: u64 = 1 << 40;
 
 #[cfg(test)]

@@ -27,7 +27,8 @@ impl Position {
     pub const ANY: Self = Self { term: ANY_END.0, index: ANY_END.1 };
 }
 
-/// The compacted prefix of the log: everything up to `position` is in the base.
+/// The compacted prefix of the log: all entries up to `position` have been applied to the database (the
+/// base).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Folded {
     pub position: Position,
@@ -92,12 +93,14 @@ impl Log {
         &self.changes.last().unwrap_or(&self.members_before).1
     }
 
-    /// The latest membership change is at or before this index.
+    /// The index of the entry that set the current members, or a later index if that entry is no longer
+    /// known.
     pub(super) fn members_index(&self) -> u64 {
         self.changes.last().unwrap_or(&self.members_before).0
     }
 
-    /// Whether a new branch starts in this log and has no frame yet.
+    /// Whether a recovery or restore started the current branch within this log, and no epoch's frame has
+    /// been appended since.
     pub(super) fn is_new_branch(&self) -> bool {
         let branch = self.members().branch();
         let begins = self.changes.iter().find(|(_, members)| members.branch() == branch);
@@ -156,7 +159,7 @@ impl Log {
         self.before.index + 1 + self.entries.partition_point(|cached| cached.bytes < forgotten) as u64
     }
 
-    /// Drops the entries up to this index from memory. They must be in the base.
+    /// Drops the entries up to `up_to` from memory. They must already have been folded into the database.
     pub(super) fn forget(&mut self, up_to: u64) {
         let Some(before) = self.position(up_to) else { return };
         self.entries.drain(..self.place(up_to + 1));

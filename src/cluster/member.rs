@@ -47,11 +47,12 @@ use super::replicated::{MemberStart, MemberStatus, ReplicatedInput, ReplicatedOu
 /// The operator's options, and what earlier processes have recorded.
 pub struct MemberSettings {
     pub membership: membership::Settings,
-    /// The history from the last [`Restart::Copied`].
+    /// When and how often this board's database was repaired, from the last [`Restart::Copied`].
     pub repairs: Repairs,
-    /// The previous process's [`Member::failure`].
+    /// How the functions failed when this board last led: the previous process's [`Member::failure`].
     pub failure: Option<String>,
-    /// The previous process's [`Member::takeovers`].
+    /// How many leaders have followed each other within seconds: the previous process's
+    /// [`Member::takeovers`].
     pub takeovers: u64,
     /// The part of this board's gossip that is known at startup.
     pub about: PeerInfo,
@@ -61,7 +62,8 @@ pub struct MemberSettings {
     pub wall_ms: u64,
 }
 
-/// Each process has one. After each call, drain [`poll_output`](Self::poll_output). `now` must come from a
+/// The outermost state machine of a board in a cluster: membership, replication, gossip and handovers. Each
+/// process has one. After each call, drain [`poll_output`](Self::poll_output). `now` must come from a
 /// monotonic clock.
 pub struct Member {
     own: BoardId,
@@ -74,7 +76,8 @@ pub struct Member {
     leaving: StopDelay,
     lag: Lag,
     takeovers: Takeovers,
-    /// When the leader will have served long enough to clear the other boards' suspects.
+    /// When to forget the messages that are suspected of crashing boards, because the leader has survived
+    /// them.
     clear_suspects_at: Option<Instant>,
     /// When this board last knew that another one leads.
     followed_at: Option<Instant>,
@@ -83,9 +86,10 @@ pub struct Member {
     starts_until: Option<Instant>,
     /// Since when this board has known no leader.
     leaderless_since: Option<Instant>,
-    /// After [`MemberInput::End`]: how long this board waits for another to take over.
+    /// After [`MemberInput::End`]: the time at which the process may exit even if no other board has taken
+    /// over.
     ends_at: Option<Instant>,
-    /// The index in the last [`MemberOutput::Committed`].
+    /// The commit index that was last reported in a [`MemberOutput::Committed`].
     committed: u64,
     outputs: VecDeque<MemberOutput>,
 }
@@ -167,7 +171,8 @@ impl Member {
         due.into_iter().flatten().fold(self.table.poll_timeout(), Instant::min)
     }
 
-    /// `store` returns the store's latest status, which only a round of gossip needs.
+    /// Handles the timers that are due. `store` returns the store's latest status, and is called only for a
+    /// round of gossip.
     pub fn handle_timeout(
         &mut self,
         now: Instant,
@@ -181,7 +186,8 @@ impl Member {
         if self.clear_suspects_at.take_if(|due| *due <= now).is_some() {
             self.table.clear_suspect();
             self.about.died_on.clear();
-            // The leader keeps its own suspects in its crash notes until they are consumed.
+            // Only a follower forgets the messages that crashed it. The leader keeps its crash notes until it
+            // has consumed those messages.
             if !self.leads() {
                 self.emit(MemberOutput::SuspectsCleared);
             }
@@ -229,7 +235,8 @@ impl Member {
         self.leaving.is_requested()
     }
 
-    /// Whether this board needs a copy of the base before it can follow the leader's log.
+    /// Whether this board is so far behind that it must copy another board's database before it can follow
+    /// the leader's log.
     pub fn is_copying(&self) -> bool {
         self.repair.is_behind()
     }
@@ -260,7 +267,7 @@ impl Member {
         self.table.others().filter(hears).map(|(other, _)| other)
     }
 
-    /// The members, if this board may change them.
+    /// The current members, for a command that changes them. Fails unless this board leads.
     pub fn members_to_change(&self) -> Result<&Members, Refusal> {
         let member = self.membership.member().ok_or(Refusal::NotMember)?;
         if self.leads() { Ok(member.members()) } else { Err(Refusal::NotLeader) }
@@ -272,7 +279,8 @@ impl Member {
         self.set_voters(now, wanted.ok_or(Refusal::NoNewBoards)?)
     }
 
-    /// Returns the number of boards that join or leave.
+    /// Asks Raft to change the voters to `wanted`, whose number must be odd. Returns how many boards join or
+    /// leave.
     pub fn set_voters(&mut self, now: Instant, wanted: BTreeSet<BoardId>) -> Result<usize, Refusal> {
         let count = wanted.symmetric_difference(&self.members_to_change()?.voters).count();
         if wanted.len().is_multiple_of(2) {
@@ -326,7 +334,8 @@ impl Member {
     fn on_replicated(&mut self, now: Instant, input: ReplicatedInput) {
         match input {
             ReplicatedInput::Raft(RaftInput::Opened { board }) => {
-                // This sends the member list, which must be the first frame on a link.
+                // `Membership` must see the new link first: it sends the member list, which must be the
+                // link's first frame.
                 self.pass(now, input);
                 self.leaving.forget(board);
                 if self.leaving.due().is_some() {
@@ -454,7 +463,8 @@ impl Member {
 
     /// The boards that could take over once they have caught up.
     fn candidates(&self) -> BTreeSet<BoardId> {
-        // A degraded board still replicates the log.
+        // A board with a fault cannot take over, except with `Degraded`, which does not stop it from
+        // replicating the log.
         let keeps_copy =
             |row: &PeerInfo| row.faults.iter().flatten().all(|fault| fault.kind == FaultKind::Degraded);
         let is_candidate = |board: &BoardId| {
@@ -466,7 +476,8 @@ impl Member {
         voters.copied().filter(is_candidate).collect()
     }
 
-    /// Tells the replicated store to which boards it should pass the leadership if this one is elected.
+    /// Tells the replicated store which boards could serve better than this one. If this board is elected, it
+    /// passes the leadership to one of them.
     fn note_fitter(&mut self, now: Instant) {
         self.pass(now, ReplicatedInput::Fitter(fitter(self.own, &self.table, &self.candidates())));
     }
@@ -579,10 +590,11 @@ impl Member {
     }
 }
 
-/// How long a leader must serve before all boards clear their suspects. This covers a new leader's first
-/// attempt at a suspect, and a retry some seconds later.
+/// How long a leader must serve before all boards forget the messages that are suspected of crashing a board.
+/// This covers a new leader's first attempt at such a message, and a retry some seconds later.
 pub const SUSPECTS_LAST: Duration = Duration::from_secs(30);
-/// A longer time without a leader is an outage, in which a broker may have crashed and restarted unnoticed.
+/// A new leader counts as taking over only if another board led within this time. A longer gap is an outage,
+/// in which a broker may have crashed and restarted unnoticed.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a board may be without a leader before it counts as leaderless. Even an election on slow disks
 /// takes less (chosen).

@@ -32,7 +32,7 @@ pub struct Members {
     /// different branches never replicate to each other.
     #[n(3)]
     pub generation: u64,
-    /// The index after which this branch started.
+    /// The log index after which a recovery or restore started this branch.
     #[n(4)]
     pub behind: u64,
     /// The branch's original generation, if it has been [raised](Self::raised_above) since.
@@ -51,7 +51,7 @@ pub enum Relation {
     Forgotten,
     /// The peer belongs to another cluster, or to a superseded branch of this one, and is ignored.
     Foreign,
-    /// The peer belongs to a branch of this cluster that has a greater generation.
+    /// The peer's branch of this cluster has a greater generation, so it supersedes this board's branch.
     LeftBehind,
 }
 
@@ -93,15 +93,16 @@ impl Members {
         Self { cluster: self.cluster, generation, behind, ..Self::of([board]) }
     }
 
-    /// Returns this branch with a generation above another branch's. Used if this branch had a leader when
-    /// the other one started.
+    /// Returns these members with a generation above `generation`, so that their branch wins against the
+    /// other one. Used if this branch still had a leader when the operator started the other.
     pub fn raised_above(&self, generation: u64) -> Self {
         let count = (generation >> 32) + 1;
         let generation = (count << 32) | (self.generation & u64::from(u32::MAX));
         Self { generation, branch_began: Some(self.branch()), ..self.clone() }
     }
 
-    /// Identifies the branch by its original generation.
+    /// The id of this branch of the log: its original generation, which stays the same if the generation is
+    /// raised.
     pub fn branch(&self) -> u64 {
         self.branch_began.unwrap_or(self.generation)
     }
@@ -117,8 +118,8 @@ impl Members {
         self.voters.len() == 1 && self.branch() & u64::from(u32::MAX) != 0
     }
 
-    /// A number that makes record ids differ between terms and between branches. A recovered board may have
-    /// entries that another leader has since replaced.
+    /// A number that makes record ids differ between terms and between branches. The term alone is not
+    /// enough, because a recovered board may have entries that another leader has since replaced.
     pub fn ids(&self, term: u64) -> u64 {
         term << 32 | self.generation & u64::from(u32::MAX)
     }
@@ -127,7 +128,8 @@ impl Members {
         to_cbor(self)
     }
 
-    /// `None` if the bytes are malformed, or name more than twice [`MEMBERS_MAX`] boards.
+    /// Decodes the members. `None` if the bytes are malformed, or list more than twice [`MEMBERS_MAX`]
+    /// boards.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let members: Self = minicbor::decode(bytes).ok()?;
         (members.voters.len() + members.learners.len() <= 2 * MEMBERS_MAX).then_some(members)
@@ -159,7 +161,8 @@ impl Members {
         (!wanted.is_subset(&self.voters)).then_some(wanted)
     }
 
-    /// Whether joining boards can become voters without replacing one.
+    /// Whether enough boards are `joining`, and `boards` leaves room, to add voters without replacing an
+    /// existing voter.
     pub fn can_grow(&self, boards: usize, joining: &BTreeSet<BoardId>) -> bool {
         let needed = if self.voters.len().is_multiple_of(2) { 1 } else { 2 };
         self.voters.len() < boards && joining.difference(&self.voters).count() >= needed
@@ -174,7 +177,7 @@ impl Members {
         is_here: impl Fn(BoardId) -> bool,
         is_gone: impl Fn(BoardId) -> bool,
     ) -> Option<BTreeSet<BoardId>> {
-        // The operator may have added boards under an earlier leader.
+        // Make room for connected learners, because the operator may have added them under an earlier leader.
         let learners = self.learners.iter().filter(|board| is_here(**board)).count();
         let all = self.voters.len() + learners;
         let boards = boards.max(all - usize::from(all.is_multiple_of(2)));
@@ -183,7 +186,8 @@ impl Members {
 
     /// Compares these members, from `board`'s own log, with the members that a peer reports.
     pub fn relation(&self, board: BoardId, others: &Self) -> Relation {
-        // A joining board may have copied a base that predates the branch it joins.
+        // A board that is not in its own member list is still joining, and may have copied a database from
+        // before the peers' branch. So its branch is not compared.
         if !self.contains(board) || (self.cluster, self.branch()) == (others.cluster, others.branch()) {
             match (others.contains(board), self.voters.contains(&board)) {
                 (true, _) => Relation::Same,
@@ -205,7 +209,8 @@ impl Members {
         self.voters.iter().chain(&self.learners).copied()
     }
 
-    /// The highest number that a majority of the voters has reached.
+    /// The highest value, such as a log index, that `number_of` reaches or exceeds for a majority of the
+    /// voters.
     pub(super) fn reached(&self, number_of: impl Fn(BoardId) -> u64) -> u64 {
         let mut numbers: Vec<u64> = self.voters.iter().map(|board| number_of(*board)).collect();
         numbers.sort_unstable();

@@ -50,7 +50,7 @@ pub enum MembershipOutput {
     Member(ReplicatedOutput),
     /// Send this list to every connected board.
     MemberList(MemberList),
-    /// Ask this peer to admit this board.
+    /// Ask the peer `to` to admit this board to its cluster.
     Join {
         to: BoardId,
     },
@@ -58,11 +58,13 @@ pub enum MembershipOutput {
     NotFounded {
         why: String,
     },
-    /// A newer branch has superseded this board's. Keep its data, but never serve it again.
+    /// The other boards were recovered or restored without this one. Keep this board's data, but never serve
+    /// it again.
     LeftBehind {
         why: String,
     },
-    /// No connected peer has the state for which this board is [`Waiting`]. Restart, and check again.
+    /// This board is [`Waiting`] because peers had the same state, and no connected peer has it now. Restart,
+    /// and check again.
     Recheck,
     /// The operator recovered this board although the others never stopped serving. Set its data aside, then
     /// restart and join them as a new board.
@@ -79,15 +81,18 @@ pub struct Settings {
     pub replace_after: Duration,
     /// Why the board must not serve: an earlier [`MembershipOutput::LeftBehind`], or peers have its state.
     pub left_behind: Option<Exclusion>,
-    /// If this board has data that is not replicated yet: the identity that this data uses at the brokers.
+    /// If this board ran alone or was restored, and so brings data into the cluster: the identity that this
+    /// data uses at the brokers.
     pub brings: Option<u64>,
     /// The Unix time.
     pub at_seconds: u32,
-    /// The result of [`Membership::served`] in the previous process.
+    /// The periods in which the cluster had a leader: the result of [`Membership::served`] in the previous
+    /// process.
     pub served: Vec<(u64, u64)>,
 }
 
-/// Each process has one.
+/// Founds or joins a cluster, admits new boards, and notices when this board was left behind. Each process
+/// has one.
 pub struct Membership {
     own: BoardId,
     stage: Stage,
@@ -101,18 +106,21 @@ pub struct Membership {
     /// Boards that have asked to join.
     joining: BTreeSet<BoardId>,
     foreign_peers: BTreeSet<BoardId>,
-    /// Members that were recovered alone while this branch served. They never return under their old ids.
+    /// Members that the operator recovered alone although the others kept serving. They never return under
+    /// their old ids, so a new board may replace them at once.
     gone: BTreeSet<BoardId>,
-    /// The peers whose latest member list omits this voter. A list that includes this voter does not cancel
-    /// them, because that list may come from another removed board.
+    /// The peers whose latest member list omits this voter, which means that it was removed. Another peer's
+    /// list that includes this voter does not clear the set, because that peer may have been removed too.
     omitted_by: BTreeSet<BoardId>,
     at_seconds: u32,
-    /// The branch that this process started, and when.
+    /// If this process has run a recovery: the id of the branch that it started, and when.
     has_begun: Option<(u64, Instant)>,
     served: LeaderPeriods,
-    /// The greatest generation of another branch that started while this one had a leader.
+    /// The highest generation of a rival branch that was rejected, because it started while this branch had a
+    /// leader. The leader must raise its own generation above it.
     refused: Option<u64>,
-    /// Set while it is unknown whether this branch had a leader when a greater branch started.
+    /// Set while it is unknown whether this branch had a leader when a rival branch with a higher generation
+    /// started. That decides which of the two wins.
     doubt: Option<Doubt>,
     /// When to check next whether a board can be admitted.
     admit_at: Option<Instant>,
@@ -127,14 +135,15 @@ pub enum Stage {
     Founding(Newcomer),
     Member(Box<ReplicatedStore>),
     Waiting(Waiting),
-    /// A newer branch has superseded this board's. The board keeps its data for the operator to inspect.
+    /// The other boards continue without this one, which keeps its data for the operator to inspect but never
+    /// serves it.
     LeftBehind {
         why: Exclusion,
     },
 }
 
-/// An undecided conflict with a greater branch. Meanwhile this board ignores Raft messages, so that it does
-/// not help its own branch to serve.
+/// An undecided conflict with a rival branch of the log that has a higher generation. Until it is decided,
+/// this board ignores Raft messages, so that it does not help its own branch to serve.
 struct Doubt {
     /// The members of the other branch.
     members: Members,
@@ -205,9 +214,9 @@ impl Membership {
         self.advance(now);
     }
 
-    /// Continues alone from this board's log, because the other boards are lost for good. A member returns
-    /// false and changes nothing if it reaches a majority or knows a leader. A waiting board returns false if
-    /// a connected peer has its state. `at_seconds` is the Unix time.
+    /// Continues alone from this board's log, because the other boards are lost for good. Returns false and
+    /// changes nothing if this board reaches a majority or knows a leader, or, in `Stage::Waiting`, if a
+    /// connected peer has the same state. `at_seconds` is the Unix time.
     pub fn recover(&mut self, now: Instant, at_seconds: u32) -> bool {
         let member = match &mut self.stage {
             Stage::Member(member) => member,
@@ -275,7 +284,7 @@ impl Membership {
         if let Stage::Member(member) = &self.stage { Some(member) } else { None }
     }
 
-    /// `None` if this board is not a member.
+    /// The state of Raft and the log, for `status` and gossip. `None` if this board is not a member.
     pub fn status(&self) -> Option<MemberStatus> {
         self.member().map(ReplicatedStore::status)
     }
@@ -328,7 +337,7 @@ impl Membership {
         !self.omitted_by.is_empty()
     }
 
-    /// Whether this board is connected to a member that continues without it.
+    /// Whether this board was removed or replaced, and is connected to a member that continues without it.
     pub fn reaches_its_successors(&self) -> bool {
         !self.omitted_by.is_disjoint(&self.here)
     }
@@ -371,8 +380,8 @@ impl Membership {
             ReplicatedInput::Store(event) if matches!(self.stage, Stage::Founding(_)) => {
                 return self.on_founded(now, event);
             }
-            // This board runs no Raft, so it cannot learn what was committed. For `snapshot create` it folds
-            // the whole log, including uncommitted entries.
+            // An excluded board runs no Raft, so it cannot learn what was committed. For `snapshot create` it
+            // folds the whole log into the database, including uncommitted entries.
             ReplicatedInput::FoldWanted
             | ReplicatedInput::Store(StoreEvent::Folded { complete: false, .. })
                 if matches!(self.stage, Stage::Waiting(_) | Stage::LeftBehind { .. }) =>
@@ -389,7 +398,8 @@ impl Membership {
 
     fn on_opened(&mut self, now: Instant, board: BoardId) {
         self.here.insert(board);
-        // The board may have become a learner under an earlier leader.
+        // Check for boards to admit: the one that has connected may have become a learner under an earlier
+        // leader.
         self.admit_at = Some(now);
         match &mut self.stage {
             Stage::Founding(newcomer) => newcomer.founding.handle_opened(board),
@@ -440,7 +450,8 @@ impl Membership {
         }
     }
 
-    /// Merges what another member of this branch remembers, which may resolve a [`Doubt`].
+    /// Learns from another member of this branch when the branch had a leader and which rival branch it
+    /// rejected. That may resolve a [`Doubt`].
     fn on_member_list_of_branch(&mut self, now: Instant, member_list: &MemberList) {
         self.served.learn(now, member_list.served.as_deref().unwrap_or_default());
         let is_served = |doubt: &mut Doubt| {
@@ -454,8 +465,9 @@ impl Membership {
         }
     }
 
-    /// The greater branch wins at once if this one has a single voter, or if the other reports no age.
-    /// Otherwise it is refused if this branch had a leader when it started.
+    /// Decides the conflict with a rival branch that has a higher generation. The rival wins at once if this
+    /// branch has a single voter, or if the rival reports no age. It is rejected if this branch had a leader
+    /// when the rival started; if that is unknown, this board waits for other members.
     fn on_greater_branch(&mut self, now: Instant, from: BoardId, member_list: MemberList) {
         self.foreign_peers.insert(from);
         let are_several = self.member().is_some_and(|member| member.members().majority() > 1);
@@ -474,7 +486,8 @@ impl Membership {
         }
     }
 
-    /// Rejects the branch with this generation. The leader records that by raising its own generation.
+    /// Rejects the rival branch that has `generation`. The leader records that by raising its own generation
+    /// above it.
     fn refuse(&mut self, now: Instant, generation: u64) {
         let Stage::Member(member) = &mut self.stage else { return };
         if member.members().generation < generation && self.refused.is_none_or(|refused| refused < generation)
@@ -485,12 +498,12 @@ impl Membership {
         }
     }
 
-    /// Milliseconds since the operator started this branch.
+    /// Milliseconds since the operator started this branch of the log by a recovery or restore.
     fn began_ago_ms(&self, now: Instant, members: &Members) -> Option<u64> {
         let at_seconds = members.began_at_seconds()?;
         Some(match self.has_begun {
             Some((branch, at)) if branch == members.branch() => (now - at).as_millis(),
-            // If the clock has been set back since, the age is unknown.
+            // Use the wall clock. If it has been set back to before the branch's start, the age is unknown.
             _ => match u64::from(self.at_seconds).checked_sub(at_seconds) {
                 Some(seconds) => seconds * 1000 + (now - self.began).as_millis(),
                 None => u64::MAX,
@@ -511,7 +524,7 @@ impl Membership {
             }),
             Stage::Waiting(_) | Stage::LeftBehind { .. } => None,
         };
-        // A joining board does not know the members yet.
+        // Send no list that omits this board: a board that is still joining does not know the members yet.
         let member_list = member_list.filter(|member_list| member_list.members.contains(self.own));
         self.outputs.extend(member_list.map(MembershipOutput::MemberList));
     }
@@ -537,7 +550,7 @@ impl Membership {
             return self.outputs.push_back(MembershipOutput::NotFounded { why });
         }
         self.become_member(now);
-        // A peer may have missed the agreement.
+        // Announce the new cluster, because a peer may have missed that all boards agreed to found it.
         self.send_member_list(now);
     }
 
@@ -550,7 +563,8 @@ impl Membership {
         self.stage = Stage::Member(Box::new(member));
     }
 
-    /// Stops being a member, because another branch has won.
+    /// Stops being a member, because the rival branch of `others` has superseded this board's branch of the
+    /// log.
     fn leave(&mut self, others: &Members) {
         let Stage::Member(member) = &self.stage else { return };
         let MemberStatus { committed, synced, members, .. } = member.status();
@@ -582,7 +596,7 @@ impl Membership {
     fn admit(&mut self, now: Instant) {
         let joining = self.joining();
         self.admit_at = (!joining.is_empty()).then(|| now + ADMIT_EVERY);
-        // A follower may not know the members yet.
+        // Only the leader admits boards. A follower may not even know the members yet.
         let Some(member) = self.member().filter(|member| member.leader() == Some(self.own)) else { return };
         let is_away = |board| self.away_since(board).is_some_and(|since| now - since >= self.replace_after);
         let is_gone = |board| is_away(board) || self.gone.contains(&board);
@@ -613,7 +627,8 @@ impl Membership {
             self.outputs.push_back(MembershipOutput::Member(output));
         }
         if is_raised {
-            // Do not wait, because the other branch may be disturbing this branch's sessions at the brokers.
+            // Announce the raised generation at once, so that the rival branch stops. It may be disturbing
+            // this branch's sessions at the brokers.
             self.refused = None;
             self.send_member_list(now);
         }
@@ -622,10 +637,11 @@ impl Membership {
 
 /// Interval between checks whether a joining board can be admitted.
 const ADMIT_EVERY: Duration = Duration::from_secs(1);
-/// Delay of the member list after a change: long enough for all boards to know the leader.
+/// After a membership change, the member list is sent with this delay, so that all boards know the leader by
+/// then.
 const MEMBER_LIST_AFTER: Duration = Duration::from_secs(1);
-/// How long a board waits for a member that remembers whether their branch had a leader. Connecting to all
-/// members takes less.
+/// After meeting a rival branch, a board waits this long for a member that remembers whether their own branch
+/// had a leader when the rival started. Then the rival wins. Connecting to all members takes less.
 const DOUBT_TIME: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -30,20 +30,23 @@ pub enum Rpc {
     /// Requests a pre-vote or a vote. A request for a vote is sent only once the sender's own vote and its
     /// whole log are durable.
     RequestVote { ballot: BallotKind, last: Position },
-    /// Grants a pre-vote, or a vote once that is durable. `last` is the end of the sender's log, `committed`
-    /// the highest commit index that it knows of, and `runtime_ms` the time of `runtime_term`'s leader.
+    /// Grants a pre-vote, or a vote once the vote is durable. `last` is the end of the sender's log, and
+    /// `committed` the highest commit index that it knows of. `runtime_ms` is the sender's copy of the
+    /// runtime clock, which it got from the leader of `runtime_term`.
     VoteGranted { ballot: BallotKind, last: Position, committed: u64, runtime_ms: u64, runtime_term: u64 },
     /// The leader's entries after `previous`. Without entries, a heartbeat.
     AppendEntries {
         previous: Position,
-        /// The leader has no earlier entries. A follower that does not match `previous` needs its base.
+        /// Set if the leader has no entries before these. A follower whose log does not match `previous` must
+        /// then copy the leader's database.
         is_oldest: bool,
         committed: u64,
         /// Increases with each heartbeat. A response echoes it, which proves how recent the contact is.
         round: u64,
         /// The leader's runtime time.
         runtime_ms: u64,
-        /// One member, and a committed index that its disk is known to have reached.
+        /// One member, and a committed index that its disk is known to have reached. Followers use it to
+        /// notice if that member loses data.
         had: Option<(BoardId, u64)>,
         #[serde(skip)]
         entries: Vec<Entry>,
@@ -64,7 +67,8 @@ pub enum BallotKind {
     /// Pre-vote: changes no term, so a partitioned board cannot depose a healthy leader.
     PreVote,
     Real,
-    /// The leader requested the election, so boards vote even while they hear from it.
+    /// The leader requested this election to hand over, so boards vote even though they still hear from the
+    /// leader.
     HandedOver,
 }
 
@@ -135,9 +139,10 @@ fn unpack<T: for<'bytes> Deserialize<'bytes>>(bytes: &mut Bytes) -> Result<T, Ma
     Ok(value)
 }
 
-/// The head's length must fit in one byte.
+/// The size limit of a message's head (term and RPC), whose length is encoded in one byte.
 const HEAD_BYTES_MAX: usize = 255;
-/// Zero padding after the head: more than all fields that an older version may omit.
+/// The decoder pads a message's head with this many zero bytes, so that fields which an older version omits
+/// read as zero.
 const FIELDS_BYTES_MAX: usize = 100;
 
 #[cfg(test)]

@@ -46,16 +46,16 @@ pub struct PeerInfo {
     /// The last log index on the board's disk.
     #[n(4)]
     pub synced: u64,
-    /// The last log index in the board's base.
+    /// The last log index that the board has folded into its database.
     #[n(5)]
     pub folded: u64,
     /// The boards to which this one is connected.
     #[n(6)]
     pub hears: BTreeSet<BoardId>,
-    /// The digest of the board's base at the last checkpoint.
+    /// The hash of the board's database at the last checkpoint.
     #[n(7)]
     pub checkpoint: Option<Checkpoint>,
-    /// Whether the board reaches the brokers, while the leader is asking.
+    /// The leader's request to probe the brokers, or a follower's result, and when leadership last moved.
     #[n(8)]
     pub reach: Option<ReachInfo>,
     /// Faults that need the operator; `None` if there are none.
@@ -64,7 +64,7 @@ pub struct PeerInfo {
     /// The board's `--boards` option.
     #[n(10)]
     pub boards: Option<u64>,
-    /// What the board's helpers do; `None` with `--compute leader`.
+    /// The load of the board's helper processes, which run function calls; `None` with `--compute leader`.
     #[n(11)]
     pub compute: Option<ComputeInfo>,
     /// What would keep the board from [serving](super::fitness); `None` if its version does not say.
@@ -73,7 +73,8 @@ pub struct PeerInfo {
     /// Names and fingerprints of the binary and the programs that the board runs.
     #[n(13)]
     pub code: Option<Vec<(String, u64)>>,
-    /// The Unix time at which the board's base was last [repaired](super::repair).
+    /// The Unix time at which the board's database was last [repaired](super::repair) by copying another
+    /// board's.
     #[n(14)]
     pub repaired_ms: Option<u64>,
     /// Set while the board's log may lack entries that it has acknowledged, which restricts its vote.
@@ -89,20 +90,23 @@ pub struct PeerInfo {
     /// A fingerprint of the listener's file of users and its access list.
     #[n(18)]
     pub users: Option<u64>,
-    /// The term in which the board leads, if it has ports. A spare learns the leader from this field, because
-    /// it gets no Raft messages.
+    /// The term in which the board leads; set only if it has listener or HTTP ports. A spare board gets no
+    /// Raft messages, so it learns from this field where to pass its clients.
     #[n(19)]
     pub leads_in: Option<u64>,
     /// Why the board cannot pass clients on to the leader's listener.
     #[n(20)]
     pub relay_failure: Option<String>,
-    /// Set if the board's version can finish a stored migration.
+    /// Set if the board's version can finish a state migration (a rename or deletion for all ids) that
+    /// another leader began.
     #[n(21)]
     pub has_migrations: Option<bool>,
-    /// Set by a [twin](super::twins) that is shut out, and so connects under a random id: its real id.
+    /// The real board id of a [twin](super::twins), a second process with a copy of a member's data
+    /// directory. Set only once the twin is shut out, since it then connects under a random id.
     #[n(22)]
     pub twin_of: Option<BoardId>,
-    /// The twins that the board sees shut out: the member whose identity each has, and the twin's name.
+    /// The processes that the board sees refused because they run with a copy of a member's data directory:
+    /// that member's id, and the name of the refused process.
     #[n(23)]
     pub twins: Option<Vec<(BoardId, String)>>,
     /// How many committed entries the board has given up because the others had lost them.
@@ -111,7 +115,8 @@ pub struct PeerInfo {
     /// The names and addresses of the module's HTTP ports; `None` if it has none.
     #[n(25)]
     pub http_ports: Option<Vec<(String, SocketAddr)>>,
-    /// Set by the leader while a board asks to join.
+    /// What the leader plans for the boards that ask to join. Set only by the leader, and only while a board
+    /// asks.
     #[n(26)]
     pub admission: Option<Admission>,
     /// Set if the board's version can finish a migration that rewrites the messages of windows.
@@ -120,7 +125,8 @@ pub struct PeerInfo {
     /// The board's periodic snapshots; `None` if its version does not say.
     #[n(28)]
     pub snapshots: Option<SnapshotsInfo>,
-    /// The memory of each of the board's workers. `None` if its version has only the default limits on sizes.
+    /// The memory of each of the board's workers, from which its size limits follow. `None` if its version
+    /// has only the default limits.
     #[n(29)]
     pub worker_memory_bytes: Option<u64>,
     /// Set if the board's version can answer the questions that are stored for an HTTP egress.
@@ -129,13 +135,14 @@ pub struct PeerInfo {
     /// Set if the board's version can fill the named placeholders of an HTTP egress.
     #[n(31)]
     pub fills_parameters: Option<bool>,
-    /// The [`Features`] of the board's version. An older version has only the fields of single features.
+    /// The [`Features`] that the board's version supports. Older versions omit this, and set one field per
+    /// feature, such as `has_migrations`.
     #[n(32)]
     pub features: Option<u8>,
 }
 
 impl PeerInfo {
-    /// A row with only what this version supports.
+    /// An otherwise empty report that lists the features of this version and the workers' memory.
     pub fn of_this_version(worker_memory_bytes: u64) -> Self {
         Self {
             has_migrations: Some(true),
@@ -176,8 +183,8 @@ impl PeerInfo {
     }
 }
 
-/// What the leader does with the boards that ask to join, as a CBOR array in its [`PeerInfo`]. Only the
-/// leader's options and clock decide that, and the other boards' may differ.
+/// What the leader plans for the boards that ask to join, as a CBOR array in its [`PeerInfo`]. Other boards
+/// cannot work that out, because their options and clocks may differ from the leader's.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Admission {
     /// Whether the cluster has as many voters as the leader's `--boards` asks for.
@@ -190,12 +197,12 @@ pub struct Admission {
 /// The next replacement of an unreachable voter, as a CBOR array in an [`Admission`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ReplacementInfo {
-    /// The voter's name, which a new board has no other way to learn.
+    /// The name of the unreachable voter, which a new board has no other way to learn.
     #[n(0)]
     pub lost: String,
     #[n(1)]
     pub new: BoardId,
-    /// Whether the new board runs under the voter's name.
+    /// Whether the new board has the same name as the unreachable voter that it replaces.
     #[n(2)]
     pub has_returned: bool,
     #[n(3)]
@@ -208,7 +215,7 @@ pub struct SnapshotsInfo {
     /// Whether the board runs with `--snapshots`.
     #[n(0)]
     pub has_destination: bool,
-    /// Why the board's last attempt has failed.
+    /// Why the board's last attempt to store a snapshot failed.
     #[n(1)]
     pub failure: Option<String>,
     #[n(2)]
@@ -220,15 +227,15 @@ pub struct SnapshotsInfo {
 pub struct StoredSnapshot {
     #[n(0)]
     pub name: String,
-    /// The Unix time by the writer's clock.
+    /// The Unix time at which the snapshot was made, by the clock of the board that wrote it.
     #[n(1)]
     pub made_ms: u64,
-    /// `None` if the writer ran alone.
+    /// The board that wrote the snapshot; `None` if it was not in a cluster.
     #[n(2)]
     pub writer: Option<BoardId>,
 }
 
-/// The load of a board's helpers in the last second, as a CBOR array in its [`PeerInfo`].
+/// The load of a board's helper processes in the last second, as a CBOR array in its [`PeerInfo`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct ComputeInfo {
     /// A fingerprint of module and program. The leader calls only boards whose fingerprint equals its own.
@@ -236,16 +243,16 @@ pub struct ComputeInfo {
     pub module: u64,
     #[n(1)]
     pub cores: u16,
-    /// The time in which helpers had a call, as a share of the cores' time.
+    /// The time that helper processes spent in calls, as a percentage of the time of all `cores`.
     #[n(2)]
     pub busy_percent: u8,
     /// Invocations a second by function type.
     #[n(3)]
     pub functions: Vec<(String, u64)>,
-    /// Calls that wait for a helper.
+    /// The number of calls that wait for an idle helper process.
     #[n(4)]
     pub queued: u64,
-    /// Why helpers cannot start.
+    /// Why the board cannot start helper processes.
     #[n(5)]
     pub failure: Option<String>,
 }
@@ -254,18 +261,18 @@ pub struct ComputeInfo {
 /// [`PeerInfo`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct ReachInfo {
-    /// Identifies the question that the leader asks or a follower answers, by the runtime time at which it
-    /// was asked. 0 if there is none.
+    /// Identifies the leader's request to probe the brokers, by the runtime time at which it was made. A
+    /// follower repeats it in its answer. 0 if there is no request.
     #[n(0)]
     pub asked_ms: u64,
-    /// A follower's answer: the number of MQTT sessions whose broker it reaches. `None` in a question, and
-    /// while the follower is probing.
+    /// A follower's answer: the number of sessions whose broker it reaches. `None` in the leader's request,
+    /// and while the follower is probing.
     #[n(1)]
     pub sessions: Option<u32>,
     /// The runtime time at which leadership last moved to a board that can serve; 0 if it never did.
     #[n(2)]
     pub moved_ms: u64,
-    /// For this long after `moved_ms`, leadership does not move again for that reason.
+    /// For this long after `moved_ms`, leadership does not move to a healthier board again.
     #[n(3)]
     pub pause_ms: u64,
 }
@@ -322,7 +329,8 @@ pub struct Table {
 pub struct MalformedPeerInfo;
 
 impl Table {
-    /// `number` is the first version of this board's row: the wall clock's milliseconds.
+    /// Creates a table with only this board's row. `number` is that row's first version: the wall clock's
+    /// milliseconds.
     pub fn new(now: Instant, own: BoardId, number: u64, peer_info: PeerInfo) -> Self {
         let rows = BTreeMap::from([(own, Row { board: own, number, peer_info })]);
         Self {
@@ -352,7 +360,8 @@ impl Table {
         for row in rows {
             let has_room = self.rows.len() < BOARDS_MAX;
             match self.rows.get_mut(&row.board) {
-                // The previous process wrote this row, and the clock has been set back since.
+                // A peer sent this board's own row. If its version is not older than ours, the previous
+                // process wrote it and the clock has been set back since, so continue above that version.
                 Some(own) if row.board == self.own => {
                     if own.number <= row.number && *own != row {
                         own.number = row.number.saturating_add(1);
@@ -362,7 +371,8 @@ impl Table {
                 Some(known) if row.number <= known.number => {}
                 None if !has_room => {}
                 known => {
-                    // The board's earlier reports describe a base that has been replaced.
+                    // If the board has been repaired, drop its earlier checkpoints: they describe the
+                    // database that was replaced.
                     if known.is_some_and(|known| known.peer_info.repaired_ms != row.peer_info.repaired_ms) {
                         self.checkpoints.note(row.board, None);
                     }
@@ -421,7 +431,8 @@ impl Table {
         self.rows.get(&board).map(|row| &row.peer_info)
     }
 
-    /// What this board and all members support. For a member without a row, `unknown` is used.
+    /// The features and size limits that this board and all members have in common. A member that has
+    /// gossiped nothing counts as `unknown`.
     pub fn support(&self, members: &Members, unknown: Support) -> Support {
         let of_board = |board| self.of(board).map_or(unknown, PeerInfo::support);
         members.all().map(of_board).fold(of_board(self.own), Support::common)

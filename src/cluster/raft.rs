@@ -51,9 +51,10 @@ use super::runtime::RuntimeClock;
 pub struct RaftStart {
     pub id: BoardId,
     pub ballot: Ballot,
-    /// The prefix of the log that is in the base. Empty for a board that has never been a member.
+    /// The prefix of the log that has been applied to the database. Empty for a board that has never been a
+    /// member.
     pub folded: Folded,
-    /// The entries after that prefix.
+    /// The log entries after the `folded` prefix.
     pub entries: Vec<Entry>,
     /// If damage has shortened the log: the last position that it may have had. [`Position::ANY`] if the
     /// whole log is lost, and the ballot with it.
@@ -68,41 +69,44 @@ pub enum RaftInput {
         from: BoardId,
         message: Message,
     },
-    /// A link to this board has opened, possibly replacing an earlier one.
+    /// A link to the peer `board` has opened, possibly replacing an earlier link.
     Opened {
         board: BoardId,
     },
-    /// The last link to this board has closed.
+    /// The last link to the peer `board` has closed.
     Closed {
         board: BoardId,
     },
-    /// Bytes have arrived from this board, possibly less than a whole message.
+    /// Bytes have arrived from `board`, which shows that it is alive, even if no message is complete yet.
     Heard {
         board: BoardId,
     },
-    /// The base requested by [`RaftEvent::Copy`] is durable here. If the store's log had the copy's last
-    /// entry in the same term, the store has kept the entries after it; otherwise its log is empty.
+    /// The copy of a database that [`RaftEvent::Copy`] requested is durable here. If the store's log had the
+    /// copy's last entry in the same term, the store has kept the entries after it; otherwise its log is
+    /// empty.
     Copied(Folded),
     /// Checks that this board still leads (ReadIndex). Question numbers ascend, and an answer covers all
     /// earlier questions. There is no answer if the leadership ends.
     Confirm {
         question: u64,
     },
-    /// The node's runtime time when it starts. See [`Raft::runtime_ms`].
+    /// A new leader's node has started, and reports the time on its runtime clock. See [`Raft::runtime_ms`].
     Runtime {
         runtime_ms: u64,
     },
-    /// Transfers leadership to this board, if it catches up soon.
+    /// Transfers leadership to the peer `board`, if that peer catches up soon.
     HandOverTo {
         board: BoardId,
     },
-    /// Transfers leadership to the most up-to-date voter. If none catches up soon, this board leads on.
+    /// Transfers leadership to the most up-to-date voter. If none catches up soon, this board remains the
+    /// leader.
     HandOver,
     /// Sets the wanted voters. Any board accepts this, acts on it while it leads, and forgets it on restart.
     Members {
         wanted: BTreeSet<BoardId>,
     },
-    /// Raises this branch's generation above another's. Any board accepts this, and acts on it as leader.
+    /// Raises the generation of this branch of the log above `generation`, so that it wins against a rival
+    /// branch. Any board accepts this, and acts on it while it leads.
     RaiseAbove {
         generation: u64,
     },
@@ -137,19 +141,20 @@ pub enum RaftEvent {
     Follows {
         leader: Option<BoardId>,
     },
-    /// This board was still the leader after the question was asked.
+    /// Answers `RaftInput::Confirm`: this board was still the leader after the check numbered `question` was
+    /// requested.
     Confirmed {
         question: u64,
     },
     /// The log again has every entry that this board may have acknowledged. Forget [`RaftStart::lost_end`].
     LogRepaired,
-    /// Fetch that board's base, because its log does not reach back to this one's, or for a repair. Raft asks
-    /// again only after `Copied`, or after a change of the leader.
+    /// Copy the database of `from`, because that board no longer has the log entries that this one needs, or
+    /// to repair damage. Raft asks again only after `Copied`, or after a change of the leader.
     Copy {
         from: BoardId,
     },
-    /// The leader lacks at least this many entries that are committed here: other disks have lost synced
-    /// data. This board keeps them, and accepts nothing more from this leader.
+    /// The leader is missing at least `entries` entries that are committed here, because other disks have
+    /// lost synced data. This board keeps those entries, and accepts nothing more from this leader.
     Contradicted {
         entries: u64,
     },
@@ -162,9 +167,11 @@ pub struct Raft {
     random: fastrand::Rng,
     ballot: Ballot,
     log: Log,
-    /// Until the durable log reaches this position, the board votes as if its log ended there.
+    /// The last position that the log may have had before damage shortened it. Until the durable log reaches
+    /// it again, the board votes as if its log ended there.
     lost_end: Option<Position>,
-    /// While a board without its log asks for the others' terms: the boards that have answered.
+    /// Set while this board, having lost its whole log, asks the others for their terms: the boards that have
+    /// answered.
     recalled_from: Option<BTreeSet<BoardId>>,
     disk: DiskState,
     role: Role,
@@ -177,13 +184,13 @@ pub struct Raft {
     had: BTreeMap<BoardId, u64>,
     /// How many committed entries each board lacked when a leader last reported on it.
     lacks: BTreeMap<BoardId, u64>,
-    /// This board's base contains every entry up to this index.
+    /// Every entry up to this index has been applied to this board's database.
     folded: u64,
     open: BTreeSet<BoardId>,
     wanted: Option<BTreeSet<BoardId>>,
-    /// The generation that this branch must exceed; 0 if there is none.
+    /// The generation of a rival branch, which the leader must raise its own above; 0 if there is none.
     raises_above: u64,
-    /// The election timeout.
+    /// When the election timeout expires.
     election_at: Instant,
     /// Consecutive elections without a winner.
     elections: u32,
@@ -205,7 +212,8 @@ impl Raft {
         let folded = start.folded.position.index;
         let log = Log::new(start.folded, start.entries);
         let is_log_lost = start.lost_end == Some(Position::ANY);
-        // An entry proves that this board has seen its term.
+        // The term is at least that of the last entry, even a lost one: the entry proves that this board has
+        // seen its term.
         let lost_end = if is_log_lost { None } else { start.lost_end };
         let term = log.last().max(lost_end.unwrap_or_default()).term;
         let ballot = if start.ballot.term < term { Ballot { term, vote: 0 } } else { start.ballot };
@@ -247,8 +255,8 @@ impl Raft {
         self.committed_earlier = index;
     }
 
-    /// Declares that the start could not make the log and the ballot durable. That write counts as in flight
-    /// until [`handle_written`](Self::handle_written). Call it before any input.
+    /// Declares that the store could not sync the log, term and vote at startup. That write counts as in
+    /// flight until [`handle_written`](Self::handle_written). Call it before any input.
     pub fn note_unwritten(&mut self, now: Instant) {
         self.disk = DiskState::unwritten(now, self.folded, self.log.last().index, self.disk.ballot);
     }
@@ -281,13 +289,13 @@ impl Raft {
         match &self.role {
             Role::Follower(_) => self.send_durable_replies(now),
             Role::Candidate(_) => self.request_votes_if_durable(now),
-            // `advance_commit` counts the leader's disk like any other.
+            // A leader has no reply to send: `advance_commit` counts its disk like any other.
             Role::Leader(_) => {}
         }
         self.advance(now);
     }
 
-    /// This board's base contains every entry up to `index`.
+    /// Records that every entry up to `index` has been applied to this board's database.
     pub fn handle_folded(&mut self, now: Instant, index: u64) {
         assert!(index <= self.committed.min(self.disk.synced), "only what is committed is folded");
         self.discount_suspension(now);
@@ -360,7 +368,8 @@ impl Raft {
         self.lost_end.is_some()
     }
 
-    /// Whether a recovery has begun a branch that has no frame yet.
+    /// Whether a recovery has begun a new branch of the log, and no epoch's frame has been appended to it
+    /// yet.
     pub fn is_new_branch(&self) -> bool {
         self.log.is_new_branch()
     }
@@ -390,12 +399,13 @@ impl Raft {
         if self.follows() { self.lacks.clone().into_iter().chain([own]).collect() } else { BTreeMap::new() }
     }
 
-    /// The last index that this board's base contains.
+    /// The last index that has been applied to this board's database.
     pub fn folded(&self) -> u64 {
         self.folded
     }
 
-    /// The index at which the next fold ends. It never passes a checkpoint, so that bases stay comparable.
+    /// The index up to which the next fold applies the log to the database. It never passes a checkpoint, so
+    /// that all boards hash their databases at the same entry.
     pub fn fold_end(&self) -> u64 {
         let end = self.committed.min(self.disk.synced);
         self.next_checkpoint().map_or(end, |checkpoint| checkpoint.min(end))
@@ -406,13 +416,13 @@ impl Raft {
         self.log.checkpoint_after(self.folded)
     }
 
-    /// `None` if the entry is not in memory.
+    /// The term and index of the entry at `index`; `None` if that entry is not in memory.
     pub fn position(&self, index: u64) -> Option<Position> {
         self.log.position(index)
     }
 
-    /// The clock that functions see ("runtime time"). The next leader continues from it, or expired values
-    /// would reappear.
+    /// The clock that functions see ("runtime time"). The next leader continues from it, because expired
+    /// values would reappear if it went back.
     pub fn runtime(&self) -> RuntimeClock {
         self.runtime
     }
@@ -463,9 +473,9 @@ impl Raft {
         match rpc {
             Rpc::RequestVote { ballot, last } => return self.on_request_vote(now, from, term, ballot, last),
             Rpc::VoteGranted { ballot, last, committed, runtime_ms, runtime_term } => {
-                // Adopt the voter's runtime time. A majority has seen the time of the last answer to a
-                // client, so at least one voter knows it. A voter that missed a leader may be ahead of that
-                // leader's time, so its time is ignored.
+                // Adopt the voter's runtime clock, so that time does not go back under the new leader. A
+                // majority has seen the time of the last answer to a client, so at least one voter knows it.
+                // A voter that missed a leader may be ahead of that leader's clock, so its time is ignored.
                 let runtime_term = runtime_term.max(last.term);
                 if runtime_ms != 0 && self.log.last().term <= runtime_term && self.leader().is_none() {
                     self.runtime.advance(now, runtime_term, runtime_ms);
@@ -511,8 +521,9 @@ impl Raft {
         self.outputs.push_back(RaftOutput::Committed { index });
     }
 
-    /// Drops folded entries from memory, but keeps a bounded amount that another member lacks. A member that
-    /// lacks more copies the base, and then needs the entries that were folded meanwhile.
+    /// Drops from memory the entries that are already in the database, but keeps a bounded amount for members
+    /// that lag. A member that lags further copies the database, and then needs the entries that were folded
+    /// during the copy.
     fn forget(&mut self) {
         let lacks = |board: BoardId| self.had.get(&board).copied().unwrap_or(0);
         let others = self.log.members().all().filter(|board| *board != self.id);
@@ -559,7 +570,8 @@ impl Raft {
         self.outputs.push_back(RaftOutput::Event(event));
     }
 
-    /// A board with a damaged log may lack committed entries, so it leads only if no other board could.
+    /// Whether this board may stand for election. A voter with a damaged log may be missing committed
+    /// entries, so it stands only if it is the only voter.
     fn may_stand(&self) -> bool {
         let voters = &self.log.members().voters;
         voters.contains(&self.id) && (self.lost_end.is_none() || voters.len() == 1)
@@ -579,15 +591,17 @@ impl Raft {
 pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(600);
 /// The heartbeat interval.
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(150);
-/// A follower that gets bytes from its leader, but no whole message for this long, repeats its last answer.
+/// A follower that gets bytes from its leader, but no complete message for this long, repeats its last
+/// acknowledgement, so that the leader does not step down.
 const ANSWER_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// The length of a board's turn for heavy disk work: about one fold of a few MiB.
+/// Boards take turns at heavy disk work, each for this long: about the time to fold a few MiB of log into the
+/// database.
 pub const TURN: Duration = Duration::from_secs(3);
 /// A timeout that is handled this late means that the process was suspended.
 const LATE_MAX: Duration = Duration::from_millis(100);
-/// Bytes of folded entries kept in memory for a lagging member; beyond that, it copies the base. This is a
-/// minute of a busy board, which is longer than a restart. It is also twice what a fold removes from the log,
-/// so a fold that ends during a copy leaves no gap after the copy.
+/// Bytes of folded entries kept in memory for a lagging member; one that lags further copies the database.
+/// This is a minute of a busy board, which is longer than a restart. It is also twice what a fold removes
+/// from the log, so a fold that ends during a copy leaves no gap after the copy.
 const KEPT_BYTES_MAX: Limit<u64> = Limit { real: 16 * 1024 * 1024, tiny: 16 * 1024 };
 
 const _: () = assert!(3 * HEARTBEAT_EVERY.as_ticks() < ELECTION_TIMEOUT.as_ticks());

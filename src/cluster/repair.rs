@@ -1,4 +1,4 @@
-//! Decides when a damaged board copies the base of another, and whose.
+//! Decides when a damaged board copies the database (the base) of another board, and of which one.
 //!
 //! A board is damaged if its store has found damage, or if it differs from a majority at a
 //! [checkpoint](super::checkpoint). It gossips that as an [obstacle](super::fitness), so it hands over if it
@@ -22,21 +22,21 @@ use super::fitness::{has, obstacles_of};
 use super::members::{BoardId, Members};
 use super::peer_info::Table;
 
-/// Each process has one.
+/// Decides when this board copies another board's database, and which board's. Each process has one.
 pub struct Repair {
     history: Repairs,
-    /// The board whose base this one is copying.
+    /// The board whose database this one is copying to repair its own.
     from: Option<BoardId>,
-    /// The board whose base this one is copying because it is too far behind.
+    /// The board whose database this one is copying because its own log is too far behind.
     catches_up_from: Option<BoardId>,
 }
 
 /// The repairs that this board has had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Repairs {
-    /// The Unix time of the last one; 0 if there was none.
+    /// The Unix time of the last repair; 0 if there was none.
     pub at_ms: u64,
-    /// How many followed each other within `REMEMBERED_MS`.
+    /// The number of consecutive repairs, each within `REMEMBERED_MS` of the previous one.
     pub in_a_row: u32,
 }
 
@@ -51,11 +51,14 @@ pub struct RepairView<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairOutput {
-    /// Copy the base of this board. `is_again`: this board's disk has needed a repair before.
+    /// Repair this board by copying the database of `from`. `is_again`: this board's disk has needed a repair
+    /// before.
     Copy { from: BoardId, is_again: bool },
-    /// Copy the base of this board instead of the damaged one that Raft has asked for.
+    /// This board is too far behind, and the board that Raft wants to copy from is damaged. Copy the database
+    /// of `from` instead.
     CatchUp { from: BoardId },
-    /// Fold all committed entries, so that a damaged board can use this board's base.
+    /// Fold all committed entries into this board's database, so that it is recent enough for a damaged board
+    /// to copy.
     Fold,
 }
 
@@ -64,17 +67,19 @@ impl Repair {
         Self { history, from: None, catches_up_from: None }
     }
 
-    /// Raft has asked for the base of this board; `None` after a change of the leader.
+    /// Records that this board is too far behind, and that Raft has asked to copy the database of `leader`.
+    /// Pass `None` after a change of the leader.
     pub fn handle_behind(&mut self, leader: Option<BoardId>) {
         self.catches_up_from = leader;
     }
 
-    /// Whether this board needs a base, because it is too far behind the leader.
+    /// Whether this board must copy another board's database, because it is too far behind the leader.
     pub fn is_behind(&self) -> bool {
         self.catches_up_from.is_some()
     }
 
-    /// Advances the protocol. Call it after each round of gossip.
+    /// Decides whether this board starts a copy of another's database, or folds so that a damaged board can
+    /// copy from it. Call it after each round of gossip.
     pub fn handle_turn(&mut self, view: &RepairView<'_>) -> Option<RepairOutput> {
         if !view.is_damaged(view.own) {
             if let Some(damaged) = self.catches_up_from.filter(|board| view.is_damaged(*board))
@@ -85,8 +90,9 @@ impl Repair {
                 return Some(RepairOutput::CatchUp { from });
             }
             let is_ahead = |board| view.is_damaged(board) && view.folded(view.own) < view.folded(board);
-            // A board whose base does not open connects under a random id, so the check covers all connected
-            // boards, not only voters.
+            // Fold if a damaged board has folded further than this one, since it could not use this board's
+            // database. Check all connected boards, not only voters: one whose database does not open
+            // connects under a random id.
             return view.heard().any(is_ahead).then_some(RepairOutput::Fold);
         }
         let sources = view.sources();
@@ -101,20 +107,23 @@ impl Repair {
         Some(RepairOutput::Copy { from, is_again: self.history.recent(view.wall_ms) > 0 })
     }
 
-    /// A copy is complete. If it was a repair, returns the history for the next process.
+    /// Call this when the copy of a database is complete. If the copy was a repair, returns the repair
+    /// history for the next process.
     pub fn handle_copied(&self, wall_ms: u64) -> Option<Repairs> {
         self.from
             .map(|_| Repairs { at_ms: wall_ms, in_a_row: self.history.recent(wall_ms).saturating_add(1) })
     }
 }
 
-/// The source for a board that cannot open its base: the sound one of the `members` that has folded furthest.
+/// Chooses where a board that cannot open its database copies one from: the undamaged one of the `members`
+/// that has folded the most log entries.
 pub fn source_for_lost_base(table: &Table, members: &BTreeSet<BoardId>) -> Option<BoardId> {
     let sound = members.iter().copied().filter(|board| !may_be_damaged(table, *board));
     sound.max_by_key(|board| table.of(*board).map(|row| row.folded))
 }
 
-/// A version that gossips no obstacles reports damage as a fault.
+/// Whether `board` gossips that its data is damaged, or has gossiped nothing. A version that gossips no
+/// obstacles reports damage as a `Degraded` fault.
 fn may_be_damaged(table: &Table, board: BoardId) -> bool {
     table.of(board).is_none_or(|row| match &row.obstacles {
         Some(obstacles) => has(obstacles, &FaultKind::Damaged),
@@ -134,7 +143,7 @@ impl Repairs {
 }
 
 impl RepairView<'_> {
-    /// The connected voters whose base may replace this board's.
+    /// The connected, undamaged voters whose database this board may copy to replace its own.
     fn sources(&self) -> BTreeSet<BoardId> {
         let whole = self.table.checkpoints().whole(self.members);
         let differs = |board| whole.as_ref().is_some_and(|whole| whole.other.contains(&board));
@@ -160,7 +169,8 @@ impl RepairView<'_> {
     }
 }
 
-/// The pauses between repairs (chosen): up to 68 minutes, in which the others copy their base at most once.
+/// The growing pauses between consecutive repairs of a board, up to 68 minutes (chosen). So a failing disk
+/// does not keep the other boards busy with copies.
 const PAUSES: Backoff = Backoff::millis(1_000, 4_096_000);
 /// A board that needs another repair within this time has a bad disk.
 const REMEMBERED_MS: u64 = 24 * 3_600_000;

@@ -53,9 +53,11 @@ pub enum ReplicatedInput {
     Raft(RaftInput),
     /// The shell has built node and workers, as [`ReplicatedOutput::Leads`] asked.
     Built,
-    /// Makes a follower fold all committed entries, even out of turn. On a leader, the node requests folds.
+    /// Makes a follower fold all committed entries into its database, even if it is not its turn for disk
+    /// work. On a leader, the node requests folds instead.
     FoldWanted,
-    /// This board is damaged, and must copy the base of `from`. Meanwhile it folds only if its log is full.
+    /// This board is damaged, and must copy the database of `from`. During the copy it folds its log only if
+    /// the log is full.
     Repair {
         from: BoardId,
     },
@@ -93,18 +95,19 @@ pub enum ReplicatedOutput {
 pub struct MemberStart {
     pub raft: RaftStart,
     pub log: LogFill,
-    /// The digest of the base, if known.
+    /// The hash of the database at startup, if known.
     pub checkpoint: Option<Checkpoint>,
     /// Interval between checkpoints. An idle cluster skips them.
     pub checkpoint_every: Duration,
     /// An index that an earlier process knew to be committed; 0 if there is none.
     pub committed: u64,
-    /// Why the store could not write at its start.
+    /// Why the store could not write to the disk at startup; `None` if it could.
     pub write_blocked: Option<String>,
 }
 
 impl MemberStart {
-    /// Takes the state of a store that was opened as shared. `None` if a newer version wrote the members.
+    /// Builds the start state from a store that was opened with a replicated log. `None` if a newer version
+    /// wrote the member list.
     pub fn new(recovered: &Recovered, log: SharedLog, seed: u64) -> Option<Self> {
         let SharedLog { ballot, mark, digest, entries, committed, lost_end, write_blocked } = log;
         let lost_end = lost_end.map(|(term, index)| Position { term, index });
@@ -169,9 +172,9 @@ pub struct MemberStatus {
     /// The index of the entry that set the members.
     pub members_index: u64,
     pub committed: u64,
-    /// The last index that this board's base contains.
+    /// The last index that has been applied to this board's database.
     pub folded: u64,
-    /// The digest of the base at the last checkpoint.
+    /// The hash of this board's database at the last checkpoint.
     pub checkpoint: Option<Checkpoint>,
     /// The last durable index of each member, as far as this board knows.
     pub synced: BTreeMap<BoardId, u64>,
@@ -186,7 +189,8 @@ pub struct MemberStatus {
 }
 
 impl MemberStatus {
-    /// Whether `board` lacks at most `ENTRIES_UNDER_WAY` committed entries, as far as this board knows.
+    /// Whether `board` counts as up to date: as far as this board knows, it is missing at most
+    /// `ENTRIES_UNDER_WAY` committed entries.
     pub fn has_all(&self, board: BoardId) -> bool {
         self.lacks_of(board) <= ENTRIES_UNDER_WAY
     }
@@ -206,17 +210,17 @@ pub struct ReplicatedStore {
     /// A write that Raft has requested and the store has not been given yet.
     write: Option<LogWrite>,
     log: LogFill,
-    /// The index at which the current fold ends.
+    /// While the log is being folded into the database: the index at which that fold ends.
     fold: Option<u64>,
     checkpoint: Option<Checkpoint>,
     checkpoint_every: Duration,
     is_fold_wanted: bool,
-    /// Set while this board's base is being replaced by another board's.
+    /// Set while this board's damaged database is being replaced by a copy of another board's.
     repairs: Option<RepairSource>,
     /// When to retry a failed fold.
     fold_retry: Option<Instant>,
     write_blocked: Option<String>,
-    /// When this board last handed over on its own initiative.
+    /// When this board last handed over the leadership because its disk hung.
     handed_over: Option<Instant>,
     fitter: BTreeSet<BoardId>,
     outputs: VecDeque<ReplicatedOutput>,
@@ -224,22 +228,23 @@ pub struct ReplicatedStore {
 
 struct RepairSource {
     from: BoardId,
-    /// The copy has been requested.
+    /// Whether the shell has been told to start copying the database of `from`.
     is_asked: bool,
 }
 
 /// The state that exists only while this board leads.
 struct Lead {
     term: u64,
-    /// The last index from which node and workers are built.
+    /// The new leader's node and workers are built from the log entries up to this index.
     up_to: u64,
     phase: LeadPhase,
-    /// The node's last entry, in the node's own numbering.
+    /// The number of the last entry that the node appended. The node counts only its own entries, so this is
+    /// not a Raft index.
     entry: u64,
     epoch: Epoch,
     /// For each uncommitted append, its last entry's Raft index and the node's number for that entry.
     proposed: VecDeque<(u64, u64)>,
-    /// Entries that could not be proposed yet.
+    /// Entries from the node that Raft has not accepted yet, for example during a leadership transfer.
     waiting: Option<Vec<Entry>>,
     wants_fold: bool,
     /// When to append the next checkpoint.
@@ -252,7 +257,8 @@ struct Lead {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LeadPhase {
-    /// `Leads` has not been output yet: the node cannot be built while a fold step is changing the base.
+    /// This board was elected, but has not output `Leads` yet: the node cannot be built while a fold step is
+    /// changing the database.
     New {
         is_degraded: bool,
         since: Instant,
@@ -308,7 +314,8 @@ impl ReplicatedStore {
             ReplicatedInput::Built => {
                 if let Some(lead) = &mut self.lead {
                     lead.phase = LeadPhase::Built;
-                    // Start early, or a series of short-lived leaders would never compare the bases.
+                    // Schedule the first checkpoint early, or a series of short-lived leaders would never
+                    // compare the boards' databases.
                     lead.checkpoint_at = now + self.checkpoint_every / 10;
                 }
             }
@@ -354,7 +361,7 @@ impl ReplicatedStore {
         self.raft.runtime_ms(now)
     }
 
-    /// The digest of the base at the last checkpoint.
+    /// The hash of this board's database at the last checkpoint.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         self.checkpoint
     }
@@ -494,7 +501,7 @@ impl ReplicatedStore {
             RaftOutput::Write(write) => {
                 assert_eq!(self.write.replace(write), None, "Raft requests one write at a time");
             }
-            // `answer_node` reads the commit index.
+            // Nothing to do here: `answer_node` reads the commit index from Raft.
             RaftOutput::Committed { .. } => {}
             RaftOutput::Leads { term, up_to, is_degraded } => {
                 self.lead = Some(Lead {
@@ -548,7 +555,8 @@ impl ReplicatedStore {
         }
     }
 
-    /// Hides a due fold from the node until it is this board's turn or the log is full.
+    /// How full the log is, as reported to the node. `FoldDue` is hidden until it is this board's turn for
+    /// disk work; `Full` is always reported.
     fn log_for_node(&self, now: Instant) -> LogFill {
         match self.log {
             LogFill::FoldDue if !self.raft.has_turn(now) => LogFill::Room,
@@ -587,7 +595,8 @@ impl ReplicatedStore {
                     }
                     self.raft.handle_folded(now, index);
                 }
-                // A fold that ends before `up_to` must not look complete: workers would drop newer values.
+                // Report the fold as complete only if it reaches `up_to`, the index from which the node was
+                // built. Otherwise workers would drop values from memory that the database does not have yet.
                 let log = self.log_for_node(now);
                 self.answer_fold(|lead| {
                     let complete = end.is_some_and(|end| lead.up_to <= end);
@@ -658,7 +667,8 @@ impl ReplicatedStore {
                 let is_due = self.is_fold_wanted
                     || match self.log {
                         LogFill::Full => true,
-                        // A fold could overtake the base that is being copied, and make the copy useless.
+                        // Start no fold during a repair: this board could fold further than the database that
+                        // it is copying, which would make the copy useless.
                         _ if self.repairs.is_some() && self.fold.is_none() => false,
                         LogFill::FoldDue => self.raft.has_turn(now),
                         LogFill::Room => (self.fold.is_some() || is_compared) && self.raft.has_turn(now),
@@ -669,18 +679,22 @@ impl ReplicatedStore {
     }
 }
 
-/// The interval between checkpoints: short enough to find a divergence before it spreads far. More frequent
-/// folds would wear SD cards (chosen).
+/// The interval between checkpoints, at which the boards compare their databases: short enough to find a
+/// divergence before it spreads far. Each needs a fold, so more of them would wear SD cards (chosen).
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(600);
 /// A leader hands over if one write takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long a new leader tries to pass the leadership on: time for a restarted board to catch up (chosen).
+/// How long a newly elected leader tries to pass the leadership to a healthier board before it serves itself:
+/// enough for a restarted board to catch up (chosen).
 const PASS_ON_MAX: Duration = Duration::from_secs(5);
-/// Minimum time between a leader's own handovers, so that a disk that often stalls does not cause many.
+/// Minimum time between two handovers because of a hanging disk, so that a disk that often stalls does not
+/// cause many.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(60);
-/// Bytes of entries that the leader's disk may lack. They are in memory twice; more would slow a restart.
+/// How many bytes of entries the leader's own disk may lag before its node is stalled. These entries are in
+/// memory twice, and more would slow a restart.
 const DISK_LAG_BYTES_MAX: Limit<u64> = Limit { real: 8 * 1024 * 1024, tiny: 4 * 1024 };
-/// The waits before a failed write is retried. A failed fold is retried after the longest.
+/// The growing waits before a failed write is retried. A failed fold is always retried after the maximum
+/// wait.
 const RETRY: Backoff = Backoff::millis(100, 5_000);
 
 #[cfg(test)]

@@ -10,9 +10,10 @@ use embassy_time::{Duration, Instant};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RuntimeClock {
-    /// The board's own time at which runtime time was `runtime_ms`.
+    /// The reading of this board's monotonic clock at which the runtime clock showed `runtime_ms`.
     at: Instant,
-    /// `None` if no node has reported its time since this board, or its leader, started.
+    /// The runtime time at the instant `at`. `None` if no node has reported its time since this board, or its
+    /// leader, started.
     runtime_ms: Option<u64>,
     /// The term of the leader whose time this is.
     term: u64,
@@ -32,7 +33,8 @@ impl RuntimeClock {
         }
     }
 
-    /// Adopts the time of a term's leader, unless the clock knows a later term, or a later time of this one.
+    /// Sets the clock to `runtime_ms`, the time of the leader of `term`, unless the clock already has a later
+    /// term, or a later time in the same term.
     pub(super) fn advance(&mut self, now: Instant, term: u64, runtime_ms: u64) {
         if (self.term, self.read(now).map(|own| own.as_millis())) < (term, Some(runtime_ms)) {
             *self = Self { at: now, runtime_ms: Some(runtime_ms), term };
@@ -48,12 +50,12 @@ impl RuntimeClock {
         self.runtime_ms.map(|runtime_ms| Instant::from_millis(runtime_ms) + self.age(now))
     }
 
-    /// The time for a message, in milliseconds; 0 if it is unknown.
+    /// The runtime time as sent in Raft messages: in milliseconds, or 0 if it is unknown.
     pub(super) fn encode(&self, now: Instant) -> u64 {
         self.read(now).map_or(0, |runtime| runtime.as_millis())
     }
 
-    /// The time in milliseconds. While it is unknown, it counts from zero.
+    /// The runtime time in milliseconds. While the leader's time is unknown, this clock counts from zero.
     pub(super) fn approximate_ms(&self, now: Instant) -> u64 {
         self.runtime_ms.unwrap_or(0) + self.age(now).as_millis()
     }

@@ -17,7 +17,8 @@ use runner::Runner;
 
 use crate::BoardId;
 
-/// A board's runner, and its dispatcher once the board leads.
+/// Spreads function calls over the helper processes of all boards. Every board runs calls, and the leader
+/// also dispatches them.
 ///
 /// After each call of [`handle_input`](Self::handle_input) or [`handle_timeout`](Self::handle_timeout), drain
 /// [`poll_output`](Self::poll_output). Messages from the board to itself never reach the shell.

@@ -27,7 +27,8 @@ use embassy_time::Instant;
 
 use super::members::BoardId;
 
-/// What one process knows about the processes that it has met. `now` must come from a monotonic clock.
+/// Detects two processes that run with copies of one data directory, and decides which is shut out of the
+/// cluster. `now` must come from a monotonic clock.
 pub struct Twins {
     board: BoardId,
     process: u64,
@@ -35,7 +36,7 @@ pub struct Twins {
     is_checking: bool,
     /// The running processes that have introduced themselves, the most recently met one last.
     met: VecDeque<Meeting>,
-    /// The processes that are shut out, the latest verdict last.
+    /// The random ids of the processes that are shut out of the cluster as duplicates, the most recent last.
     shut_out: VecDeque<u64>,
 }
 
@@ -43,32 +44,37 @@ pub struct Twins {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
     pub board: BoardId,
-    /// The random number of the process.
+    /// A random number that identifies the process, and tells apart two processes with the same board id.
     pub process: u64,
-    /// The process has just started, and looks for a twin before it takes part.
+    /// The process has just started, and checks for another process with its board id before it joins the
+    /// cluster.
     pub is_checking: bool,
-    /// How long the process has run. `None` if its version knows no verdicts, and so cannot obey one.
+    /// How long the process has run. `None` if its version is too old to leave the cluster when it is told
+    /// that it is a duplicate.
     pub age_us: Option<u64>,
-    /// The processes that the sender knows to be shut out.
+    /// The random ids of the processes that the sender knows to be shut out of the cluster as duplicates.
     pub shut_out: Vec<u64>,
 }
 
-/// What follows from an introduction.
+/// What to do with a connection, once the process at its other end has introduced itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     Link,
-    /// The connection is not needed now. A later one may become a link.
+    /// Do not use this connection as a link, for example because one side is still checking for a duplicate
+    /// of itself. A later connection may become a link.
     NoLink,
-    /// The sender is a twin that is checking too, and has to yield. It may have missed this process, so the
-    /// check should go on until the sender has decided.
+    /// The sender has the same board id, is also in its startup check, and is the one that must yield. It may
+    /// not have noticed this process, so this process should prolong its check until the sender has decided.
     AwaitDecision,
-    /// The sender is shut out. The next introduction of this process tells it so.
+    /// Refuse the connection: the sender is shut out as a duplicate of a board. It learns that from this
+    /// process's next introduction.
     Refuse,
-    /// This process is shut out, and must never take part again. Returned once.
+    /// Another process keeps this board's id, so this one must never take part in the cluster again. Returned
+    /// once.
     Yield,
 }
 
-/// The latest meeting with a process.
+/// What this process has learned from another process's introductions, as of their latest connection.
 #[derive(Clone, Copy)]
 struct Meeting {
     board: BoardId,
@@ -79,7 +85,8 @@ struct Meeting {
     opened: Instant,
     heard: Instant,
     age_us: Option<u64>,
-    /// The meetings that could not tell whether this process is older than its twin.
+    /// How many connections with the process have failed to show whether it started before or after its
+    /// duplicate.
     ties: u32,
 }
 
@@ -95,7 +102,8 @@ impl Twins {
         }
     }
 
-    /// Begins the check at the start, during which this process gets no link and yields to any running twin.
+    /// Begins the startup check for a duplicate. Until `end_check`, this process gets no link, and yields to
+    /// any running process with the same board id.
     pub fn begin_check(&mut self) {
         self.is_checking = true;
     }
@@ -143,12 +151,13 @@ impl Twins {
         }
     }
 
-    /// Whether neither `process` nor this process is shut out.
+    /// Whether a link to `process` is allowed: neither it nor this process is shut out as a duplicate.
     pub fn allows_link(&self, process: u64) -> bool {
         !self.is_shut_out(process) && !self.is_shut_out(self.process)
     }
 
-    /// Remembers a running process, and judges it if it has a twin.
+    /// Remembers a running process. If another one runs with the same board id, shuts out the one that
+    /// started later.
     fn meet(&mut self, now: Instant, opened: Instant, other: &Introduction) {
         let is_same = |met: &Meeting| met.board == other.board && met.process == other.process;
         let earlier = self.met.iter().position(is_same).and_then(|at| self.met.remove(at));
@@ -174,7 +183,8 @@ impl Twins {
         self.met.push_back(met);
     }
 
-    /// Returns a process that has run beside `met` under the same id, unless one of the two is shut out.
+    /// Returns a process that ran at the same time as `met` under the same board id, unless one of the two is
+    /// already shut out.
     fn twin_of(&self, now: Instant, met: &Meeting) -> Option<Meeting> {
         if self.is_shut_out(met.process) {
             return None;
@@ -216,8 +226,8 @@ impl Twins {
     }
 }
 
-/// Returns the twin that started later, or `None` if the delays of their introductions leave that open. A
-/// process that cannot obey a verdict counts as the older one.
+/// Of two processes with the same board id, returns the one that started later; `None` if network delays
+/// leave that open. A process whose version cannot be told to leave counts as the older one.
 fn later_of(now: Instant, one: &Meeting, other: &Meeting) -> Option<u64> {
     let (one_age_us, other_age_us) = match (one.age_us, other.age_us) {
         (None, None) => return Some(one.process.min(other.process)),
@@ -235,12 +245,14 @@ fn later_of(now: Instant, one: &Meeting, other: &Meeting) -> Option<u64> {
     }
 }
 
-/// The verdicts that a process remembers and sends, 8 bytes each. A twin whose verdict is forgotten is found
-/// again (chosen: more than a cluster has boards).
+/// How many shut-out processes a process remembers and reports, at 8 bytes each. A duplicate that is
+/// forgotten is detected again (chosen: more than a cluster has boards).
 const VERDICTS_MAX: usize = 16;
-/// The processes that a witness remembers, 64 bytes each (chosen: several for each board).
+/// How many other processes a process remembers in order to detect duplicates, at 64 bytes each (chosen:
+/// several for each board).
 const MET_MAX: usize = 64;
-/// After this many meetings that leave the order of two starts open, the random numbers decide (chosen).
+/// If this many connections fail to show which of two duplicate processes started later, the one with the
+/// lower random id is shut out (chosen).
 const TIES_MAX: u32 = 5;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use fogfun_store::{StoreFailure, StoreStatus};
 use crate::peer_info::Fault;
 use crate::replicated::MemberStatus;
 
-/// The faults that need the operator; `None` if there are none.
+/// The faults of this board's storage that need the operator's attention; `None` if there are none.
 pub(super) fn of(now: Instant, store: Option<&StoreStatus>, member: &MemberStatus) -> Option<Vec<Fault>> {
     let hangs = member.writes_since.is_some_and(|since| now >= since + HANGS_AFTER);
     Some(faults_of(store, member.write_blocked.as_deref(), hangs)).filter(|faults| !faults.is_empty())
@@ -20,7 +20,7 @@ fn faults_of(store: Option<&StoreStatus>, write_blocked: Option<&str>, hangs: bo
         (Some((StoreFailure::DiskFull, text)), _) => Some(fault(FaultKind::DiskFull, text)),
         (Some((StoreFailure::ReadOnly, text)), _) => Some(fault(FaultKind::ReadOnly, text)),
         (Some((StoreFailure::Other, text)), _) => Some(fault(FaultKind::WriteFailed, text)),
-        // The log is writable, but cannot be folded.
+        // The log is writable, but the database cannot store the log's entries.
         (None, Some(text)) => Some(fault(FaultKind::BaseFull, text)),
         (None, None) => hangs.then(|| fault(FaultKind::DiskHangs, "")),
     };

@@ -10,7 +10,8 @@ use crate::replicated::{Handoff, ReplicatedInput, ReplicatedOutput};
 
 #[derive(Debug)]
 pub enum MemberInput {
-    /// A frame from another board. The shell handles those of copiers and schedulers itself.
+    /// A frame from another board. The shell handles `Frame::Copy` and `Frame::Compute` itself, and must not
+    /// pass them here.
     Received { from: BoardId, frame: Frame },
     /// An input from the node, the store or the links.
     Replicated(ReplicatedInput),
@@ -20,25 +21,27 @@ pub enum MemberInput {
     Probed { asked_ms: u64, sessions: usize },
     /// The answer to [`MemberOutput::Probe`]: the brokers and endpoints that this board cannot use.
     Unreachable(Vec<Fault>),
-    /// The obstacles that were observed in this board's programs and function calls.
+    /// The current faults of this board's programs and function calls, which would keep it from serving.
     Seen(Vec<Fault>),
     /// The fingerprints of this board's binary and programs.
     Code(Vec<(String, u64)>),
     /// The fingerprint of the listener's file of users.
     Users(u64),
-    /// Why this board does not reach the leader's listener; `None` if it does, or need not.
+    /// Why this board cannot pass clients on to the leader's listener; `None` if it can, or has no need to.
     RelayFailure(Option<String>),
-    /// The load of this board's helpers.
+    /// The load of this board's helper processes, which run function calls.
     Load(ComputeInfo),
     /// The outcome of this board's periodic snapshots.
     Snapshots(SnapshotsInfo),
-    /// The twins that this board sees shut out: the member whose identity each has, and the twin's name.
+    /// The processes that this board sees refused because they run with a copy of a member's data directory:
+    /// that member's id, and the name of the refused process.
     Twins(Vec<(BoardId, String)>),
-    /// How this board treats new boards, if it leads.
+    /// On the leader: what it plans for the boards that ask to join. It is gossiped to the other boards.
     Admission(Option<Admission>),
-    /// This process has a [twin](crate::twins), and has to yield.
+    /// A [twin](crate::twins), a process with a copy of the same data directory, keeps this board's identity.
+    /// This process must stop taking part in the cluster.
     ShutOut { why: String },
-    /// The copy of another board's base is complete, at this Unix time.
+    /// This board has finished copying another board's database, at the Unix time `wall_ms`.
     Copied { wall_ms: u64 },
     /// The process was asked to stop. [`MemberOutput::MayStop`] follows once the others can continue without
     /// it.
@@ -61,13 +64,14 @@ pub enum MemberOutput {
     },
     /// Send this frame to every connected board.
     Broadcast(Frame),
-    /// A command for the store or the copier, or an answer or request for the node.
+    /// A command for the store or for the copier of databases, or an answer or request for the node.
     Replicated(ReplicatedOutput),
     /// This board leads. Build node and workers from the entries through `up_to`.
     Leads {
         up_to: u64,
         handoff: Handoff,
-        /// The messages on which other boards have crashed, as their gossip names them.
+        /// The messages on which other boards have crashed: hash of the address, hash of the message, number
+        /// of crashes.
         died_on: Vec<(u64, u64, u64)>,
         /// Whether another board was active a moment ago.
         is_takeover: bool,
@@ -78,7 +82,7 @@ pub enum MemberOutput {
     Failed {
         text: String,
     },
-    /// The answer to [`MemberInput::Leave`].
+    /// The process may stop now, as requested by [`MemberInput::Leave`].
     MayStop,
     /// Probe the module's brokers, and answer with [`MemberInput::Probed`].
     ProbeBrokers {
@@ -88,10 +92,11 @@ pub enum MemberOutput {
     Probe {
         with_brokers: bool,
     },
-    /// Another board has served for a while, so it has survived the messages on which this one crashed.
+    /// Forget the messages on which this board crashed: another board has led for a while, so it has survived
+    /// them.
     SuspectsCleared,
-    /// The entries up to `index` are committed and on this board's disk. The store should note that for the
-    /// next start. Sent at most at each round of gossip, and at the end.
+    /// The entries up to `index` are committed and on this board's disk. The store should record that for the
+    /// next start. Sent at most once per round of gossip, and when the process exits.
     Committed {
         index: u64,
     },
@@ -108,22 +113,27 @@ pub enum MemberOutput {
 pub enum Restart {
     #[error("this board is no longer active")]
     Deposed,
-    /// The next start installs the copy. After a repair it also needs the history.
+    /// This board has copied another board's database, and the next start installs the copy. If that was a
+    /// repair, this holds the repair history for the next process.
     #[error("this board has copied another board's state")]
     Copied(Option<Repairs>),
-    /// A newer branch has superseded this board's. Keep its data, but never serve it again.
+    /// The other boards were recovered or restored without this one. Keep this board's data, but never serve
+    /// it again.
     #[error("{0}")]
     LeftBehind(String),
     /// Another board continues with this board's identity. Keep the data, but never serve it again.
     #[error("{0}")]
     ShutOut(String),
-    /// The next start must set this board's data aside, and join the others as a new board.
+    /// This board was recovered alone although the others kept serving. The next start must set its data
+    /// aside, and join the others as a new board.
     #[error("{0}")]
     GivesWay(String),
-    /// The next start must keep this board's base and log aside, and copy the state of the others.
+    /// The leader is missing entries that are committed here. The next start must set this board's database
+    /// and log aside, and copy the state of the others.
     #[error("the active board is missing at least {entries} log entries that were committed")]
     GivesUp { entries: u64 },
-    /// The next start may use this board's state, unless another board is running with it.
+    /// This board was waiting because a peer had the same state, and no connected peer has it now. The next
+    /// start checks again, and then uses the state.
     #[error("no other board has this board's state any more")]
     Recheck,
 }
@@ -139,13 +149,14 @@ pub enum Notice {
         to: BoardId,
         why: String,
     },
-    /// `is_again`: this board's disk has needed a repair before.
+    /// This board repairs its `damage` by copying the database of `from`. `is_again`: its disk has needed a
+    /// repair before.
     Repairs {
         from: BoardId,
         damage: String,
         is_again: bool,
     },
-    /// The stop is delayed by this many seconds at most.
+    /// This board delays its stop, by at most `seconds`, until the others can continue without it.
     WaitsToStop {
         seconds: u64,
     },
@@ -158,16 +169,18 @@ pub enum Refusal {
     NotLeader,
     /// Fewer than two empty boards ask to join.
     NoNewBoards,
-    /// The voters would be an even number.
+    /// The change would leave an even number of voters.
     EvenNumber,
-    /// A recovery is not needed.
+    /// A recovery was requested, but the cluster has a leader.
     HasLeader,
     MajorityMayRun,
-    /// The link to this member opened or closed during the wait before a recovery, so the member is alive.
+    /// A recovery is refused: the link to `board` opened or closed during the preceding wait, so that member
+    /// is alive.
     SignOfLife {
         board: BoardId,
     },
-    /// A majority is alive: the board `away` has no link to this one, but to others.
+    /// A recovery is refused because a majority is alive: the board `away` has no link to this one, but is
+    /// connected to others.
     HeardByOthers {
         away: BoardId,
     },

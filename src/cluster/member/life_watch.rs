@@ -1,4 +1,4 @@
-//! The watch for signs of life that precedes a recovery.
+//! Watches for signs of life from the missing members before `cluster recover` gives them up.
 //!
 //! A board that is missing at one instant may only be stalling or restarting. So `cluster recover` watches
 //! for [`LifeWatch::TIME`], and refuses if a missing member shows up meanwhile, however briefly. Silence for
@@ -14,7 +14,8 @@ use super::{Member, Refusal};
 use crate::members::{BoardId, Members};
 use crate::membership::Stage;
 
-/// What a member saw when the watch began.
+/// Watches for missing members before a recovery. Holds when the watch began, and which boards were connected
+/// then.
 #[derive(Clone, Debug)]
 pub struct LifeWatch {
     began: Instant,
@@ -22,14 +23,16 @@ pub struct LifeWatch {
 }
 
 impl LifeWatch {
-    /// Longer than a restart of a node, and than the stalls of an overloaded board (chosen).
+    /// How long `cluster recover` watches for missing members: longer than a restart of a node, and than the
+    /// stalls of an overloaded board (chosen).
     pub const TIME: Duration = Duration::from_secs(30);
 
     pub fn begin(now: Instant, member: &Member) -> Self {
         Self { began: now, connected: member.membership().connected().clone() }
     }
 
-    /// Fails if `member` cannot recover now, or has had a sign of life since the watch began.
+    /// Fails if this board must not be recovered now, for example because a missing member has shown up since
+    /// the watch began.
     pub fn check(&self, member: &Member) -> Result<(), Refusal> {
         let membership = member.membership();
         match membership.stage() {

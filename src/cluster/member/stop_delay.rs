@@ -52,7 +52,8 @@ impl StopDelay {
         (!self.may_leave(own, membership)).then_some(WAIT_MAX)
     }
 
-    /// Returns true once, when the wait is over.
+    /// Returns true once, when this board may stop: the others can continue without it, or the wait has timed
+    /// out.
     pub(super) fn finish(&mut self, now: Instant, own: BoardId, membership: &Membership) -> bool {
         let is_over = self.until.is_some_and(|until| until <= now || self.may_leave(own, membership));
         self.until.take_if(|_| is_over).is_some()
@@ -65,10 +66,12 @@ impl StopDelay {
         let here = voters.clone().filter(|board| membership.is_here(*board)).count();
         let stay = voters.filter(|board| *board != own && !self.includes(*board));
         let has_all = |board: &BoardId| membership.is_here(*board) && status.has_all(*board);
-        // Waiting is pointless without a majority.
+        // Stop at once if there is no majority now, or if too few boards will keep running to form one.
+        // Otherwise wait until a majority of the voters has caught up without this board.
         here < majority || stay.clone().count() < majority || stay.filter(has_all).count() >= majority
     }
 }
 
-/// Shorter than the stop timeouts of the systemd unit and the Swarm stack.
+/// The longest delay of a requested stop. It is shorter than the stop timeouts of the systemd unit and the
+/// Swarm stack.
 const WAIT_MAX: Duration = Duration::from_secs(50);

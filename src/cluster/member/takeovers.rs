@@ -6,7 +6,7 @@
 
 use embassy_time::{Duration, Instant};
 
-/// A run of leaders, each of which came less than `SETTLED_AFTER` after the previous one.
+/// Counts consecutive leaders, each of which was elected less than `SETTLED_AFTER` after the previous one.
 pub(super) struct Takeovers {
     count: u64,
     last_at: Instant,
@@ -15,7 +15,8 @@ pub(super) struct Takeovers {
 }
 
 impl Takeovers {
-    /// `count` continues the run of the previous process, since a deposed leader restarts.
+    /// `count` is the previous process's number of leaders in quick succession. It carries over because a
+    /// deposed leader restarts.
     pub(super) fn new(now: Instant, count: u64) -> Self {
         Self { count, last_at: now, term: None }
     }
@@ -29,7 +30,8 @@ impl Takeovers {
         }
     }
 
-    /// The length of the run, or 0 if it has ended.
+    /// How many leaders have followed each other quickly; 0 once no new leader has appeared for
+    /// `SETTLED_AFTER`.
     pub(super) fn in_a_row(&self, now: Instant) -> u64 {
         if now < self.last_at + SETTLED_AFTER { self.count } else { 0 }
     }
@@ -39,7 +41,9 @@ impl Takeovers {
     }
 }
 
-/// On a network that drops large packets, a leader follows the previous one after about 2 s (measured).
+/// The count of quickly changing leaders restarts after this time without a new leader. On a network that
+/// drops large packets, the leader changes about every 2 s (measured).
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
-/// A board sees at most this many leaders during a quick rolling restart, so more indicate a fault (chosen).
+/// More leaders than this in quick succession indicate a fault. A quick rolling restart causes at most this
+/// many (chosen).
 const IN_A_ROW_MAX: u64 = 5;

@@ -1,4 +1,4 @@
-//! A board that started with a state which its peers have too, for example after a restore.
+//! Holds back a board that started with a state which its peers have too, for example after a restore.
 //!
 //! Only one side may continue with that state. The operator decides, by restarting the peers with empty
 //! directories or by giving them up. This board waits until all expected peers are connected and none of them
@@ -13,9 +13,9 @@ use super::{BoardId, MemberList};
 
 pub struct Waiting {
     pub why: Exclusion,
-    /// The state's identity at the brokers.
+    /// The cluster id of this board's state, which is also its identity at the brokers.
     pub cluster: u64,
-    /// For each connected board, whether it has the state.
+    /// For each connected board, whether it runs with the same state as this board.
     here: BTreeMap<BoardId, bool>,
     /// When to restart and check the peers again.
     pub(super) recheck_at: Option<Instant>,
@@ -26,7 +26,8 @@ impl Waiting {
         Self { why, cluster, here: BTreeMap::new(), recheck_at: None }
     }
 
-    /// Whether a connected board has the state.
+    /// Whether a connected board runs with the same state as this board, which therefore must not use its
+    /// copy.
     pub fn is_state_elsewhere(&self) -> bool {
         self.here.values().any(|has_it| *has_it)
     }
@@ -54,7 +55,8 @@ impl Waiting {
         self.judge(now, boards);
     }
 
-    /// Gives up all absent boards, at the operator's request. False if a connected board has the state.
+    /// Stops waiting for absent boards, at the operator's request, and schedules a restart. Returns false and
+    /// does nothing if a connected board runs with the same state.
     pub(super) fn give_up_absent(&mut self, now: Instant) -> bool {
         let is_free = !self.is_state_elsewhere();
         if is_free {
@@ -69,7 +71,8 @@ impl Waiting {
     }
 }
 
-/// Time for a new link's member list to arrive. A board that has the state sends it immediately.
+/// How long to wait for a newly connected board's member list. A board that runs with this board's state
+/// sends the list immediately.
 const MEMBER_LIST_TIME: Duration = Duration::from_secs(1);
-/// Time for the reply to reach the operator before the restart.
+/// The delay of the restart after `cluster recover`, so that the command's reply reaches the operator first.
 const ANSWER_TIME: Duration = Duration::from_millis(200);

@@ -16,7 +16,8 @@ use crate::raft::{RaftEvent, RaftOutput};
 pub(super) struct Candidate {
     ballot: BallotKind,
     votes: BTreeSet<BoardId>,
-    /// The requests have been sent: immediately in a pre-vote, otherwise once the log and vote are durable.
+    /// Whether the vote requests have been sent: immediately in a pre-vote, otherwise once the log and this
+    /// board's own vote are durable.
     has_asked: bool,
 }
 
@@ -77,18 +78,21 @@ impl Raft {
             self.enter_term(now, term);
         }
         if last < self.log.last().max(self.lost_end.unwrap_or_default()) || self.has_lost(from, last) {
-            // This board is the better candidate, so it cuts its timeout short.
+            // Refuse the vote. This board is the better candidate, so it shortens its election timeout to
+            // campaign soon.
             if matches!(self.role, Role::Follower(_)) {
                 self.election_at = self.election_at.min(now + ELECTION_MIN);
             }
             return;
         }
         if self.ballot.term == term && ![0, from.0].contains(&self.ballot.vote) {
-            // A pre-candidate may not know that this term is already in use.
+            // This board has voted for another in this term. Say so, because a pre-candidate may not know
+            // that the term is in use.
             return self.send(from, Rpc::StaleTerm);
         }
         if ballot == BallotKind::PreVote {
-            // This board hears no leader. If the candidate never wins, `status` must not name the old one.
+            // Granting a pre-vote means that the leader is silent. Forget that leader, or `status` would keep
+            // showing it if the candidate never wins.
             self.forget_leader();
             // Give the candidate time to win before competing with it.
             self.election_at = self.election_at.max(now + self.election(now));
@@ -207,7 +211,8 @@ impl Raft {
         self.election_at = now + ELECTION_TIMEOUT + self.election_stagger(now, leader);
     }
 
-    /// Staggers elections: boards with lower ids campaign first, and each gets time to win.
+    /// How long this board delays its campaign after losing the leader `gone`. Connected voters with lower
+    /// ids campaign first, and each gets time to win.
     fn election_stagger(&self, now: Instant, gone: BoardId) -> Duration {
         let voters = self.log.members().voters.iter().take_while(|board| **board < self.id);
         let before = voters.filter(|board| **board != gone && self.open.contains(board)).count();

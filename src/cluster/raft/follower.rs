@@ -19,16 +19,17 @@ pub(super) struct Follower {
     matched: u64,
     /// The highest heartbeat round received.
     round: u64,
-    /// A vote that is granted but not sent yet, because it is not durable.
+    /// A vote that this follower has granted, but sends only once the vote is durable.
     pub(super) owes_vote: Option<BallotKind>,
-    /// A copy of the leader's base has been requested.
+    /// Whether this follower has requested a copy of the leader's database.
     copies: bool,
     /// The leader lacks entries that are committed here.
     is_contradicted: bool,
 }
 
 impl Follower {
-    /// The log matches any later leader's up to `committed` (*Leader Completeness*).
+    /// Creates a follower whose log counts as matching up to `committed`, since every later leader has those
+    /// entries (*Leader Completeness*).
     pub(super) fn new(leader: Option<BoardId>, now: Instant, committed: u64) -> Self {
         Self {
             leader,
@@ -74,8 +75,9 @@ impl Raft {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(board) => {
                 follower.heard = now;
-                // Heartbeats wait behind a large entry. Without answers, the leader would step down, and each
-                // of its successors would send the same entry.
+                // While a large entry is arriving, heartbeats are stuck behind it, so repeat the last
+                // acknowledgement. Otherwise the leader would step down, and so would each successor that
+                // sends the same entry.
                 let is_overdue = now >= follower.answered + ANSWER_AGAIN_AFTER;
                 if is_overdue && !follower.copies && !follower.is_contradicted {
                     follower.answered = now;
@@ -102,8 +104,8 @@ impl Raft {
         }
         let before = self.log.before();
         if previous.index < before.index {
-            // Folded entries are committed, so they match the leader's. Terms ascend, so a later term among
-            // them proves that they do not.
+            // Skip the entries that this board has already folded: they are committed, so they match the
+            // leader's. But terms ascend, so a term above that of the last folded entry proves a conflict.
             let known = usize::try_from(before.index - previous.index).unwrap_or(usize::MAX);
             let terms = std::iter::once(previous.term).chain(entries.iter().map(|entry| entry.term));
             let mut folded = (previous.index..=before.index).zip(terms);
@@ -130,10 +132,10 @@ impl Raft {
         follower.round = follower.round.max(round);
         if has_matched && !follower.copies {
             follower.matched = follower.matched.max(last);
-            // Lower the lost end to the commit index. A leader whose log matches no longer counts this
-            // board's acknowledgements of lost entries, so only its committed entries still depend on this
-            // board. A lost end of an earlier term needs no change: the first entry of a later term is beyond
-            // it anyway.
+            // `lost_end` is where the log may have ended before it was damaged. Lower it to the commit index:
+            // a leader whose log matches no longer counts this board's acknowledgements of lost entries, so
+            // only committed entries still depend on this board. A `lost_end` of an earlier term needs no
+            // change, since the first entry of a later term is beyond it anyway.
             if let Some(end) = self.lost_end.as_mut().filter(|end| end.term == self.ballot.term) {
                 end.index = end.index.min(committed);
             }
@@ -236,8 +238,8 @@ impl Raft {
         self.send(leader, Rpc::AppendAck { synced, held: matched, round });
     }
 
-    /// Installs a copied base. If the log has the copy's last entry, later entries stay, since the leader may
-    /// have counted them.
+    /// Continues the log after a database that was copied from another board. If the log has the copy's last
+    /// entry, later entries stay, since the leader may have counted them.
     pub(super) fn on_copied(&mut self, copy: Folded) {
         let index = copy.position.index;
         if let Role::Follower(follower) = &mut self.role {

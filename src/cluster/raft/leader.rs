@@ -18,16 +18,17 @@ use crate::message::Rpc;
 pub(super) struct Lead {
     /// The index of this term's first entry. Committing it commits all earlier entries.
     begins: u64,
-    /// [`RaftOutput::Leads`] has been output.
+    /// Whether this leader has announced itself with [`RaftOutput::Leads`].
     is_announced: bool,
     is_degraded: bool,
     peers: BTreeMap<BoardId, Peer>,
     /// The number of the latest heartbeat.
     round: u64,
     heartbeat_at: Instant,
-    /// The leadership check in progress, and the heartbeat round that answers it.
+    /// The number of the leadership check (ReadIndex) in progress, and the heartbeat round that a majority
+    /// must answer to confirm it.
     question: Option<(u64, u64)>,
-    /// The latest leadership check that is waiting for a new round.
+    /// The number of the latest leadership check (ReadIndex) that waits for the next heartbeat round.
     question_next: Option<u64>,
     successor: Option<Successor>,
 }
@@ -224,7 +225,8 @@ impl Raft {
         // Entries that the follower has acknowledged and then lost no longer count.
         peer.synced = peer.synced.min(common);
         let next = common.max(before) + 1;
-        // Without progress, wait for the next heartbeat: two conflicting logs would flood the link.
+        // Retry at once only if the search for the matching entry has moved back. Otherwise wait for the next
+        // heartbeat, or two conflicting logs would flood the link.
         if next < peer.next {
             peer.next = next;
             self.replicate(now, from, true);
@@ -344,7 +346,8 @@ impl Raft {
 const IN_FLIGHT_BYTES_MAX: Limit<u64> = Limit { real: 512 * 1024, tiny: 16 * 1024 };
 /// Bytes of entries in one message, unless it has a single entry.
 const MESSAGE_BYTES_MAX: Limit<u64> = Limit { real: 128 * 1024, tiny: 2 * 1024 };
-/// A follower that lacks less than this has nearly caught up.
+/// A follower that is missing fewer bytes of committed entries than this has nearly caught up, so it may
+/// become a voter.
 const NEAR_BYTES: Limit<u64> =
     Limit { real: IN_FLIGHT_BYTES_MAX.real / 2, tiny: IN_FLIGHT_BYTES_MAX.tiny / 2 };
 /// How long a leadership transfer may block proposals.

@@ -21,7 +21,7 @@ use crate::members::BoardId;
 use crate::message::{Message, Rpc};
 
 impl Raft {
-    /// Asks `board` for its term, if this board still needs that.
+    /// Asks `board` for its current term, if this board has lost its log and `board` has not answered yet.
     pub(super) fn ask_for_term(&mut self, board: BoardId) {
         if self.recalled_from.as_ref().is_some_and(|answered| !answered.contains(&board)) {
             let rpc = Rpc::RequestVote { ballot: BallotKind::PreVote, last: Position::default() };
@@ -42,7 +42,8 @@ impl Raft {
             }
             // The sender has lost its log too, and neither board knows a term.
             Rpc::RequestVote { .. } if message.term == 0 => {}
-            // Heartbeats and elections repeat, so they serve as the timer for questions that were lost.
+            // Ignore any other message, and ask for the terms again. Heartbeats and vote requests repeat, so
+            // they serve as the retry timer.
             _ => {
                 for board in self.open.clone() {
                     self.ask_for_term(board);
@@ -60,7 +61,8 @@ impl Raft {
         }
     }
 
-    /// Treats the current term as the last one in which this board has voted or acknowledged entries.
+    /// Ends the inquiry after the loss of the log. From now on this board acts as if it had voted, and had
+    /// acknowledged any number of entries, in the current term.
     pub(super) fn end_recall(&mut self) {
         if self.recalled_from.take().is_none() {
             return;

@@ -15,11 +15,11 @@ use crate::BoardId;
 pub(super) struct Dispatcher {
     settings: Settings,
     term: u64,
-    /// The boards that have made a recent offer with the same module.
+    /// The boards that may get calls: they have recently answered a probe, and run the same module.
     boards: BTreeMap<BoardId, Board>,
-    /// Requests that no board has room for. The workers bound their number.
+    /// Requests that wait because no board has room for them. The workers limit how many they submit.
     waiting: VecDeque<PendingJob>,
-    /// Open calls by number.
+    /// The unanswered calls by number, each with the board to which it was sent.
     calls: BTreeMap<u64, (BoardId, PendingJob)>,
     last_call: u64,
     round: u64,
@@ -33,7 +33,7 @@ pub(super) struct Dispatcher {
 #[derive(Default)]
 struct Board {
     helpers: usize,
-    /// The last round that the board has answered.
+    /// The latest round of the dispatcher's probes that the board has answered.
     round: u64,
     calls: usize,
     last_call: u64,
@@ -100,7 +100,8 @@ impl Dispatcher {
         self.assign();
     }
 
-    /// Gives a board's calls to the others, and asks it no more until its next offer.
+    /// Reassigns the calls of `board` to the other boards, and sends it no more calls until it answers a
+    /// probe again.
     pub(super) fn lose(&mut self, board: BoardId) {
         self.take_back(board, |_| true);
         self.boards.remove(&board);
@@ -162,8 +163,8 @@ impl Dispatcher {
 
     /// Chooses the board with the fewest calls per helper. Boards with equally few take turns.
     fn choose(&self, pending: &PendingJob) -> Option<BoardId> {
-        // Keep a repeatedly lost request on the leader. If it is too large for a slow link, it would make
-        // each board look silent in turn.
+        // A request that was lost repeatedly goes to the leader's own helper processes. If it is too large
+        // for a slow link, it would make each board look unresponsive in turn.
         let avoids = |board: BoardId| pending.losses >= LOSSES_MAX && board != self.settings.board;
         let with_room =
             self.boards.iter().filter(|(_, board)| board.calls < board.helpers * CALLS_PER_HELPER);
@@ -177,15 +178,17 @@ impl Dispatcher {
     }
 }
 
-/// The calls that a board holds per helper. Eight invocations of 1 ms keep a helper busy while a loaded
-/// leader answers. More would leave more ids waiting when a board fails.
+/// The most unanswered calls that a board gets for each of its helper processes. Eight invocations of 1 ms
+/// keep a helper busy while a loaded leader answers. More would leave more ids waiting when a board fails.
 pub(super) const CALLS_PER_HELPER: usize = 8;
-/// The interval between rounds while requests are open.
+/// How often the dispatcher probes the boards while requests are unanswered.
 pub(super) const BUSY_ROUND: Duration = Duration::from_millis(50);
-/// The longest interval between rounds in a cluster. A board that joins gets calls after at most this time.
+/// How often an idle dispatcher probes the other boards. A board that joins gets calls after at most this
+/// time.
 pub(super) const IDLE_ROUND: Duration = Duration::from_secs(1);
-/// The number of unanswered rounds after which a board's calls go to other boards. If a board loses power,
-/// its calls wait for at most one round more than this: 0.2 s.
+/// After a board has left this many probes unanswered, its calls go to other boards. If a board loses power,
+/// its calls wait for at most one probe interval more than this: 0.2 s.
 const SILENT_ROUNDS: u64 = 3;
-/// After this many lost calls, a request goes to the leader's own helpers if they have room.
+/// Once a request has been lost this many times, it goes to the leader's own helper processes if they have
+/// room.
 const LOSSES_MAX: u32 = 2;

@@ -14,7 +14,8 @@ pub struct Settings {
     pub module: u64,
     /// How many calls run at a time, apart from slow ones.
     pub cores: u16,
-    /// How many helpers there may be. Those beyond `cores` take over while calls are slow.
+    /// The most helper processes on this board. Those beyond `cores` get calls only while other calls are
+    /// slow.
     pub helpers: u16,
     /// The time limit of one invocation.
     pub invocation_max: Duration,
@@ -22,7 +23,7 @@ pub struct Settings {
     pub has_peers: bool,
 }
 
-/// A worker's request.
+/// A worker's request to run function invocations in a helper process on any board.
 #[derive(Debug)]
 pub struct Job {
     pub worker: WorkerIndex,
@@ -41,7 +42,7 @@ pub enum ComputeInput {
     Message { from: BoardId, message: Message },
     /// The link to a board has closed.
     Closed { board: BoardId },
-    /// Answers [`ComputeOutput::Start`]: the helper has responded, or exited during the invocation.
+    /// Answers [`ComputeOutput::Start`]: the helper process has responded, or exited during the invocation.
     Finished { helper: usize, outcome: Outcome },
     /// Answers [`ComputeOutput::Start`]: the helper's process could not start, so no message is to blame.
     NotStarted { helper: usize, why: String },
@@ -57,8 +58,10 @@ pub enum ComputeOutput {
     Answer { worker: WorkerIndex, number: u64, outcome: Outcome },
     /// Give a request to an idle helper, and start its process if it has none.
     Start { helper: usize, request: Vec<u8> },
-    /// Kill a helper's process at once, and answer its [`Start`](Self::Start) with this reason.
+    /// Kill a helper's process at once, and report its pending [`Start`](Self::Start) as failed for the
+    /// reason `why`.
     Kill { helper: usize, why: String },
-    /// Report this to the operator, until the next one.
+    /// The current load of this board's helper processes. Show it to the operator until the next `Load`
+    /// replaces it.
     Load(ComputeInfo),
 }

@@ -1,11 +1,12 @@
-//! Measures how busy a board's helpers are, in periods of a second. An idle board needs no timer.
+//! Measures how busy a board's helper processes are, in periods of a second. An idle board needs no timer.
 
 use std::collections::BTreeMap;
 
 use embassy_time::{Duration, Instant};
 
 pub(super) struct Load {
-    /// When the period began; `None` while the helpers are idle and the last report says so.
+    /// When the current measuring period began; `None` while the helper processes are idle and have been
+    /// reported as idle.
     began: Option<Instant>,
     busy_helpers: u64,
     /// The time that helpers have been busy in this period, up to `counted_until`.
@@ -19,14 +20,14 @@ impl Load {
         Self { began: None, busy_helpers: 0, busy_us: 0, counted_until: now, invocations: BTreeMap::new() }
     }
 
-    /// A helper has begun a call.
+    /// Records that a helper process has started a call, and so is busy.
     pub(super) fn begin(&mut self, now: Instant) {
         self.advance(now);
         self.began.get_or_insert(now);
         self.busy_helpers += 1;
     }
 
-    /// A helper has ended a call.
+    /// Records that a helper process has finished a call, and so is idle.
     pub(super) fn end(&mut self, now: Instant) {
         self.advance(now);
         self.busy_helpers -= 1;
@@ -62,5 +63,6 @@ impl Load {
 }
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// The function types that a report names. The report is part of a gossip row, which must stay small.
+/// The most function types that a load report lists. The report is part of a board's gossip, which must stay
+/// small.
 const FUNCTIONS_MAX: usize = 8;

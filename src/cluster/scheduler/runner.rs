@@ -1,4 +1,4 @@
-//! Every board's side: queues calls, gives them to idle helpers, and kills a helper that times out.
+//! Runs on every board: queues calls, gives them to idle helper processes, and kills one that times out.
 //!
 //! The runner may drop any call that has not started. The dispatcher notices at its next probe.
 //!
@@ -20,13 +20,14 @@ use crate::peer_info::ComputeInfo;
 pub(super) struct Runner {
     settings: Settings,
     queue: VecDeque<(Caller, Vec<u8>)>,
-    /// What each helper is doing.
+    /// The call that each helper process is running; `None` if it is idle.
     helpers: Vec<Option<RunningCall>>,
-    /// When a call becomes slow, so that a spare helper takes the next one.
+    /// When the next running call begins to count as slow, so that an idle helper process may start a queued
+    /// call.
     spare_at: Option<Instant>,
-    /// Replies that have not left yet, each with the time at which it was ready.
+    /// Replies that wait to be sent in a batch, each with the time at which it was ready.
     replies: Vec<(Instant, Caller, Outcome)>,
-    /// When and why a helper last failed to start, unless one has responded since.
+    /// When and why a helper process last failed to start. Cleared when any helper responds.
     failure: Option<(Instant, String)>,
     load: Load,
     pub(super) outputs: VecDeque<ComputeOutput>,
@@ -42,7 +43,7 @@ struct RunningCall {
     caller: Caller,
     function_type: String,
     began: Instant,
-    /// `None` once the helper is being killed.
+    /// When the call times out and its helper process is killed; `None` once the kill has been requested.
     deadline: Option<Instant>,
 }
 
@@ -69,7 +70,8 @@ impl Runner {
         }
     }
 
-    /// Answers with an offer. A board that cannot start its queued calls gives them up.
+    /// Answers the leader's probe with an offer: this board's number of helper processes, and the calls that
+    /// it holds. A board that cannot start its queued calls drops them, and offers no helpers.
     pub(super) fn handle_probe(&mut self, now: Instant, from: BoardId, probe: Probe) {
         let is_slow =
             |helper: &Option<RunningCall>| helper.as_ref().is_some_and(|it| now >= it.began + STALLED);
@@ -138,7 +140,8 @@ impl Runner {
             && let Some((caller, request)) = self.queue.pop_front()
         {
             let function_type = request::function_type_of(&request).to_owned();
-            // The last invocation of a call begins within `BATCH_US`.
+            // A call is a batch whose last invocation begins within `BATCH_US`, so add that to the time limit
+            // of one invocation.
             let deadline =
                 (now + Duration::from_micros(cost::BATCH_US)).checked_add(self.settings.invocation_max);
             self.helpers[helper] = Some(RunningCall { caller, function_type, began: now, deadline });
@@ -188,11 +191,14 @@ impl Runner {
     }
 }
 
-/// A call that has run for this long leaves its core to a spare helper. A batch takes half as long.
+/// A call that has run for this long no longer counts against `cores`, so a spare helper process may start
+/// another call. A normal batch of invocations takes half as long.
 pub(super) const SLOW: Duration = Duration::from_micros(2 * cost::BATCH_US);
-/// How long a reply waits for others. Chosen: it is less than the time that the queue takes.
+/// The longest time that a reply is held back to be sent with others (chosen: less than the queued calls take
+/// to run).
 pub(super) const REPLY_DELAY_MAX: Duration = Duration::from_millis(20);
-/// A board whose helpers have all been in one call for this long gives its queue to the other boards.
+/// If every helper process of a board has been stuck in its current call for this long, the board drops its
+/// queued calls, and the leader reassigns them.
 pub(super) const STALLED: Duration = Duration::from_millis(100);
-/// The pause before a board tries again to start a helper.
+/// After a helper process has failed to start, the board starts no call for this long.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
