@@ -1,4 +1,4 @@
-//! The audit of the base: sums up the stored entries and compares them with the sums that transactions keep.
+//! Detects damage in the LMDB base, by a checksum in each value and a stored sum for each key group.
 //!
 //! LMDB has no checksums. [`seal`] appends a checksum of key and value to each value, so a reader detects a
 //! corrupted value. Two faults remain: a corrupted key, which no lookup finds any more, and a stale page that
@@ -31,8 +31,9 @@ pub fn unseal<'v>(key: &[u8], sealed: &'v [u8]) -> Result<&'v [u8], BaseError> {
     }
 }
 
-/// Implements [`BaseRead::seek`] over sealed `entries`, which begin at `from`. Checks each key group before
-/// it visits or skips it. `note` records damage, and returns the error for it.
+/// Implements [`BaseRead::seek`] over `entries`, which begin at `from` and whose values end with their
+/// checksums. Checks each key group for damage before it visits or skips it. `note` records damage, and
+/// returns the error for it.
 pub fn seek_checked(
     reader: &impl BaseRead,
     note: &dyn Fn(KeyGroup, String) -> BaseError,
@@ -78,7 +79,8 @@ fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
 }
 
-/// The sums of a base.
+/// For each key group of the LMDB base, the sum of its entries' hashes. It reveals missing or outdated
+/// entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Audit {
     sums: [u64; GROUPS],
@@ -102,19 +104,21 @@ impl Audit {
         Some(audit)
     }
 
-    /// Appends the sums, in the order of groups.
+    /// Appends the key groups' sums to `out` in order, each as a little-endian u64.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.sums.iter().flat_map(|sum| sum.to_le_bytes()));
     }
 
-    /// A hash of all sums. Boards with equal entries have equal digests.
+    /// A hash of all key groups' sums, and so of the whole database. Boards with equal entries have equal
+    /// digests.
     pub fn digest(&self) -> u64 {
         let mut sums = Vec::with_capacity(size_of_val(&self.sums));
         self.encode(&mut sums);
         xxhash_rust::xxh3::xxh3_64(&sums)
     }
 
-    /// Accounts for a changed entry. `old` and `new` are sealed values, or `None` if absent.
+    /// Updates the key group's sum for a changed entry. `old` and `new` are values with their checksums
+    /// appended, or `None` if the key is absent.
     pub fn change(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         let weight = |sealed: Option<&[u8]>| sealed.map_or(0, |sealed| weight(key, sealed));
         let difference = weight(new).wrapping_sub(weight(old));
@@ -127,7 +131,7 @@ impl Audit {
     }
 }
 
-/// What a check has read of one key group.
+/// Adds up the entries that a damage check reads from one key group, to compare them with the stored sum.
 #[derive(Default, Debug)]
 pub struct Tally {
     sum: u64,
@@ -149,7 +153,8 @@ impl Tally {
         self.bytes
     }
 
-    /// Describes the damage, if any. A base of format 1 has no stored sum.
+    /// Fails if an entry failed its checksum, or if the computed sum differs from the `stored` one. `stored`
+    /// is `None` for a database of format 1, which has no sums.
     pub fn compare(&self, stored: Option<u64>) -> Result<(), Mismatch> {
         match &self.failed {
             Some((1, first)) => Err(Mismatch::One(first.clone())),
@@ -161,11 +166,12 @@ impl Tally {
     }
 }
 
-/// The known damage in a base. Only the first finding in each place is kept.
+/// The known damage in the LMDB base. Only the first finding is kept for each key group, and for the
+/// structure.
 #[derive(Clone, Default, Debug)]
 pub struct Damage {
     groups: BTreeMap<KeyGroup, String>,
-    /// A fault of the base's own bookkeeping, which belongs to no key group.
+    /// Damage that belongs to no key group, such as a wrong list of free pages.
     structure: Option<String>,
 }
 
@@ -190,7 +196,7 @@ impl Damage {
         self.groups.is_empty() && self.structure.is_none()
     }
 
-    /// One line for each cause, with the key groups that it has hit.
+    /// Describes the damage in one line for each cause, with the key groups that it affects.
     pub fn lines(&self) -> Vec<String> {
         let mut causes: Vec<(&str, Vec<u16>)> = Vec::new();
         for (group, why) in &self.groups {
@@ -204,8 +210,8 @@ impl Damage {
     }
 }
 
-/// An entry's contribution to its group's sum. Reads only the checksum at the end of the value, so a long
-/// value costs one page.
+/// The hash that an entry adds to its key group's sum. It covers the key and only the checksum at the end of
+/// the value, so a long value costs one page read.
 pub fn weight(key: &[u8], sealed: &[u8]) -> u64 {
     let checksum = sealed.last_chunk().copied().map_or(0, u32::from_le_bytes);
     xxhash_rust::xxh3::xxh3_64_with_seed(key, u64::from(checksum))

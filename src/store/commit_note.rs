@@ -1,4 +1,4 @@
-//! The file `committed`: the last entry that a member knew to be committed.
+//! The file `committed`: the last log entry that this cluster member knew to be committed.
 //!
 //! With this file, a member that restarts can distinguish a committed last entry from one that a leader may
 //! truncate. The file is never synced, so it adds no latency. It is only a lower bound, and a start works
@@ -21,7 +21,7 @@ pub(super) struct CommitNote {
 }
 
 impl CommitNote {
-    /// `None` if the file is missing or damaged.
+    /// Reads the file `committed`; `None` if it is missing or damaged.
     pub(super) fn read<D: Disk>(disk: &mut D) -> Option<Self> {
         let mut file = SegmentBytes::default();
         file.read(disk, NAME).ok()?;

@@ -9,11 +9,12 @@
 use fogfun_core::state::frame::MalformedFrame;
 use lz4_flex::block;
 
-/// How the log writes large frames. It reads both forms, so the choice may change at any start.
+/// Whether the store compresses large frames in its log. It reads both forms, so the choice may change at any
+/// start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Compression {
     None,
-    /// Costs CPU time on the store's thread, and saves writes.
+    /// Compresses with LZ4, which costs CPU time on the store's thread and writes fewer bytes.
     Lz4,
 }
 
@@ -42,10 +43,10 @@ pub(super) fn decompress(payload: &[u8]) -> Result<Vec<u8>, MalformedFrame> {
     block::decompress(block, length).ok().filter(|frame| frame.len() == length).ok_or(MalformedFrame)
 }
 
-/// A frame below one page stays as it is: a sync writes whole pages, so compression would seldom save one.
+/// A frame smaller than one page is not compressed: a sync writes whole pages, so that would seldom save one.
 const FRAME_BYTES_MIN: usize = 4096;
-/// A larger frame stays as it is, which bounds the memory that a start needs to decompress one. It is part of
-/// the format and must never shrink. Chosen: some 5,000 records of one epoch.
+/// A larger frame is not compressed, which bounds the memory that a start needs to decompress one. This limit
+/// is part of the format and must never shrink. Chosen: some 5,000 records of one epoch.
 const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 #[cfg(test)]

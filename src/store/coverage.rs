@@ -1,4 +1,4 @@
-//! Finds out from the log alone which versions of the base it can continue, for the repair of a damaged base.
+//! Finds out from the log alone which versions of a damaged LMDB base it can bring up to date.
 //!
 //! A base is usable if the log still has every entry after the base's mark. So an older version of the base
 //! is as good as the newest, as long as the log reaches back to it.
@@ -11,7 +11,8 @@ use super::recovery::{Scan, Visit, scan};
 use super::segment::{Listing, SegmentHeader};
 use super::{Ballot, Degraded, Disk, Mark, OpenError};
 
-/// A log that is read without its base. Nothing is written.
+/// Reads the log without the LMDB base, to tell a repair which versions of the base the log can bring up to
+/// date. It writes nothing.
 pub struct LogCoverage<'d, D> {
     disk: &'d mut D,
     numbers: Vec<u64>,
@@ -45,7 +46,7 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         self.is_lost
     }
 
-    /// The lost epochs that an earlier start has found.
+    /// The loss of committed epochs that an earlier start recorded in the manifest, if any.
     pub fn degraded(&self) -> Option<&Degraded> {
         self.degraded.as_ref()
     }
@@ -57,12 +58,14 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
 
     /// Whether the board belongs to a cluster.
     pub fn is_shared(&mut self) -> Result<bool, OpenError> {
-        // The header of the newest segment contains the ballot of the older segments.
+        // Only a cluster member has a term or vote. Scanning the newest segment is enough, since its header
+        // repeats the ballot of the older ones.
         let mark = Mark { entry: self.beginnings.last().copied().unwrap_or(0), ..Mark::default() };
         Ok(self.has_voted || self.scan(mark, &mut |_, _, _| Ok(()))?.ballot != Ballot::default())
     }
 
-    /// The last entry that a start would reach from a base with this mark; `None` if the log begins later.
+    /// The last log entry that a start could replay onto a database that has the entries up to `mark`. `None`
+    /// if the log begins after `mark`, so that entries are missing between them.
     pub fn end_from(&mut self, mark: &Mark) -> Result<Option<u64>, OpenError> {
         match self.scan(mark.clone(), &mut |_, _, _| Ok(())) {
             Err(OpenError::BaseLost { .. }) => Ok(None),
@@ -70,12 +73,13 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         }
     }
 
-    /// The entry of the base's mark and the base's digest at the last clean stop.
+    /// The last log entry that the database contained at the last clean stop, and the database's hash then.
     pub fn base_at_stop(&self) -> Option<(u64, u64)> {
         self.stopped.as_ref().map(|stopped| (stopped.folded, stopped.digest))
     }
 
-    /// Returns the earliest of the entries from which a replay reaches furthest into the log.
+    /// The entry after which a replay should start if there is no usable database: the earliest segment
+    /// boundary from which the replay gets furthest into the log.
     pub fn beginning(&mut self) -> Result<Option<u64>, OpenError> {
         let mut best = None;
         for entry in self.beginnings.clone().into_iter().rev() {
@@ -85,8 +89,9 @@ impl<'d, D: Disk> LogCoverage<'d, D> {
         Ok(best.map(|(_, entry)| entry.0))
     }
 
-    /// Builds a replacement for a lost mark at this entry. Epoch and time come from `older` or from the last
-    /// stop, whichever is later. If a frame follows, the epoch is the one before that frame's.
+    /// Rebuilds a database's lost `Mark` (its position in the log) for the log entry `entry`. Epoch and time
+    /// come from `older` or from the last clean stop, whichever is later. If a frame follows, the epoch is
+    /// the one before that frame's.
     pub fn mark_at(&mut self, entry: u64, older: &Mark) -> Result<Mark, OpenError> {
         let stopped = self.stopped.as_ref().map(CleanStop::synced).filter(|stop| older.entry < stop.entry);
         let mut mark = Mark { entry, ..stopped.unwrap_or_else(|| older.clone()) };

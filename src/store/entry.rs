@@ -41,15 +41,16 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// [`LogEntry::Frame`]
+    /// The kind of an entry that holds the changes of one epoch: a [`LogEntry::Frame`].
     pub const FRAME: u8 = 1;
-    /// [`LogEntry::SessionEntries`]
+    /// The kind of an entry that holds the progress of broker sessions: a [`LogEntry::SessionEntries`].
     pub const SESSION_ENTRIES: u8 = 2;
-    /// The first entry of a leader. Its payload is empty.
+    /// The kind of the entry with which a new leader begins its term. Its payload is empty.
     pub const LEADS: u8 = 3;
-    /// The voters from this entry on. The store does not interpret the payload.
+    /// The kind of an entry that sets the cluster's members. The store does not interpret the payload.
     pub const MEMBERS: u8 = 4;
-    /// Each board ends a fold at this entry, so that the bases can be compared. The payload is empty.
+    /// The kind of an entry at which each board ends a fold, so that the boards can compare their databases.
+    /// The payload is empty.
     pub const CHECKPOINT: u8 = 5;
 
     /// Encodes a node's entry as a proposal of the leader of `term`.
@@ -126,7 +127,8 @@ pub(super) enum Content<'a> {
     SessionEntries {
         records: &'a [u8],
     },
-    /// An entry that changes no key. The store does not interpret `members`.
+    /// An entry that only Raft needs, and that changes no key. `members` is the payload of a membership
+    /// entry, which the store does not interpret.
     OfRaft {
         members: Option<&'a [u8]>,
     },
@@ -151,7 +153,8 @@ impl FrameHead {
 }
 
 impl<'a> StoredEntry<'a> {
-    /// Decodes the entry at the start of `bytes`. `None` unless it is valid and carries this random number.
+    /// Decodes the entry at the start of `bytes`. `None` if it is invalid, or if it lacks the segment's
+    /// `random` number and so is left over from an earlier use of the file.
     pub(super) fn decode(bytes: &'a [u8], random: u64) -> Option<Self> {
         let header = bytes.first_chunk::<ENTRY_HEADER_BYTES>()?;
         if number_at::<8>(header)? != random {
@@ -188,7 +191,7 @@ impl<'a> StoredEntry<'a> {
         Ok(StoredEntry { kind: Entry::FRAME, payload: buffer, ..self })
     }
 
-    /// The term and vote, if this is a ballot.
+    /// The term and vote, if this record stores a ballot rather than a log entry.
     pub(super) fn ballot(&self) -> Option<Ballot> {
         let vote = self.payload.first_chunk().copied().map(u64::from_le_bytes)?;
         (self.kind == KIND_BALLOT).then_some(Ballot { term: self.term, vote })
@@ -234,7 +237,7 @@ impl<'a> Content<'a> {
 }
 
 impl Mark {
-    /// Advances the mark past this entry.
+    /// Advances this log position to `entry`, and takes over the epoch, time or members that the entry sets.
     pub(super) fn pass(&mut self, entry: u64, term: u64, content: &Content<'_>) {
         self.entry = entry;
         self.term = term;
@@ -250,18 +253,18 @@ impl Mark {
     }
 }
 
-/// The payload length that a header claims, unverified.
+/// The payload length that an entry's header states. The checksum has not been verified, so it may be wrong.
 pub(super) fn payload_length(header: &[u8; ENTRY_HEADER_BYTES]) -> Option<usize> {
     usize::try_from(u32::from_le_bytes(*header.first_chunk()?)).ok()
 }
 
-/// The size in the file of an entry whose payload has this length. A damaged length can be as large as a
-/// 32-bit word allows.
+/// The size in the file of an entry with `length` bytes of payload. Saturates, because a damaged header may
+/// state any 32-bit length.
 pub(super) fn size_of_payload(length: usize) -> usize {
     length.saturating_add(ENTRY_HEADER_BYTES).checked_next_multiple_of(ENTRY_ALIGNMENT).unwrap_or(usize::MAX)
 }
 
-/// Appends entries that follow the entry `synced`. Returns the number of the last one.
+/// Encodes `entries` into `out`, numbered from `synced + 1`. Returns the number of the last one.
 pub(super) fn encode_entries(
     out: &mut Vec<u8>,
     random: u64,
@@ -282,7 +285,8 @@ pub(super) fn encode_entries(
     number
 }
 
-/// Appends a ballot after the entry `synced`. The bytes of `more` follow the vote.
+/// Encodes a term and vote into `out`, to be written after the log entry `synced`. The bytes of `more` follow
+/// the vote.
 pub(super) fn encode_ballot(out: &mut Vec<u8>, random: u64, synced: u64, ballot: Ballot, more: &[u8]) {
     let payload = &[&ballot.vote.to_le_bytes(), more].concat();
     let stored = StoredEntry { number: synced + 1, term: ballot.term, synced, kind: KIND_BALLOT, payload };
@@ -328,5 +332,5 @@ const KIND_BALLOT: u8 = 0;
 /// A frame in the form of [`compression`](super::compression). No [`Entry`] has this kind.
 const KIND_COMPRESSED_FRAME: u8 = 6;
 const TERM_MAX: u64 = (1 << 56) - 1;
-/// At most six varints of ten bytes each, and one tag byte.
+/// The longest encoding of a frame's head: six varints of ten bytes each, and one tag byte.
 const FRAME_HEAD_BYTES_MAX: usize = 61;

@@ -1,4 +1,4 @@
-//! A fold compacts the log into the base: it writes the newest value of each key, in bounded steps.
+//! A fold compacts the log into the LMDB base: it writes the newest value of each key, in bounded steps.
 //!
 //! The store keeps in memory all changes that are in the log but not yet in the base, so a fold reads nothing
 //! back. A bit flip in the log neither stops a fold nor reaches the base. The store replays the log only at a
@@ -30,7 +30,7 @@ use foldhash::fast::FixedState;
 use super::entry::Content;
 use super::{Base, Entry, Mark};
 
-/// Changes that are not in the base yet: the records of each key group, oldest first.
+/// The puts and deletes that are in the log but not yet in the LMDB base, for each key group, oldest first.
 pub(super) struct Changes {
     groups: Vec<Group>,
 }
@@ -39,9 +39,9 @@ pub(super) struct Changes {
 struct Group {
     /// Records in the format of [`encode_record`].
     records: Vec<u8>,
-    /// The records are merged when they exceed this size.
+    /// When `records` exceeds this size, the records that a later one of the same key supersedes are dropped.
     bytes_max: usize,
-    /// The number of deletes after the last merge.
+    /// How many deletes `records` held when superseded records were last dropped.
     deletes: usize,
 }
 
@@ -53,8 +53,8 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// Adds the records of an entry. Deletes of keys that `base` does not hold may be dropped. `base` is
-    /// `None` during a fold, because the fold may still write those keys.
+    /// Adds the puts and deletes of a log entry. Deletes of keys that the database `base` does not hold may
+    /// be dropped. `base` is `None` during a fold, because the fold may still write those keys.
     pub(super) fn take<B: Base>(&mut self, entry: &Entry, base: Option<&B>) {
         let taken = match entry.content() {
             Ok(Content::Frame { mut sections, .. }) => {
@@ -93,7 +93,7 @@ impl Changes {
         groups
     }
 
-    /// Merges a group's records if they have grown enough to be worth it.
+    /// Drops a key group's superseded records from memory, once the group has outgrown its `bytes_max`.
     fn bound<B: Base>(&mut self, group: usize, base: Option<&B>) {
         if self.groups[group].records.len() <= self.groups[group].bytes_max {
             return;
@@ -101,7 +101,8 @@ impl Changes {
         let of_all: usize = self.groups.iter().map(|group| group.deletes).sum();
         let Group { records, bytes_max, deletes } = &mut self.groups[group];
         let mut merged = MergedRecords::of(records);
-        // Most messages and handshakes are deleted before a fold has written them.
+        // Drop deletes of keys that the database does not have. That is common: most messages and handshakes
+        // are deleted before a fold has written them.
         if let Some(base) = base
             && merged.delete_count() + of_all - *deletes > DELETES_MIN.get()
         {
@@ -114,7 +115,8 @@ impl Changes {
     }
 }
 
-/// What a complete fold would write now.
+/// A copy of the changes that are in the log but not yet in the LMDB base: what a complete fold would write
+/// now.
 #[derive(Debug)]
 pub struct PendingFold {
     pub mark: Mark,
@@ -168,7 +170,7 @@ impl<'a> MergedRecords<'a> {
 
     /// Drops deletes of keys that the base does not hold. Keeps a delete if the base cannot be read.
     fn forget_deletes<B: Base>(&mut self, base: &B) {
-        // The base's first key that is not below the last key looked up.
+        // The database's first key at or after the key that was last looked up. Smaller keys need no lookup.
         let mut next = Some(Vec::new());
         for at in self.sorted(|record| record.is_delete) {
             let Record { key, place, .. } = &mut self.records[at];
@@ -192,7 +194,7 @@ impl<'a> MergedRecords<'a> {
 }
 
 pub(super) struct Fold {
-    /// The base's mark after this fold.
+    /// The log position up to which the database will be complete after this fold.
     pub(super) target: Mark,
     /// Bytes of the log that this fold covers.
     pub(super) bytes: u64,
@@ -203,7 +205,7 @@ pub(super) struct Fold {
 /// Records in key order, each key once.
 #[derive(Default)]
 struct SortedRecords {
-    /// The key groups that have records left, so that the fold frees memory as it proceeds.
+    /// The key groups that have records left to write. Each is dropped once written, which frees its memory.
     groups: VecDeque<Rest>,
     /// The number of records that are not in the base yet.
     count: usize,
@@ -213,7 +215,7 @@ struct SortedRecords {
 struct Rest {
     /// The group's merged records, deletes and puts alike.
     buffer: Arc<Vec<u8>>,
-    /// Where each record begins, in descending key order.
+    /// The offsets in `buffer` of the records that are still to be written, in descending key order.
     starts: Vec<usize>,
 }
 
@@ -236,8 +238,8 @@ impl Fold {
         fold
     }
 
-    /// Applies at most `keys_max` further keys, and returns whether the fold is complete. Every step but the
-    /// last writes `mark`, if given.
+    /// Writes at most `keys_max` further keys to the database, and returns whether the fold is complete. The
+    /// last transaction stores `target` as the database's log position; earlier ones store `mark`, if given.
     pub(super) fn step<B: Base>(
         &mut self,
         base: &mut B,
@@ -260,7 +262,8 @@ impl Fold {
                         return Ok(is_last);
                     }
                 }
-                // A transaction needs free pages of its own, so a smaller one may still fit.
+                // The database is full. Retry with half the keys, since a smaller transaction needs fewer
+                // free pages.
                 Err(BaseError::Full(_)) if keys_left > 1 => keys_left /= 2,
                 Err(error) => return Err(error),
             }
@@ -293,7 +296,8 @@ impl SortedRecords {
         self.groups.iter().flat_map(Rest::records)
     }
 
-    /// The number of records for the next transaction. Its last record may exceed the bound on bytes.
+    /// How many of the next records fit into one transaction: at most `keys_max`, and about
+    /// `FOLD_TRANSACTION_BYTES`, which the last record may exceed.
     fn next_transaction(&self, keys_max: usize) -> usize {
         let mut bytes = 0;
         let fitting = self.rest().take(keys_max).take_while(|(key, value)| {
@@ -323,8 +327,8 @@ fn records(mut buffer: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     std::iter::from_fn(move || take_record(&mut buffer))
 }
 
-/// Moves the bytes at these ascending places to the front of the buffer, and frees the rest. Updates the
-/// places.
+/// Shrinks `buffer` to the ascending byte ranges in `places` by moving them to its front, and updates the
+/// ranges.
 fn keep(places: &mut [Range<usize>], buffer: &mut Vec<u8>) {
     let mut end = 0;
     for place in places {
@@ -336,15 +340,16 @@ fn keep(places: &mut [Range<usize>], buffer: &mut Vec<u8>) {
     buffer.shrink_to_fit();
 }
 
-/// Bytes that a key group may hold before superseded records are dropped.
+/// Bytes of pending changes that a key group may hold in memory before its superseded records are dropped.
 const GROUP_BYTES_KEPT: Limit<usize> = Limit {
     real: UNFOLDED_BYTES_KEPT.real / KEY_GROUPS as usize,
     tiny: UNFOLDED_BYTES_KEPT.tiny / KEY_GROUPS as usize,
 };
-/// Between two merges a key group doubles, but grows by at most this many bytes or an eighth, whichever is
-/// more (chosen).
+/// A key group's superseded records are dropped again once its pending changes have doubled. A large group
+/// waits only until it has grown by this many bytes or by an eighth, whichever is more (chosen).
 const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
-/// Up to this many deletes are kept without a lookup in the base.
+/// Up to this many pending deletes are simply kept. With more, the store looks their keys up in the database,
+/// and drops the deletes of keys that it does not have.
 const DELETES_MIN: Limit<usize> = Limit { real: 4096, tiny: 4 };
 
 #[cfg(test)]

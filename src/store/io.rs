@@ -17,10 +17,11 @@ pub enum StoreCommand {
     Write { follows: u64, entries: Vec<Entry>, ballot: Option<Ballot> },
     /// After [`StoreEvent::Failed`]: repeats the failed write in a new segment.
     Rewrite,
-    /// Runs one step of a fold, starting one if needed. The first step verifies the log; each further step is
-    /// a batch of keys.
+    /// Runs one step of a fold, which compacts the log into the LMDB base, and starts a fold if none is
+    /// running. The first step verifies the log; each further step writes a batch of keys.
     Fold,
-    /// Like `Fold`, but leaves the entries after `last` in the log. A running fold keeps its original target.
+    /// Like `Fold`, but folds only the log entries up to `last`. A fold that is already running keeps its own
+    /// end.
     FoldUpTo { last: u64 },
 }
 
@@ -39,7 +40,8 @@ pub enum StoreEvent {
     NotFolded { text: String },
 }
 
-/// How full the log is: the size of the unfolded entries, relative to the log's limit.
+/// How full the log is: the size of the entries not yet compacted into the LMDB base, relative to the log's
+/// limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum LogFill {
     #[default]
@@ -73,11 +75,12 @@ pub struct StoreLimits {
     /// Bytes of a segment. Smaller segments cost more files and directory syncs; larger ones cost more
     /// memory, because the store reads a segment whole. A larger append gets a segment of its own.
     pub segment_bytes: u32,
-    /// Bytes of unfolded entries, before compression, at which a fold is due. At twice this size the log is
-    /// full. A smaller bound causes more folds and more writes per record; a larger one costs start time and
-    /// memory.
+    /// Bytes of log entries, before compression, at which a fold into the LMDB base is due. At twice this
+    /// size the log is full. A smaller bound causes more folds and more writes per record; a larger one costs
+    /// start time and memory.
     pub log_bytes_max: u64,
-    /// Keys of one step of a fold. LMDB keeps every page that it touches on the heap.
+    /// The most keys that one step of a fold writes. This bounds memory: LMDB keeps every page that it
+    /// changes on the heap.
     pub fold_keys: usize,
     pub compression: Compression,
 }
@@ -94,7 +97,7 @@ impl StoreLimits {
     }
 }
 
-/// What to do about a data directory without a log.
+/// The advice that error messages give for a data directory that has lost its log.
 pub const WITHOUT_LOG: &str = "if this board belongs to a cluster, start it while the other boards run, and \
     it copies their data automatically; on a single board, restore a snapshot, or keep the data in the base \
     with `fogfun doctor --accept`";

@@ -69,27 +69,31 @@ pub trait Disk {
     fn sync_directory(&mut self) -> IoResult<()>;
 }
 
-/// Write access to the base. Each call is one transaction, which is durable when the call returns.
+/// Write access to the base, the database into which the log is compacted. Each call is one transaction,
+/// which is durable when the call returns.
 pub trait Base {
-    /// Applies sorted puts and deletes and sets the mark, if given, in one atomic and durable transaction.
+    /// Applies sorted puts and deletes, and stores `mark` as the base's position in the log if given, in one
+    /// atomic and durable transaction.
     fn apply(
         &mut self,
         changes: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
         mark: Option<&Mark>,
     ) -> Result<(), BaseError>;
 
-    /// The mark of the last complete fold; `None` if no fold has completed.
+    /// The log position up to which the last complete fold brought this database; `None` if no fold has
+    /// completed.
     fn mark(&self) -> Result<Option<Mark>, BaseError>;
 
-    /// The first key that is not below `from`, or a lower bound of it in a later key group.
+    /// The first key at or after `from`. If that key is in a later key group, the result may be only a lower
+    /// bound of it.
     fn first_key(&self, from: &[u8]) -> Result<Option<Vec<u8>>, BaseError>;
 
-    /// Checks the next key groups: about `bytes_max` bytes on average, and each group at most once. Returns
-    /// one line for each finding of this or any earlier check or read ([`audit`]).
+    /// Checks the next key groups for damage: about `bytes_max` bytes on average, and each group at most
+    /// once. Returns one line for each damage that this or any earlier check or read has found ([`audit`]).
     fn audit(&mut self, bytes_max: usize) -> Result<Vec<String>, BaseError>;
 
-    /// Does about `bytes_max` of the checks that must precede the first write, and returns whether none
-    /// remain. Otherwise [`apply`](Self::apply) does them all at once.
+    /// Does about `bytes_max` of the damage checks that must precede the first write, and returns whether all
+    /// are done. [`apply`](Self::apply) does any remaining checks at once.
     fn prepare(&mut self, _bytes_max: usize) -> bool {
         true
     }
@@ -103,7 +107,8 @@ pub trait Base {
     fn digest(&self) -> u64;
 }
 
-/// The position in the log up to which the base is folded.
+/// A position in the log, with the epoch, time and members at that entry. The LMDB base stores one to say how
+/// much of the log it contains.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Mark {
     /// Every log entry up to this one is in the base, and had been synced.
@@ -113,9 +118,10 @@ pub struct Mark {
     /// The payload of the last entry of kind [`MEMBERS`](Entry::MEMBERS); empty if there was none.
     pub members: Bytes,
     pub epoch: Epoch,
-    /// The view of `epoch`.
+    /// The view number in the frame of `epoch`. Frames are ordered by view, then by epoch; the view is always
+    /// 1 today.
     pub view: u64,
-    /// The latest time stamped by the frames in the base.
+    /// The time of the latest frame up to `entry`.
     pub time: TimeStamp,
     /// The base may also hold newer values, up to this entry, because a fold was interrupted or the base was
     /// copied while it changed. The log has those values too. Set only for a shared log.
@@ -124,11 +130,12 @@ pub struct Mark {
 
 #[derive(Clone, Debug)]
 pub enum LogEntry {
-    /// The changes of all workers in one epoch. The view is 1 on a single node; `time` is the time of the
-    /// cut. The sections ([`fogfun_core::state::frame`]) are in ascending order of groups across all pieces.
+    /// The changes of all workers in one epoch, which ended at `time`. The view is 1 on a single node.
+    /// `sections` holds the changes of each key group ([`fogfun_core::state::frame`]), in ascending order of
+    /// groups across all its buffers.
     Frame { view: u64, epoch: Epoch, time: TimeStamp, sections: Vec<Vec<u8>> },
-    /// Brokers' responses about committed records: keys of kind `Session` and `Progress`, with values. An
-    /// empty value deletes the key of an incarnation that has ended.
+    /// How far the handshakes with brokers have progressed for committed records: keys of kind `Session` and
+    /// `Progress`, with values. An empty value deletes the key, once the broker has forgotten that session.
     SessionEntries { records: Vec<(Vec<u8>, Vec<u8>)> },
 }
 

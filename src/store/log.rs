@@ -25,7 +25,7 @@ pub(super) struct Log<D: Disk> {
     pub(super) disk: D,
     limits: StoreLimits,
     identity: u64,
-    /// The ballot of the last write; durable if that write succeeded.
+    /// The term and vote of the last write; durable if that write succeeded.
     ballot: Ballot,
     /// Generates the random numbers that distinguish the uses of a recycled file. Seeded, so that simulations
     /// are reproducible.
@@ -66,7 +66,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Adopts the segments that a start found. The next append starts a new segment.
+    /// Takes over the segment files and spare files that were found at startup. The next append starts a new
+    /// segment.
     pub(super) fn adopt(&mut self, identity: u64, closed: Vec<Segment>, spares: Vec<u64>, number_next: u64) {
         self.identity = identity;
         self.closed = closed;
@@ -119,7 +120,7 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Durably starts a segment with these entries after the entry `follows`.
+    /// Starts a new segment file with these entries after the entry `follows`, and makes it durable.
     pub(super) fn begin(&mut self, follows: u64, entries: &[Entry], ballot: Ballot) -> io::Result<()> {
         self.ballot = ballot;
         let (spare, file, length) = self.take_spare()?;
@@ -136,8 +137,8 @@ impl<D: Disk> Log<D> {
             return Err(error);
         }
         if let Err(error) = self.disk.sync_directory() {
-            // The new name may or may not be durable. Both are safe: the segment's entries are intact, and
-            // the next segment follows the same entry.
+            // The rename may or may not survive a crash. Both outcomes are safe: the segment's entries are
+            // intact, and the next segment will supersede them, since it follows the same entry.
             let mut segment = prepared.segment;
             segment.last = follows;
             self.close_active();
@@ -151,8 +152,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Makes the end of the last adopted segment durable, by writing its `bytes` again in place. Unlike a new
-    /// segment, this needs no free space on the disk.
+    /// Makes the end of the newest segment found at startup durable, by writing its `bytes` again in place.
+    /// Unlike a new segment, this needs no free space on the disk.
     pub(super) fn rewrite_in_place(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(segment) = self.closed.last()
             && !bytes.is_empty()
@@ -221,7 +222,8 @@ impl<D: Disk> Log<D> {
         Ok((spare, file, 0))
     }
 
-    /// Stops using a spare. If the file cannot be removed, it is harmless: recovery never reads spares.
+    /// Deletes a spare file instead of reusing it as a segment. A failure is harmless: recovery never reads
+    /// spare files.
     fn discard(&mut self, spare: u64) {
         let _ = self.disk.remove(&spare_name(spare));
         self.is_directory_ahead = true;
@@ -233,7 +235,8 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Empties the buffer, and frees the capacity left by a large epoch or by zeros after the `used` bytes.
+    /// Empties the write buffer, and frees the capacity that a large epoch left, or the zero padding after
+    /// the `used` bytes.
     fn shrink_buffer(&mut self, used: u64) {
         let used = usize::try_from(used).unwrap_or(usize::MAX);
         let has_zeros = used < self.buffer.len();
@@ -244,10 +247,11 @@ impl<D: Disk> Log<D> {
         self.buffer.shrink_to(APPEND_BUFFER_KEPT_BYTES);
     }
 
-    /// Turns the segments that recovery no longer needs into spares. The base holds all entries up to `mark`.
+    /// Turns the segments that recovery no longer needs into spare files for reuse. The database holds all
+    /// entries up to `mark`.
     pub(super) fn release(&mut self, mark: u64) {
-        // Without an active segment, the newest segment must stay: the next start would report a log without
-        // segments as lost.
+        // Release nothing until a new segment is active. Otherwise the log could be left without segments,
+        // which the next start would report as a lost log.
         let Some(active) = &self.active else { return };
         let active_follows = active.segment.follows;
         let mut limit = active_follows;
@@ -264,7 +268,8 @@ impl<D: Disk> Log<D> {
         self.bound_spares();
     }
 
-    /// Renames a segment to a spare. On failure it stays in the log, superseded, until the next release.
+    /// Renames an obsolete segment to a spare file, and returns whether that worked. If not, the next
+    /// `release` tries again.
     fn retire(&mut self, number: u64) -> bool {
         let is_retired = self.disk.rename(&log_name(number), &spare_name(number)).is_ok();
         if is_retired {
@@ -298,7 +303,8 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// If the write extends the file, pads it with zeros to the next step or to the segment's bound.
+/// If a write that ends at `end` grows the file, pads `buffer` with zeros up to the next multiple of
+/// `ZERO_AHEAD_BYTES`, but not beyond `bound`.
 fn extend_with_zeros(buffer: &mut Vec<u8>, end: u64, written: u64, bound: u64) {
     if end <= written {
         return;

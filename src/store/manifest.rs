@@ -45,12 +45,14 @@ pub struct Degraded {
 }
 
 impl Degraded {
-    /// These epochs are lost; `last` is the highest that left a trace.
+    /// Records that the epochs from `first` on are lost. `last` is the highest epoch that is known to have
+    /// existed.
     pub fn new(first: Epoch, last: Epoch, text: String) -> Self {
         Self { first: first.0, last: last.0.max(first.0), text, since_ms: None }
     }
 
-    /// Creates the record for a loss of the epochs after `intact`.
+    /// Describes the loss of all epochs after the log position `intact`. `last` is the highest epoch that is
+    /// known to have existed.
     pub(super) fn behind(intact: &Mark, last: Epoch, text: String) -> Self {
         let TimeStamp { runtime_ms, proven } = intact.time;
         let since_ms =
@@ -62,7 +64,7 @@ impl Degraded {
         Epoch(self.first)
     }
 
-    /// The last epoch that is known to be lost; later ones left no trace.
+    /// The last epoch that is known to be lost. Later epochs may have been lost too, without leaving a trace.
     pub fn last(&self) -> Epoch {
         Epoch(self.last)
     }
@@ -75,7 +77,7 @@ impl Degraded {
     }
 }
 
-/// Lists no ids, because a lost epoch may have changed any id.
+/// Describes the loss to the operator. It lists no ids, because a lost epoch may have changed any id.
 impl fmt::Display for Degraded {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since =
@@ -88,8 +90,8 @@ impl fmt::Display for Degraded {
     }
 }
 
-/// Where the log and the base of a single board ended at its last clean stop. From the log alone, a start
-/// cannot tell whether its last entries were lost or never written.
+/// Where the log and the LMDB base of a single board ended at its last clean stop. Without this record, a
+/// start could not tell whether the log's last entries were lost or never written.
 #[derive(minicbor::Encode, minicbor::Decode, Clone, PartialEq, Eq, Debug)]
 #[cbor(map)]
 pub(super) struct CleanStop {
@@ -103,10 +105,11 @@ pub(super) struct CleanStop {
     runtime_ms: u64,
     #[n(4)]
     proven: Option<(u64, u64)>,
-    /// The entry of the base's mark.
+    /// The last log entry that the database contained at the stop.
     #[n(5)]
     pub(super) folded: u64,
-    /// The base's digest. A repair uses it if the base's own sums are lost.
+    /// The hash of the database at the stop. A repair uses it to recognise that version if the database's
+    /// stored sums are lost.
     #[n(6)]
     pub(super) digest: u64,
 }
@@ -117,13 +120,13 @@ impl CleanStop {
         Self { entry, epoch: epoch.0, view, runtime_ms, proven, folded, digest }
     }
 
-    /// The end of the log.
+    /// The position at which the log ended at the clean stop.
     pub(super) fn synced(&self) -> Mark {
         let time = TimeStamp { runtime_ms: self.runtime_ms, proven: self.proven };
         Mark { entry: self.entry, epoch: Epoch(self.epoch), view: self.view, time, ..Mark::default() }
     }
 
-    /// Returns the loss if the log now ends at `last`, and ended later at the stop.
+    /// Describes the lost epochs if the log, which now ends at `last`, was longer at the clean stop.
     pub(super) fn lost_behind(&self, last: &Mark) -> Option<Degraded> {
         let found = last.entry;
         let synced = self.entry;
@@ -189,10 +192,11 @@ pub(super) struct Manifest {
     pub(super) lost_end: Option<(u64, u64)>,
     #[n(11)]
     pub(super) shared_end: Option<SharedEnd>,
-    /// Set from the loss of a member's whole log until a leader has repaired it.
+    /// Set if this cluster member has lost its whole log, until a leader has sent it the missing entries.
     #[n(12)]
     pub(super) is_log_lost: Option<bool>,
-    /// How many committed entries a member has given up, until the operator accepts that.
+    /// How many committed entries this cluster member discarded because the leader had lost them. Cleared
+    /// when the operator accepts the loss.
     #[n(13)]
     pub(super) given_up: Option<u64>,
 }
@@ -271,26 +275,27 @@ impl Manifest {
     }
 }
 
-/// The identity of a directory whose store does not open.
+/// Reads the data directory's identity (its random id) from the manifest, for use when the store cannot be
+/// opened.
 pub fn identity<D: Disk>(disk: &mut D) -> Result<u64, OpenError> {
     let listing = Listing::read(disk)?;
     Ok(Manifest::load(disk, &listing)?.0.identity)
 }
 
-/// Reserves an empty directory for a base that is copied from elsewhere. Until [`found`] is called, every
-/// start and repair refuses the directory.
+/// Marks an empty directory as the target of a restore or copy of a database. Until [`found`] is called,
+/// every start and repair refuses the directory.
 pub fn set_aside<D: Disk>(disk: &mut D, identity: u64) -> io::Result<()> {
     Manifest { ready: true, ..Manifest::new(identity) }.save(disk, SET_ASIDE)
 }
 
-/// Declares the base complete and durable. The next start continues after the base's mark, and reports the
-/// text `lacks` as data loss.
+/// Finishes a restore or copy: declares the directory's database complete and durable. The next start
+/// continues the log where the database ends, and reports the text `lacks` as data loss.
 pub fn found<D: Disk>(disk: &mut D, identity: u64, lacks: Option<String>) -> io::Result<()> {
     Manifest { lacks, ..Manifest::new(identity) }.save(disk, SET_ASIDE + 1)
 }
 
-/// Lets a directory that has lost its log continue after the base's `mark`, and records the later epochs as
-/// lost. If the identity is lost too, `entropy` becomes the new one.
+/// Lets a directory that has lost its log continue from its database, which ends at `mark`, and records the
+/// later epochs as lost. If the directory's identity is lost too, `entropy` becomes the new one.
 pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(), OpenError> {
     let listing = Listing::read(disk)?;
     let mut manifest = Manifest::load_if_any(disk, &listing)?.unwrap_or_else(|| Manifest::new(entropy));
@@ -301,8 +306,8 @@ pub fn give_up_log<D: Disk>(disk: &mut D, mark: &Mark, entropy: u64) -> Result<(
     Ok(manifest.save(disk, listing.manifests.last().map_or(SET_ASIDE, |last| *last) + 1)?)
 }
 
-/// Records that a member gives up this many committed entries, in a directory whose store is not open. `text`
-/// describes the loss to the operator.
+/// Records in the manifest that this cluster member discards `entries` committed entries. `text` describes
+/// the loss to the operator. The store must not be open.
 pub fn note_given_up<D: Disk>(disk: &mut D, entries: u64, text: String) -> Result<(), OpenError> {
     let listing = Listing::read(disk)?;
     let (mut manifest, _) = Manifest::load(disk, &listing)?;
@@ -317,7 +322,8 @@ pub(super) fn manifest_name(number: u64) -> String {
 }
 
 const MAGIC: [u8; 8] = *b"FOGFUNMF";
-/// The number of the manifest during a restore. The first manifest of any other directory is not `ready`.
+/// The number of the manifest during a restore. If it is `ready` and there is no log, the restore was
+/// interrupted, because the first manifest of any other directory is not `ready`.
 const SET_ASIDE: u64 = 1;
 /// The hash function that maps an id to its key group.
 const HASH: &str = "xxh3-64";

@@ -1,4 +1,4 @@
-//! A base split into parts that fit into memory, for copies between boards and for snapshots.
+//! Splits the LMDB base into parts that fit into memory, for copies between boards and for snapshots.
 
 use std::ops::ControlFlow;
 
@@ -11,10 +11,10 @@ use super::{Base, Disk, Mark, Store, StoreCommand, StoreEvent, StoreFailure};
 #[derive(Clone, Debug, minicbor::Encode, minicbor::Decode)]
 #[cbor(map)]
 pub struct Part {
-    /// Keys and values in key order, as a frame's records.
+    /// The part's keys and values in key order, encoded like the records of a frame.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub records: Vec<u8>,
-    /// Where the next part begins; empty in the last one.
+    /// The first key of the next part; empty in the last part.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub next_key: Vec<u8>,
 }
@@ -35,7 +35,8 @@ impl Part {
         Ok(part)
     }
 
-    /// Writes the part to a base, with the mark if given.
+    /// Writes this part's keys and values to the database `base` in one transaction, and stores `mark` as its
+    /// log position if given.
     pub fn put(&self, base: &mut impl Base, mark: Option<&Mark>) -> Result<(), BaseError> {
         let mut rest = &self.records[..];
         base.apply(&mut std::iter::from_fn(|| take_record(&mut rest)), mark)
@@ -50,10 +51,12 @@ impl Part {
     }
 }
 
-/// An unfinished copy of another board's base. That board keeps folding during the copy.
+/// An unfinished copy of another board's database, received part by part. That board keeps writing to its
+/// database during the copy.
 pub struct Copy<B> {
     base: B,
-    /// The mark of the first part. Later parts may have newer values, which the log after this mark repeats.
+    /// The source's log position when it read the first part. Later parts may have newer values, which the
+    /// log after this position contains too.
     mark: Option<Mark>,
     /// The first key of the next part; `None` after the last part.
     wanted: Option<Vec<u8>>,
@@ -69,8 +72,9 @@ impl<B: Base> Copy<B> {
         self.wanted.as_deref()
     }
 
-    /// Stores a part; the sender read `mark` before it. Returns false if this is not the next part, but a
-    /// late answer to an abandoned request.
+    /// Stores the received part that begins at `from_key`. `mark` is the source's log position just before it
+    /// read the part. Returns false and stores nothing if this is not the next part, but a late answer to an
+    /// abandoned request.
     pub fn take(&mut self, from_key: &[u8], mark: Option<Mark>, part: Part) -> Result<bool, BaseError> {
         if self.wanted() != Some(from_key) {
             return Ok(false);
@@ -92,7 +96,8 @@ impl<B: Base> Copy<B> {
     }
 }
 
-/// Truncates uncommitted local entries that contradict a copied base. Must run before the log is read.
+/// Truncates this board's uncommitted log entries if they contradict a database that it copied from another
+/// board. Must run before the log is read.
 pub fn truncate_contradicted<D: Disk, B: Base>(store: &mut Store<D, B>) -> Result<(), NotTruncated> {
     let log = store.shared_log();
     if log.entries.first().is_none_or(|entry| log.mark.term <= entry.term) {
@@ -113,5 +118,6 @@ pub struct NotTruncated {
     text: String,
 }
 
-/// The size of a part; its last record may exceed it. Costs 20 ms at 100 Mbit/s, and one sync.
+/// The size of the parts in which a database is copied; a part's last record may exceed it. Each costs 20 ms
+/// at 100 Mbit/s, and one sync.
 pub const PART_BYTES: usize = 256 * 1024;

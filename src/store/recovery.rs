@@ -1,4 +1,4 @@
-//! Reads the log at a start: the chain of entries up to its torn end or the first corruption.
+//! Reads the log at startup, up to an unfinished last write (a torn end) or the first corruption.
 //!
 //! The scan reads segments in the order of their numbers, each up to the entry that a later segment follows.
 //! It skips entries that the base holds, and reads only the header of a segment that has no others. It visits
@@ -27,36 +27,39 @@ use super::{Ballot, Degraded, Disk, Entry, Mark, OpenError};
 /// A callback for a key and its value; `None` is a delete.
 pub(super) type Replay<'r> = dyn FnMut(&[u8], Option<&[u8]>) + 'r;
 
-/// A callback for an entry that the base does not hold, and the mark that the base will have after folding
-/// it.
+/// A callback for each log entry that is not in the database yet. It also gets the `Mark` (log position)
+/// after that entry.
 pub(super) type Visit<'v> =
     dyn FnMut(&StoredEntry<'_>, &Content<'_>, &Mark) -> Result<(), MalformedFrame> + 'v;
 
 #[derive(Default)]
 pub(super) struct Scan {
-    /// The last good entry, and the last good frame.
+    /// The position of the last usable entry, with the epoch and time of the last usable frame.
     pub(super) last: Mark,
-    /// The last good entry that is proven to have been synced.
+    /// The last usable entry that a later write proves to have been synced.
     pub(super) proven: u64,
-    /// The good entries after `proven`.
+    /// The usable entries after `proven`. They may not be on disk yet, so the start writes them again.
     pub(super) tail: VecDeque<Entry>,
-    /// The bytes of the tail as they were read. They end where the last segment does.
+    /// The entries of `tail` as they were read from the file. They end where the last segment's valid entries
+    /// end.
     pub(super) tail_bytes: Vec<u8>,
-    /// The highest ballot anywhere in the log.
+    /// The highest term and vote found anywhere in the log.
     pub(super) ballot: Ballot,
-    /// Session entries found after a corruption.
+    /// The keys and values of the session entries found after a corruption. They are kept, because they
+    /// record what the broker knows.
     pub(super) salvage: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) lost: Option<Degraded>,
     /// After a corruption: the term and number of the last entry that the log may have had.
     pub(super) lost_end: Option<(u64, u64)>,
     pub(super) segments: Vec<Segment>,
-    /// Bytes of good entries that the base does not hold.
+    /// Bytes of usable log entries that are not in the database yet.
     pub(super) unfolded_bytes: u64,
     /// The number of damaged entries whose changes the base already holds.
     pub(super) damaged: u64,
 }
 
-/// Reads the entries after the base's mark from the segments with these numbers (ascending).
+/// Reads the log entries that the database lacks, those after `mark`, from the segments with these `numbers`
+/// (ascending).
 pub(super) fn scan<D: Disk>(
     disk: &mut D,
     numbers: &[u64],
@@ -98,14 +101,16 @@ struct Walk {
     mark: Mark,
     /// The number of the next expected entry.
     next: u64,
-    /// The first entry that is neither intact nor in the base, with the reason.
+    /// The number of the first entry that is missing or damaged and is not in the database either, with a
+    /// description.
     hole: Option<(u64, String)>,
-    /// Whether the hole is known to be corruption, and not a torn end, whatever follows it.
+    /// Whether `hole` is certainly corruption, and not a write that a crash interrupted, even if no later
+    /// entry proves that.
     is_hole_damage: bool,
     epoch_behind_hole: Option<Epoch>,
     /// The highest term of any intact entry.
     term: u64,
-    /// Where the tail begins in its segment.
+    /// The offset in its segment of the first entry that is not proven to be synced.
     tail_offset: usize,
 }
 
@@ -115,7 +120,8 @@ impl Walk {
         Self { scan, next: mark.entry + 1, mark, ..Self::default() }
     }
 
-    /// Checks that the log begins where the base ends, or before.
+    /// Sets the first expected entry. Fails if the log begins after the database's last entry, which leaves a
+    /// gap.
     fn begin(&mut self, headers: &[(u64, Option<SegmentHeader>)], has_mark: bool) -> Result<(), OpenError> {
         let first = headers.iter().enumerate().find_map(|(index, (_, header))| {
             let header = header.as_ref()?;
@@ -138,7 +144,8 @@ impl Walk {
         self.scan.segments.push(Segment::empty(header.number, header.random, header.follows));
     }
 
-    /// Records a segment whose valid entries are all in the base.
+    /// Records a segment that need not be read, because all its valid entries, up to `last`, are already in
+    /// the database.
     fn in_base(&mut self, header: &SegmentHeader, last: u64) {
         self.superseded(header);
         if let Some(segment) = self.scan.segments.last_mut() {
@@ -147,10 +154,10 @@ impl Walk {
         self.next = self.next.max(last + 1);
     }
 
-    /// Records a segment of which no copy of the header can be read. This is never a torn end, because
-    /// the header was synced before the file became a segment.
+    /// Records a segment of which no copy of the header can be read. That is corruption and never an
+    /// interrupted write, because the header was synced before the file became a segment.
     fn unreadable_segment(&mut self, number: u64, limit: u64) {
-        // Treated as empty, the segment is released at once or by the first fold.
+        // List the segment as empty, so that its file is recycled at once or by the first fold.
         self.scan.segments.push(Segment::empty(number, 0, self.next - 1));
         if self.mark.entry >= limit {
             self.scan.damaged += 1;
@@ -202,8 +209,8 @@ impl Walk {
         Ok(())
     }
 
-    /// A segment proves that all earlier segments were synced, so the tail lies in the segment that was read
-    /// last.
+    /// Saves the raw bytes of the entries that are not proven to be synced. They all lie in the segment that
+    /// was read last, because a segment proves that all earlier ones were synced.
     fn copy_tail(&mut self, buffer: &SegmentBytes) {
         self.scan.tail_bytes.clear();
         if let Some(segment) = self.scan.segments.last()
@@ -230,15 +237,17 @@ impl Walk {
         }
     }
 
-    /// Skips damaged bytes up to the entry `number`. If no entry is missing, those bytes held a ballot.
+    /// Skips damaged bytes up to the entry `number`, and counts the skipped entries that the database already
+    /// has. If no entry is missing, those bytes held a term and vote.
     fn pass_to(&mut self, number: u64, reason: impl FnOnce() -> String) {
         let first_not_in_base = self.next.max(self.mark.entry + 1);
         self.scan.damaged += number.min(first_not_in_base).saturating_sub(self.next);
         self.continue_with(number, reason);
     }
 
-    /// Skips missing entries up to `number`. Entries that the base holds may be missing without harm: their
-    /// segments were released, and a power cut may persist renames in any order.
+    /// Skips missing entries up to `number`, and records a hole unless the database has them all. Those may
+    /// be missing without harm: their segments were recycled, and a power cut may persist renames in any
+    /// order.
     fn continue_with(&mut self, number: u64, reason: impl FnOnce() -> String) {
         if number <= self.next {
             return;
@@ -252,7 +261,7 @@ impl Walk {
 
     fn prove(&mut self, entry: u64) {
         self.scan.proven = self.scan.proven.max(entry);
-        // The tail ends with the last good entry.
+        // Remove the entries up to `entry` from the front of `tail`, since they are now proven to be synced.
         let unproven = self.scan.last.entry.saturating_sub(entry);
         while self.scan.tail.len() as u64 > unproven {
             self.scan.tail.pop_front();
@@ -310,7 +319,8 @@ impl Walk {
         }
     }
 
-    /// An unreadable page may hide any number of entries.
+    /// If corruption has shortened the log: the term and number of the last entry that it may have had. The
+    /// number is `u64::MAX` after an unreadable page, which may hide any number of entries.
     fn lost_end(&self) -> Option<(u64, u64)> {
         let (first, _) = self.hole.as_ref()?;
         let last = if self.is_hole_damage { u64::MAX } else { self.scan.proven.max(self.next - 1) };
@@ -319,7 +329,8 @@ impl Walk {
     }
 
     fn finish(mut self) -> Scan {
-        // A shared log also ends before the mark when the base is a copy, so that hole does not count here.
+        // Compute `lost_end` before checking whether the log ends earlier than the database. For a cluster
+        // member that is normal after it has copied another board's database.
         self.scan.lost_end = self.lost_end();
         if self.next <= self.mark.entry && self.hole.is_none() {
             let found = self.next - 1;

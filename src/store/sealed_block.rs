@@ -36,7 +36,7 @@ pub fn unseal<'b, T: minicbor::Decode<'b, ()>>(bytes: &'b [u8], magic: [u8; 8]) 
     minicbor::decode(body).ok()
 }
 
-/// The length of CBOR that this head claims, unverified.
+/// The length of the CBOR that a block's head states. The checksum has not been verified, so it may be wrong.
 pub fn length(head: &[u8; HEAD_BYTES]) -> u32 {
     u32::from_le_bytes([head[8], head[9], head[10], head[11]])
 }

@@ -25,7 +25,7 @@ use super::entry::{ENTRY_HEADER_BYTES, StoredEntry, encode_ballot};
 use super::sealed_block::{seal, unseal};
 use super::{Ballot, Disk};
 
-/// The format of manifest, segments and entries, together.
+/// The format version, which covers the manifest, the segments and the entries.
 pub(super) const FORMAT: u32 = 1;
 /// The offset of the first entry or ballot. The header has its own page, so that no append writes to it.
 pub(super) const SEGMENT_HEADER_BYTES: usize = 4096;
@@ -76,7 +76,8 @@ impl SegmentHeader {
         Ok(header.or_else(|| Self::of_ballot(&read(SEGMENT_HEADER_BYTES, BALLOT_BYTES)?).filter(is_own)))
     }
 
-    /// Decodes the ballot with which a segment begins. Segments of earlier versions have none.
+    /// Rebuilds a segment's header from the ballot record at its beginning, which repeats the header's
+    /// fields. Segments of earlier versions have no such record.
     fn of_ballot(bytes: &[u8]) -> Option<Self> {
         let random = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
         let stored = StoredEntry::decode(bytes, random)?;
@@ -177,7 +178,7 @@ pub(super) fn log_name(number: u64) -> String {
     format!("log-{number:016x}")
 }
 
-/// The name of a file that waits to become a segment.
+/// The name of a spare file, which will be reused as a segment of the log.
 pub(super) fn spare_name(number: u64) -> String {
     format!("spare-{number:016x}")
 }
@@ -228,9 +229,10 @@ impl SegmentBytes {
 
 const MAGIC: [u8; 8] = *b"FOGFUNLG";
 const COPY_OFFSET: usize = SEGMENT_HEADER_BYTES / 2;
-/// The size of a segment's first ballot: vote, segment number and identity.
+/// The size of the ballot record that begins a segment and repeats its header: an entry header, then vote,
+/// segment number and identity.
 const BALLOT_BYTES: usize = ENTRY_HEADER_BYTES + 3 * size_of::<u64>();
-/// Bytes read at once.
+/// A segment file is read in chunks of this size.
 const READ_BYTES: usize = 256 * 1024;
 /// The smallest unit that a disk writes or loses.
 pub(super) const PAGE_BYTES: usize = 4096;

@@ -32,57 +32,60 @@ pub struct Store<D: Disk, B: Base> {
     is_read_only: bool,
     manifest: Manifest,
     manifest_number: u64,
-    /// The last entry that is durable here, and the last frame.
+    /// The position of the last entry that is durable on this board, with the epoch and time of the last
+    /// frame.
     synced: Mark,
-    /// The base's mark.
+    /// The log position up to which entries have been folded into the LMDB base.
     mark: Mark,
     /// Bytes of the entries between `mark` and `synced`.
     unfolded_bytes: u64,
-    /// The entries between `mark` and `synced`.
+    /// The changes that are in the log but not yet in the LMDB base, kept in memory for the next fold.
     unfolded: UnfoldedChanges,
     fold: Option<Fold>,
-    /// Whether the log has been verified for the next fold.
+    /// Whether the log files have been checked for damage, which is the first step of each fold.
     is_verified: bool,
     /// View and epoch of the last frame that a node has appended.
     last_frame: (u64, Epoch),
-    /// What an earlier process has [noted](Self::note_committed).
+    /// The last entry that an earlier process [noted](Self::note_committed) as committed.
     commit_note: Option<CommitNote>,
     kept: PendingWrite,
     write_blocked: Option<(StoreFailure, String)>,
 }
 
 enum UnfoldedChanges {
-    /// On a single board: the changes, except those that a running fold has taken.
+    /// On a single board: the puts and deletes that wait for a fold, except those that a running fold is
+    /// writing.
     Alone(Changes),
-    /// In a shared log: each entry, with the mark of a base that ends with it.
+    /// In a replicated log: each entry, with the `Mark` (log position) that the database gets if a fold ends
+    /// at that entry.
     Shared(VecDeque<(Mark, Entry)>),
 }
 
-/// The pending write, which is kept if it fails.
+/// The write to the log that is in progress. It is kept if it fails, so that `Rewrite` can repeat it.
 struct PendingWrite {
     follows: u64,
     entries: Vec<Entry>,
     ballot: Ballot,
 }
 
-/// The contents of a shared log.
+/// The contents of a cluster member's replicated log, from which Raft starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SharedLog {
     pub ballot: Ballot,
-    /// The base's mark.
+    /// The log position up to which entries have been folded into the LMDB base.
     pub mark: Mark,
-    /// [`Store::digest`]
+    /// The hash of the database at `mark`, from [`Store::digest`].
     pub digest: Option<u64>,
     /// Every entry after `mark`.
     pub entries: Vec<Entry>,
-    /// The last of these entries that an earlier process has [noted](Store::note_committed) as committed, or
-    /// 0.
+    /// The number of the last entry in `entries` that an earlier process [noted](Store::note_committed) as
+    /// committed; 0 if there is none.
     pub committed: u64,
     /// If damage has shortened the log: the term and number of the last entry that it may have had. Stays on
     /// record until [`Store::forget_lost_end`]. [`ANY_END`] if the whole log is lost.
     pub lost_end: Option<(u64, u64)>,
-    /// Why the start could not write. Ballot and entries are then not known to be durable until a
-    /// [`StoreCommand::Rewrite`] has succeeded.
+    /// Why the store could not write at startup. `ballot` and `entries` are then not known to be durable
+    /// until a [`StoreCommand::Rewrite`] has succeeded.
     pub write_blocked: Option<String>,
 }
 
@@ -96,20 +99,22 @@ pub struct StoreStatus {
     /// The number of syncs of the log and of its directory since the start, without those of the base.
     pub syncs: u64,
     pub segments: usize,
-    /// Files that wait to become segments.
+    /// The number of spare files, which will be reused as log segments.
     pub spares: usize,
-    /// Bytes of entries that the base does not hold, before compression.
+    /// Bytes of log entries that have not been folded into the LMDB base yet, before compression.
     pub log_bytes: u64,
     pub epoch: Epoch,
     /// The last epoch that is wholly in the base.
     pub folded: Epoch,
     pub write_blocked: Option<(StoreFailure, String)>,
     pub degraded: Option<Degraded>,
-    /// The latest damage that the audit found in the base, until the base is replaced.
+    /// Describes the damage that has been found in the LMDB base. It stays set until the base is replaced.
     pub damaged: Option<String>,
-    /// A loss that left no trace in log or base, until the operator accepts it.
+    /// Describes a data loss that neither log nor database shows, such as data missing from a restored
+    /// snapshot. It stays set until the operator accepts the loss.
     pub lacks: Option<String>,
-    /// How many committed entries this member has given up, if that is the loss in `lacks`.
+    /// How many committed entries this cluster member discarded because the leader had lost them, if that is
+    /// the loss that `lacks` describes.
     pub given_up: Option<u64>,
     /// On a member of a cluster: damage that a copy from another board repairs, so the operator need not
     /// accept a loss.
@@ -129,8 +134,8 @@ impl StoreStatus {
 }
 
 impl<D: Disk, B: Base> Store<D, B> {
-    /// Returns the ballot, the base's mark and the entries of a shared log. The entries share their bytes
-    /// with the store. A single board has none.
+    /// Returns the term and vote, the database's log position, and the later entries of a replicated log. The
+    /// entries are not copied, but share their bytes with the store. On a single board they are empty.
     pub fn shared_log(&self) -> SharedLog {
         let entries = match &self.unfolded {
             UnfoldedChanges::Alone(_) => Vec::new(),
@@ -152,16 +157,16 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
     }
 
-    /// The digest of the base of a shared log, if the base is exactly at its mark. All boards have the same
-    /// digest at the same mark.
+    /// A hash of the database, which is equal on all boards at the same log position. `None` on a single
+    /// board, and while the database also holds values from after its recorded position.
     pub fn digest(&self) -> Option<u64> {
         let is_shared = matches!(self.unfolded, UnfoldedChanges::Shared(_));
         (is_shared && self.mark.later.is_none()).then(|| self.base.digest())
     }
 
-    /// Replays the records of a shared log in order, from the base's mark up to the entry `last`. Returns the
-    /// position from which a node built from the base and these records continues. May be called during a
-    /// fold.
+    /// Passes to `replay` the puts and deletes of a replicated log that the database lacks, in order, up to
+    /// the entry `last`. Returns the position from which a node built from the database and these records
+    /// continues. May be called during a fold.
     pub fn read(&self, last: u64, replay: &mut Replay<'_>) -> Recovered {
         let UnfoldedChanges::Shared(entries) = &self.unfolded else {
             unreachable!("a board alone has heard everything when its store was opened")
@@ -173,7 +178,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.recovered(self.mark_at(last), 0)
     }
 
-    /// The mark of a base that is folded up to the entry `last`, or to the end of the log if that is earlier.
+    /// The `Mark` (log position) that the database gets if it is folded up to the entry `last`, or to the end
+    /// of the log if that is earlier.
     fn mark_at(&self, last: u64) -> &Mark {
         match &self.unfolded {
             UnfoldedChanges::Alone(_) => &self.synced,
@@ -186,7 +192,8 @@ impl<D: Disk, B: Base> Store<D, B> {
 
     pub fn handle(&mut self, command: StoreCommand) -> StoreEvent {
         match command {
-            // A stopped node sends nothing, so the effects of a due message need not be durable.
+            // A read-only store acknowledges appends and discards them. It serves a stopped node, which sends
+            // nothing, so the effects of a delayed message that falls due need not be durable.
             StoreCommand::Append(entries) if self.is_read_only => {
                 self.synced.entry += entries.len() as u64;
                 self.appended()
@@ -221,7 +228,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         self.fold.is_none() && up_to <= self.mark.entry
     }
 
-    /// Copies the changes that the base lacks; `None` for a shared log, whose end may be uncommitted.
+    /// Copies the changes that are in the log but not yet in the database. `None` for a replicated log, whose
+    /// end may be uncommitted.
     pub fn pending_fold(&self) -> Option<PendingFold> {
         let UnfoldedChanges::Alone(changes) = &self.unfolded else { return None };
         Some(PendingFold { mark: self.synced.clone(), groups: changes.newest(self.fold.as_ref()) })
@@ -251,7 +259,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         if is_alone || lacks.is_some() {
             return None;
         }
-        // A running member reports the damage of its log through gossip instead.
+        // Report a shortened log only if the node is stopped. A running member reports it through gossip
+        // instead.
         if lost_end.is_some() && self.is_read_only {
             return Some("its log has lost entries".to_owned());
         }
@@ -264,7 +273,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         let _a_start_does_without = CommitNote { term, entry }.write(&mut self.log.disk);
     }
 
-    /// Records a loss that left no trace in log or base. If the disk refuses that, it is kept in memory.
+    /// Records in the manifest a data loss that neither log nor database shows. If that write fails, the loss
+    /// is remembered only in memory.
     pub fn note_loss(&mut self, text: &str) {
         self.manifest.lacks.get_or_insert_with(|| text.to_owned());
         let _kept_in_memory = self.replace_manifest(self.manifest.clone());
@@ -296,19 +306,21 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     fn shared_end(&self) -> SharedEnd {
-        // A failed write may or may not have replaced the entries after the one that it follows.
+        // After a failed write, count the log only up to the entry that the write follows: later entries may
+        // or may not have been replaced.
         let last = if self.write_blocked.is_some() { self.mark_at(self.kept.follows) } else { &self.synced };
         let segment = self.log.segment_numbers().into_iter().max().unwrap_or(0);
         SharedEnd { term: last.term, entry: last.entry, ballot: self.log.ballot(), segment }
     }
 
-    /// Records that a copy or a rebuilt base has replaced the base, and with it any damage.
+    /// Clears the recorded damage, because the database has been replaced by a copy or a rebuilt one.
     pub fn forget_damage(&mut self) -> io::Result<()> {
         let mut repaired = self.manifest.clone();
         repaired.damaged.take().map_or(Ok(()), |_| self.replace_manifest(repaired))
     }
 
-    /// Records that a leader has replaced the entries that a shared log had lost.
+    /// Clears the record that this member's log had lost its last entries, because a leader has replaced
+    /// them.
     pub fn forget_lost_end(&mut self) -> io::Result<()> {
         let mut repaired = self.manifest.clone();
         repaired.lost_end = None;
@@ -328,13 +340,13 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 
     fn save_manifest(&mut self) -> io::Result<()> {
-        // Each number is used only once, because a save that failed late may have left a file with that name.
+        // Never reuse a manifest number, because a save that failed late may have left a file with that name.
         self.manifest_number += 1;
         self.manifest.save(&mut self.log.disk, self.manifest_number)
     }
 
-    /// Audits about `bytes_max` further bytes, and records the damage that the audit or any reader has found.
-    /// Damage stays in the manifest until the base is replaced.
+    /// Checks about `bytes_max` further bytes of the database, and records the damage that this check or any
+    /// reader has found. Damage stays in the manifest until the database is replaced.
     pub fn audit(&mut self, bytes_max: usize) {
         let damage = match self.base.audit(bytes_max) {
             Ok(damage) => summary(&damage),
@@ -421,7 +433,7 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
     }
 
-    /// Forgets the entries after `last`.
+    /// Drops the entries after `last` from the in-memory copy of a replicated log.
     fn truncate(&mut self, last: u64) {
         let UnfoldedChanges::Shared(entries) = &mut self.unfolded else { return };
         while let Some((_, entry)) = entries.pop_back_if(|(mark, _)| last < mark.entry) {
@@ -486,7 +498,8 @@ impl<D: Disk, B: Base> Store<D, B> {
                 self.folded(true, None)
             }
             Err(error) => {
-                // A shared log still has its entries.
+                // The fold failed, so keep its unwritten changes for the next one. A replicated log needs
+                // nothing here, since it keeps its entries until a fold completes.
                 if let UnfoldedChanges::Alone(changes) = &mut self.unfolded {
                     *changes = fold.undone(changes, &self.base);
                 }
@@ -542,7 +555,8 @@ impl<D: Disk, B: Base> Store<D, B> {
     }
 }
 
-/// Joins the first lines of an audit.
+/// Joins the first `DAMAGE_LINES_MAX` descriptions of damage into one text, and counts the rest. `None` if
+/// there are none.
 fn summary(damage: &[String]) -> Option<String> {
     let (first, rest) = damage.split_at(damage.len().min(DAMAGE_LINES_MAX));
     let more = if rest.is_empty() { String::new() } else { format!("; and {} more", rest.len()) };
@@ -551,5 +565,5 @@ fn summary(damage: &[String]) -> Option<String> {
 
 /// The most findings that the manifest and `status` list. A line is up to 2 KiB if it quotes a damaged key.
 const DAMAGE_LINES_MAX: usize = 8;
-/// The term of entries that no leader has proposed.
+/// The term of a single board's log entries, which no Raft leader has proposed.
 const TERM_ALONE: u64 = 0;

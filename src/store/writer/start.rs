@@ -32,11 +32,12 @@ pub struct Recovered {
     pub entry: u64,
     pub epoch: Epoch,
     pub view: u64,
-    /// The latest time that a frame stamped.
+    /// The time of the latest frame in the log or the database.
     pub time: TimeStamp,
-    /// The data directory's random number.
+    /// The random number that identifies the data directory.
     pub identity: u64,
-    /// Differs for each leadership of a cluster, so that each leader's records have distinct ids.
+    /// A number that goes into record ids. It differs for each leadership of a cluster, so that two leaders
+    /// never use the same id.
     pub ids: u64,
     pub created: bool,
     /// Epochs were lost. Until the operator accepts the loss, every start uses clean sessions, because
@@ -106,8 +107,9 @@ impl<D: Disk, B: Base> Store<D, B> {
         Self::open_found(found, disk, base, limits, entropy)
     }
 
-    /// Converts the log of a single board to a shared log. Folds all of it first, so that a joining board
-    /// gets a copy of the base, which names the members. A crash leaves the log either unshared or shared.
+    /// Converts the log of a single board to a replicated log. Folds all of it into the database first, so
+    /// that a joining board gets a copy of the database, which lists the `members`. After a crash the log is
+    /// either fully converted or not at all.
     pub fn share(&mut self, members: Bytes) -> Result<(), BaseError> {
         self.fold_all()?;
         self.mark.members = members;
@@ -138,7 +140,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         let is_manifest_whole = found.is_manifest_whole;
         let (mut store, scan) = Self::new(disk, base, limits, entropy, found);
         let mut recovered = store.recovered(&store.synced, scan.damaged);
-        // Save the loss in the manifest first, because the new segment supersedes the evidence of it.
+        // Save any loss in the manifest before creating the new segment, which hides the damage from later
+        // starts.
         if store.manifest_number == 0 || scan.lost.is_some() || scan.lost_end.is_some() {
             store.save_manifest()?;
         }
@@ -161,22 +164,23 @@ impl<D: Disk, B: Base> Store<D, B> {
         store.log.release(store.mark.entry);
         store.remove_old_manifests(first_manifest);
         if !is_manifest_whole {
-            // If this write fails, as on a full disk, the node still starts. The next start tries again.
+            // Rewrite the manifest, which does not have two intact copies. If that fails, as on a full disk,
+            // the node still starts, and the next start tries again.
             let _not_renewed = store.replace_manifest(store.manifest.clone());
         }
         Ok((store, recovered))
     }
 
-    /// Starts on a full disk, and keeps the new segment as the pending write. Returns `error` for any other
-    /// failure. A single board rewrites its tail in place to make it durable, because it treats all entries
-    /// as committed.
+    /// Lets the store start write-blocked if the disk is too full for a new segment, and returns `error` for
+    /// any other failure. A single board first rewrites its possibly unsynced entries in place to make them
+    /// durable, because it treats all entries as committed.
     fn start_without_segment(&mut self, scan: Scan, error: io::Error) -> io::Result<()> {
         let failure = StoreFailure::of(&error);
         if failure != StoreFailure::DiskFull || !self.manifest.ready {
             return Err(error);
         }
-        // If only the last step of creating the segment failed, that segment may exist and supersede the
-        // tail.
+        // If only the last step of creating the new segment failed, that segment may exist and supersede the
+        // unsynced entries, so rewriting them in place would not help.
         let is_log_unchanged = self.log.segment_count() == scan.segments.len();
         self.kept = match self.unfolded {
             UnfoldedChanges::Alone(_) if scan.lost.is_none() && is_log_unchanged => {
@@ -267,7 +271,7 @@ impl<D: Disk, B: Base> Store<D, B> {
 struct DirectoryContents {
     listing: Listing,
     mark: Option<Mark>,
-    /// Includes the loss that this start found.
+    /// The manifest, updated with any data loss that this start has found.
     manifest: Manifest,
     is_manifest_whole: bool,
     unfolded: UnfoldedChanges,
@@ -287,7 +291,8 @@ impl DirectoryContents {
         let is_new = listing.manifests.is_empty() && listing.logs.is_empty() && mark.is_none();
         let (mut manifest, is_manifest_whole) =
             if is_new { (Manifest::new(entropy), true) } else { Manifest::load(disk, &listing)? };
-        // A base without a log is one that was restored.
+        // Missing segments mean a lost log only if the manifest is `ready`. A directory that was just
+        // restored has a database and no log either.
         let is_log_lost = listing.logs.is_empty() && manifest.ready;
         let has_members = mark.as_ref().is_some_and(|mark| !mark.members.is_empty());
         if is_log_lost && !(has_members && matches!(unfolded, UnfoldedChanges::Shared(_))) {
@@ -306,8 +311,8 @@ impl DirectoryContents {
             })?;
         if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
             scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
-            // New entries will reuse the numbers of the lost ones, so the record of the stop no longer
-            // applies.
+            // Drop the record of the last clean stop: new entries will reuse the numbers of the lost ones, so
+            // it no longer applies.
             manifest.stopped = None;
         }
         if let Some(end) = manifest.shared_end {
@@ -319,7 +324,8 @@ impl DirectoryContents {
         }
         if is_log_lost {
             manifest.is_log_lost = Some(true);
-            // Earlier versions ignore `is_log_lost`, and read only `lost_end`.
+            // Also mark the log's end as lost, because earlier versions ignore `is_log_lost` and read only
+            // `lost_end`.
             scan.lost_end = scan.lost_end.max(Some((scan.last.term, u64::MAX)));
         }
         match &mut unfolded {
@@ -330,7 +336,8 @@ impl DirectoryContents {
                     replay(key, value);
                 }
             }
-            // The other boards have the lost entries, and only the leader may choose the next entry.
+            // A cluster member salvages nothing and reports no lost epochs: the other boards have the lost
+            // entries, and only the leader may choose the next entry.
             UnfoldedChanges::Shared(_) => {
                 scan.damaged += u64::from(scan.lost.take().is_some());
                 scan.salvage.clear();
@@ -344,7 +351,8 @@ impl DirectoryContents {
     }
 }
 
-/// Begins the segment of this start, with the tail and the session entries salvaged after a corruption.
+/// Creates this start's new segment. It repeats the entries that are not proven to be synced, and adds the
+/// session entries salvaged after a corruption.
 fn begin_log<D: Disk>(log: &mut Log<D>, scan: &Scan) -> io::Result<(Mark, u64)> {
     let records = scan.salvage.iter().map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>();
     let mut entries: Vec<Entry> = scan.tail.iter().cloned().collect();
