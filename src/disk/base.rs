@@ -1,4 +1,4 @@
-//! The base in LMDB: one environment, two databases, a checksum in each value.
+//! The base, into which the log is compacted: an LMDB environment with two databases and checksummed values.
 //!
 //! - `values`: key → the value, then the CRC32C of key and value (u32 LE). LMDB has no checksums, so a bit
 //!   flip on the disk would otherwise be returned as state.
@@ -54,16 +54,18 @@ mod upgrade;
 /// Map sizes are multiples of this many bytes: the largest page size of any board.
 pub const MAP_ALIGNMENT: usize = 64 * 1024;
 
-/// The single writer of the base, on the store's thread.
+/// The only writer of the LMDB base. It runs on the store's thread.
 #[derive(Debug)]
 pub struct LmdbBase {
     shared: Arc<Shared>,
     audit: Audit,
-    /// Whether `audit` contains the sums. A read-only base of format 1 computes them on demand.
+    /// Whether `audit` holds the key groups' sums. A database of format 1 stores none, so a read-only one
+    /// computes them on demand.
     has_sums: bool,
-    /// The number of the key group that the audit checks next.
+    /// The number of the key group that is checked for damage next.
     audit_next: u16,
-    /// Bytes that the audit has read beyond what it was asked to, because it checks whole groups.
+    /// Bytes that the damage check has read beyond its budget, because it checks whole key groups. They count
+    /// against the next budget.
     audit_ahead: usize,
     buffer: Vec<u8>,
     bytes_written: u64,
@@ -72,7 +74,7 @@ pub struct LmdbBase {
 /// A progress callback: takes the number of entries done, and the total.
 type OnProgress<'t> = dyn FnMut(u64, u64) + 't;
 
-/// A reader; each worker has a clone. Each call is a short transaction of its own.
+/// Reads the LMDB base; each worker has a clone. Each call runs in its own short transaction.
 #[derive(Clone, Debug)]
 pub struct LmdbReader {
     shared: Arc<Shared>,
@@ -88,13 +90,14 @@ struct Shared {
     held: Mutex<Weak<Moment>>,
     pages: Pages,
     checks: Checks,
-    /// Whether `meta` may have [diverted] changes.
+    /// Whether the database `meta` may hold changes that were [diverted] there because `values` is damaged.
     is_frozen: AtomicBool,
-    /// Asks the audit's thread for a pass over all key groups.
+    /// Asks the background thread that searches for damage to check all key groups soon.
     passes: Inbox<()>,
 }
 
-/// A long read transaction. The writer ends it if the base becomes full.
+/// A long read transaction that gives a snapshot a fixed view. The writer aborts it if the database becomes
+/// full.
 struct Moment(Mutex<Option<RoTxn<'static, WithoutTls>>>);
 
 impl Moment {
@@ -133,13 +136,14 @@ impl LmdbBase {
             create(directory)?;
         }
         remember_first_version(directory).map_err(failed)?;
-        // An interrupted start may have left directory entries that are not synced. They must be durable
-        // before the log is freed.
+        // Sync the directory, because an interrupted start may have left its file names unsynced. They must
+        // be durable before any log segment is freed.
         sync_directory(directory).map_err(failed)?;
         let lock = private().create(true).truncate(false).open(directory.join(LOCK));
         lock.and_then(|lock| allocate(&lock, LOCK_BYTES)).map_err(failed)?;
         let env = environment(directory, map_bytes, EnvFlags::NO_READ_AHEAD)?;
-        // A crash may have left the file short. Only the audit can tell whether data is missing.
+        // A crash may have left the file shorter than LMDB expects, so extend it. Only a check of its entries
+        // can tell whether data is missing.
         let (length, full_length) = extend(&env)?;
         if length >= full_length {
             let (mut base, reader) = Self::new(env)?;
@@ -161,7 +165,7 @@ impl LmdbBase {
         let _guard = Guard::enter();
         let file = std::fs::metadata(directory.join(DATA));
         let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        // LMDB would try to write a new base into an empty file.
+        // Refuse a missing or empty file, because LMDB would try to write a new database into it.
         if is_missing || file.is_ok_and(|file| file.len() == 0) {
             let what = if is_missing { "missing" } else { "empty" };
             return Err(BaseError::Failed(format!(
@@ -211,8 +215,8 @@ impl LmdbBase {
         ))
     }
 
-    /// Upgrades format 1 to format 2 by adding the sums in one transaction. After a crash the base has either
-    /// format, and the next start repeats the upgrade if needed.
+    /// Upgrades the database from format 1 to format 2, by adding each key group's sum of entry hashes in one
+    /// transaction. After a crash it has either format, and the next start repeats the upgrade if needed.
     fn upgrade(&mut self, report: &mut OnProgress<'_>) -> Result<(), BaseError> {
         let stored = stored_sums(&self.shared, &*self.shared.env.read_txn().map_err(base_error)?)?;
         if stored.is_some() {
@@ -220,14 +224,14 @@ impl LmdbBase {
         }
         self.add_up(report)?;
         match self.transact(&mut std::iter::empty(), None) {
-            // The next transaction that fits writes the sums.
+            // A full database still opens: the next transaction that fits writes the key groups' sums.
             Err(BaseError::Full(_)) => Ok(()),
             done => done,
         }
     }
 
-    /// Marks these key groups as damaged from the next transaction on, by adding an entry that does not exist
-    /// to their sums.
+    /// Marks these key groups as damaged from the next transaction on. It falsifies their stored sums, so
+    /// that every check of them fails.
     pub fn withhold(&mut self, groups: impl Iterator<Item = KeyGroup>) {
         groups.for_each(|group| self.audit.change(&group.number().to_be_bytes(), None, Some(&[])));
     }
@@ -254,7 +258,8 @@ impl LmdbBase {
         let mut changes = changes.inspect(|(_, value)| has_puts |= value.is_some());
         self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
             if is_damage(&error) {
-                // The next fold diverts its changes, and the audit searches for the damaged key groups.
+                // Record the damage, so that the next fold writes beside the damaged tree instead of into it,
+                // and start a search for the damaged key groups.
                 shared.checks.note_structure(format!("a compaction found a damaged page: {error}"));
                 shared.passes.push(());
             }
@@ -335,7 +340,8 @@ fn sealed(buffer: &mut Vec<u8>, key: &[u8], value: impl FnOnce(&mut Vec<u8>)) {
     seal(key, buffer);
 }
 
-/// Opens the file for checks, after it has checked the pages that LMDB reads to open the databases.
+/// Opens LMDB's file for direct page checks, and verifies the pages that LMDB must read to open its
+/// databases.
 fn checked_pages(env: &Env<WithoutTls>) -> Result<Pages, BaseError> {
     let page_bytes = usize::try_from(env.unnamed_database_stat().page_size).unwrap_or(MAP_ALIGNMENT);
     let pages = Pages::open(env.path().join(DATA), page_bytes)
@@ -467,7 +473,8 @@ fn of_other_word_size() -> BaseError {
 }
 
 fn open_databases(env: &Env<WithoutTls>) -> heed::Result<(Values, Values)> {
-    // A base that exists is opened without a write: a start of an idle node changes nothing here.
+    // Open existing databases in a read transaction, so that starting an idle node writes nothing to this
+    // file.
     let transaction = env.clone().static_read_txn()?;
     let opened = env.open_databases_and_commit(transaction, |open, transaction| -> heed::Result<_> {
         let values = open.open_database(transaction, Some(VALUES))?;
@@ -481,7 +488,8 @@ fn open_databases(env: &Env<WithoutTls>) -> heed::Result<(Values, Values)> {
         return Ok(both);
     }
     if env.flags()?.is_some_and(|flags| flags.contains(EnvFlags::READ_ONLY)) {
-        // A new base is renamed into place only after both databases exist, so this file is damaged.
+        // A database is missing. A new file is renamed into place only after both databases exist, so this
+        // file is damaged.
         return Err(MdbError::Corrupted.into());
     }
     let transaction = env.write_txn()?;
@@ -519,7 +527,8 @@ impl Base for LmdbBase {
         let sought = if shared.checks.is_all_sound() {
             shared.seek_stored(&*shared.env.read_txn().map_err(base_error)?, from, &mut take)
         } else {
-            // A key that is missing from a damaged group may reappear after a repair.
+            // Fail in a damaged key group instead of reporting a key as absent, because the key may reappear
+            // after a repair.
             shared.checks.refuse_damaged(group_in(from))?;
             let (_, until) = bounds_of(group_in(from));
             let walked = shared.walk_entries(Keys { from, until: until.as_deref() }, &mut take);
@@ -603,12 +612,13 @@ impl LmdbReader {
         self.shared.env.unnamed_database_stat().page_size.into()
     }
 
-    /// The mark in the format of [`decode_mark`]; empty if the base has none.
+    /// The log position up to which this database is complete, in the format of [`decode_mark`]; empty if it
+    /// has none.
     pub fn encoded_mark(&self) -> Result<Vec<u8>, BaseError> {
         self.meta(MARK)
     }
 
-    /// The sums of the key groups, as [`Audit`] encodes them.
+    /// Each key group's sum of entry hashes, as [`Audit`] encodes them.
     pub fn sums(&self) -> Result<Vec<u8>, BaseError> {
         self.read(|transaction| {
             let audit = match stored_sums(&self.shared, transaction)? {
@@ -650,7 +660,8 @@ fn full() -> BaseError {
     BaseError::Full(format!("{text}{limit}"))
 }
 
-/// LMDB reports a short write as EIO, although the usual cause is a full disk.
+/// Converts the error of a commit. An I/O error on a nearly full disk becomes `Full`, because LMDB reports a
+/// short write as EIO.
 fn commit_error(error: heed::Error, directory: &Path) -> BaseError {
     let has_no_room = |disk: StatVfs| disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_DISK_FREE_BYTES;
     match error {
@@ -684,22 +695,24 @@ fn base_error(error: heed::Error) -> BaseError {
 
 /// The name of LMDB's file in the base's directory. LMDB prescribes it.
 pub const DATA: &str = "data.mdb";
-/// A base that is still being made.
+/// The temporary name of a new database file, until it is durable and renamed.
 const NEW: &str = "data.new";
-/// The map of a base that is being made: room for its first pages at any page size.
+/// The map size for creating a new database file: room for its first pages at any page size.
 const NEW_MAP_BYTES: usize = 16 * MAP_ALIGNMENT;
-/// If the address space is too small, the map's size is halved, but not below this lowest `base_bytes`.
+/// If the address space is too small, LMDB's map size is halved, but not below this, the lowest allowed
+/// `base_bytes`.
 const MAP_BYTES_MIN: usize = 16 * 1024 * 1024;
-/// LMDB's own name for the table of its readers.
+/// The name of LMDB's lock file, which holds its table of readers. LMDB prescribes it.
 const LOCK: &str = "lock.mdb";
-/// Room for [`READERS_MAX`] readers, with a margin. LMDB accepts a longer file, but makes a shorter one
-/// sparse.
+/// The size to which LMDB's lock file is preallocated: room for [`READERS_MAX`] readers, with a margin. LMDB
+/// would extend a shorter file sparsely, which risks SIGBUS on a full disk.
 const LOCK_BYTES: usize = 16 * 1024;
 const VALUES: &str = "values";
 const META: &str = "meta";
 const MARK: &[u8] = b"mark";
 const SUMS: &[u8] = b"sums";
-/// A sixteenth of the map is kept free for deletes, and no more than this.
+/// Puts must leave a sixteenth of LMDB's map free, but at most this many bytes, because deletes need pages
+/// too.
 const FREE_FOR_DELETES_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A disk with less free space counts as full: a file system may refuse a write before its last block.
 const FULL_DISK_FREE_BYTES: u64 = 1024 * 1024;

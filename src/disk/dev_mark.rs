@@ -12,7 +12,8 @@ use super::files::create_directory;
 
 const NAME: &str = "dev-only";
 
-/// Marks `data`, unless a node has run there or a snapshot was restored there.
+/// Creates the file `dev-only` in `data`, which lets `fogfun dev` delete its broker sessions when it exits.
+/// Does nothing if a node has run there or a snapshot was restored there.
 pub fn set_if_new(data: &Path) -> io::Result<()> {
     if data.join("log").exists() {
         return Ok(());
@@ -25,7 +26,8 @@ pub fn is_set(data: &Path) -> bool {
     data.join(NAME).exists()
 }
 
-/// Removes the mark durably. The caller holds the directory's lock.
+/// Durably removes the file `dev-only`, so that `fogfun dev` no longer deletes this directory's broker
+/// sessions. The caller holds the directory's lock.
 pub fn remove(data: &Path) -> io::Result<()> {
     if !is_set(data) {
         return Ok(());

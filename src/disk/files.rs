@@ -54,9 +54,9 @@ impl FileDisk {
         Self::open_waiting(path, Duration::ZERO)
     }
 
-    /// Like [`open`](Self::open), but waits up to `wait_max` for another node to release the directory, and
-    /// without limit for a command. Logs the wait once. A zero `wait_max` marks this process as a command,
-    /// which does not wait.
+    /// Like [`open`](Self::open), but waits for the directory's lock: up to `wait_max` if a node holds it,
+    /// and without limit if a CLI command does. Logs the wait once. A zero `wait_max` marks this process as a
+    /// CLI command, which does not wait.
     pub fn open_waiting(path: &Path, wait_max: Duration) -> Result<Self, DirectoryError> {
         let failed = |source| DirectoryError::Failed { path: path.to_owned(), source };
         create_directory(path).map_err(failed)?;
@@ -225,7 +225,8 @@ fn read_process(lock: &mut File) -> Option<(u32, bool)> {
         Some(pid) => (pid, true),
         None => (text.trim(), false),
     };
-    // The id may be stale, because a read-only process does not replace it.
+    // Ignore the id of a process that has exited. The lock file may still have one, because a read-only
+    // process does not replace it.
     pid.parse()
         .ok()
         .filter(|pid: &u32| Path::new(&format!("/proc/{pid}")).exists())
@@ -348,7 +349,8 @@ impl Disk for FileDisk {
         let from = self.path.join(from);
         let to = self.path.join(to);
         match renameat_with(CWD, &from, CWD, &to, RenameFlags::NOREPLACE) {
-            // Some file systems (NFS, overlays on old kernels) lack the flag. The lock makes the check safe.
+            // Some file systems (NFS, overlays on old kernels) do not support `NOREPLACE`. Checking before
+            // the rename is safe, because this process holds the directory's lock.
             Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOSYS) => {
                 if to.try_exists()? {
                     return Err(io::ErrorKind::AlreadyExists.into());
@@ -370,7 +372,7 @@ impl Disk for FileDisk {
 }
 
 const LOCK: &str = "lock";
-/// Follows the process id in the lock file if the holder is a command.
+/// The text after the process id in the lock file if a CLI command, not a node, holds the lock.
 const COMMAND: &str = " command";
 
 /// An operation on a file or a directory has failed.
@@ -382,7 +384,7 @@ pub struct PathError {
 }
 
 impl PathError {
-    /// Returns a function for `map_err`.
+    /// Returns a function for `map_err` that attaches `path` to an I/O error.
     pub fn at(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
         move |source| Self { path: path.to_owned(), source }
     }

@@ -1,4 +1,4 @@
-//! The data directory: the log's segments as files, the base in LMDB, and its salvage.
+//! The data directory on disk: the log's segment files, the LMDB base, and the repair of a damaged base.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 

@@ -29,25 +29,26 @@ pub(super) enum Kind {
 
 pub(super) struct PageEntry<'p> {
     pub(super) key: &'p [u8],
-    /// The size of a leaf's value, or the low bits of a branch's child.
+    /// In a leaf page, the size of the value. In a branch page, the low 32 bits of the child's page number.
     size: usize,
     flags: usize,
-    /// The page from the end of the key on.
+    /// The page's bytes after this entry's key. In a leaf they begin with the value.
     rest: &'p [u8],
 }
 
 pub(super) enum Value<'p> {
     Here(&'p [u8]),
-    /// A value of the directory, for [`Database::named`].
+    /// A value in LMDB's main database, which describes a named database. Decode it with [`Database::named`].
     Database(&'p [u8]),
-    /// The value follows the head of the page `first`.
+    /// A large value of `bytes` bytes, stored in overflow pages. It begins after the head of the page
+    /// `first`.
     Overflow {
         first: usize,
         bytes: usize,
     },
 }
 
-/// One of the two pages that LMDB's commits write in turn.
+/// One of LMDB's two meta pages, which its commits overwrite in turn. It describes the trees of one commit.
 #[derive(Clone, Copy)]
 pub(super) struct Header {
     pub(super) commit: usize,
@@ -62,17 +63,19 @@ pub(super) struct Header {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Database {
-    /// An empty database has no root.
+    /// The number of the B-tree's root page; `None` if the database is empty.
     pub(super) root: Option<usize>,
     pub(super) depth: usize,
-    /// The numbers of its pages and of its entries.
+    /// How many pages and how many entries the database has.
     pub(super) size: (usize, usize),
-    /// Whether its flags are those that FogFun gives it. Another flag changes how LMDB compares the keys.
+    /// Whether the database has exactly the flags that FogFun creates it with. Another flag would change how
+    /// LMDB compares the keys.
     pub(super) is_plain: bool,
 }
 
 impl<'p> Page<'p> {
-    /// The place in the file for which the page was written.
+    /// The page number that this page states in its head. It differs from the page's position if the page is
+    /// misplaced.
     pub(super) fn number(self) -> Option<usize> {
         word_at(self.0, 0)
     }
@@ -81,7 +84,7 @@ impl<'p> Page<'p> {
         u16_at(self.0, WORD + 2) == Some(kind as usize)
     }
 
-    /// The nodes of a branch or a leaf, if LMDB can follow every pointer to them.
+    /// The entries of a branch or leaf page; `None` unless LMDB could safely follow every pointer to them.
     pub(super) fn nodes(self) -> Option<Vec<PageEntry<'p>>> {
         let pointers = self.pointers()?;
         let first = self.first_node()?;
@@ -93,7 +96,7 @@ impl<'p> Page<'p> {
         pointers.map(|at| if at >= first && at % 2 == 0 { self.node(at) } else { None }).collect()
     }
 
-    /// The offsets of the nodes, in key order.
+    /// The offsets of the page's entries, in key order.
     pub(super) fn pointers(self) -> Option<impl ExactSizeIterator<Item = usize> + use<'p>> {
         let (pointers, []) = self.0.get(HEAD_BYTES..u16_at(self.0, WORD + 4)?)?.as_chunks() else {
             return None;
@@ -101,7 +104,7 @@ impl<'p> Page<'p> {
         Some(pointers.iter().map(|bytes| usize::from(u16::from_ne_bytes(*bytes))))
     }
 
-    /// The offset at which the free space ends.
+    /// The offset at which the page's free space ends and its entries begin.
     pub(super) fn first_node(self) -> Option<usize> {
         u16_at(self.0, WORD + 6)
     }
@@ -112,7 +115,8 @@ impl<'p> Page<'p> {
         Some(PageEntry { key, size: u32_at(bytes, 0)?, flags: u16_at(bytes, 4)?, rest })
     }
 
-    /// The number of overflow pages that begin with this one.
+    /// The length in pages of the run of overflow pages that this page begins; `None` for any other kind of
+    /// page.
     pub(super) fn overflow_pages(self) -> Option<usize> {
         if self.is(Kind::Overflow) { u32_at(self.0, WORD + 4) } else { None }
     }
@@ -131,7 +135,8 @@ impl<'p> Page<'p> {
         })
     }
 
-    /// Whether this is the beginning of a header that a program with another word size wrote.
+    /// Whether these bytes begin an LMDB file that was written with the other word size (32 instead of 64
+    /// bits, or the reverse).
     pub(super) fn is_of_other_word_size(self) -> bool {
         let head_bytes = if WORD == 8 { 4 + 8 } else { 8 + 8 };
         self.0.get(head_bytes..).is_some_and(|bytes| bytes.starts_with(&MAGIC))
@@ -139,12 +144,12 @@ impl<'p> Page<'p> {
 }
 
 impl<'p> PageEntry<'p> {
-    /// The page to which a node of a branch leads.
+    /// The number of the child page to which this entry of a branch page points.
     pub(super) fn child(&self) -> usize {
         self.size | self.flags.checked_shl(32).unwrap_or(0)
     }
 
-    /// The value of a node of a leaf.
+    /// The value of this entry of a leaf page.
     pub(super) fn value(&self) -> Option<Value<'p>> {
         match self.flags {
             0 => self.rest.get(..self.size).map(Value::Here),
@@ -156,7 +161,8 @@ impl<'p> PageEntry<'p> {
 }
 
 impl Database {
-    /// Decodes the directory, or a database that it names.
+    /// Decodes the description (root page, depth, size) of LMDB's main database, or of a named database that
+    /// it lists.
     pub(super) fn named(bytes: &[u8]) -> Option<Self> {
         if bytes.len() == DATABASE_BYTES { Self::decode(bytes, &[0]) } else { None }
     }
@@ -173,12 +179,13 @@ impl Database {
     }
 }
 
-/// The name of a database, from its key in the directory.
+/// The name of a database, from its key in LMDB's main database, without the trailing NUL.
 pub(super) fn database_name(key: &[u8]) -> &[u8] {
     key.strip_suffix(&[0]).unwrap_or(key)
 }
 
-/// The pages in an entry of the free list. Its key is a commit, and its value a count and that many pages.
+/// Decodes the page numbers in one entry of LMDB's free list. Its key is a transaction id, and its value a
+/// count followed by that many page numbers.
 pub(super) fn free_pages(key: &[u8], value: &[u8]) -> Option<Vec<usize>> {
     if key.len() != WORD {
         return None;
@@ -201,9 +208,9 @@ fn u16_at(bytes: &[u8], at: usize) -> Option<usize> {
 
 pub(super) const HEAD_BYTES: usize = WORD + 8;
 pub(super) const NODE_HEAD_BYTES: usize = 8;
-/// The bytes of a header up to the end of its magic, with any word size.
+/// How many bytes at the start of LMDB's file include its magic number, with either word size.
 pub(super) const SIGNED_BYTES: usize = 8 + 8 + MAGIC.len();
-/// The first page that a database may use.
+/// The first page that a B-tree may use. Pages 0 and 1 are LMDB's meta pages.
 pub(super) const FIRST_PAGE: usize = 2;
 
 const WORD: usize = size_of::<usize>();
@@ -212,7 +219,8 @@ const MAGIC: [u8; 4] = 0xbeef_c0de_u32.to_ne_bytes();
 const VERSION: usize = 1;
 const NODE_OVERFLOWS: usize = 1;
 const NODE_IS_DATABASE: usize = 2;
-/// Integer keys. LMDB also notes here whether the file was created without a directory of its own.
+/// The valid flags of LMDB's free list: integer keys (0x08), optionally with `MDB_NOSUBDIR` (0x4000), which
+/// LMDB also stores here.
 const FREE_LIST_FLAGS: &[usize] = &[0x08, 0x4008];
 
 const _: () = assert!(cfg!(target_endian = "little"), "a node's two halves are read as one number");

@@ -36,7 +36,8 @@ mod tree;
 pub struct Salvage {
     pages: Pages,
     plan: Plan,
-    /// The sessions that appear in the log, with their key groups. The base may have lost all their keys.
+    /// The broker sessions that appear in the log, with their key groups. They are reported as doubtful with
+    /// their group, even if the database has lost all their keys.
     sessions: BTreeSet<(u16, String)>,
 }
 
@@ -58,7 +59,7 @@ pub enum SalvageError {
 }
 
 impl Salvage {
-    /// Reads the whole file. Returns `None` if the base is sound.
+    /// Reads the whole LMDB file and plans its repair. Returns `None` if it is undamaged.
     pub fn survey<D: Disk>(file: &Path, log: &mut LogCoverage<'_, D>) -> Result<Option<Self>, SalvageError> {
         let pages = Pages::open(file)?;
         if pages.is_of_other_word_size() {
@@ -70,7 +71,7 @@ impl Salvage {
         Ok(Some(Self { pages, plan, sessions }))
     }
 
-    /// The mark of the new base.
+    /// The log position up to which the repaired database will be complete.
     pub fn mark(&self) -> &Mark {
         &self.plan.mark
     }
@@ -85,7 +86,8 @@ impl Salvage {
         let mut damage = Damage::default();
         for group in self.doubtful_groups().filter_map(KeyGroup::from_number) {
             match self.loss_of(group.number()) {
-                // `ALL_DOUBTFUL` already reports this loss.
+                // Skip this key group's line: `ALL_DOUBTFUL` already says that any entry of any group may be
+                // lost.
                 loss if !self.plan.has_record && [ANY_LOST, SUM_DIFFERS].contains(&&loss[..]) => {}
                 loss => _ = damage.note(group, loss),
             }
@@ -105,8 +107,9 @@ impl Salvage {
         if lost.is_empty() { SUM_DIFFERS.to_owned() } else { lost.join("; ") }
     }
 
-    /// Copies the entries into an empty base, without a mark. Writes a line to `ids` for each address of a
-    /// doubtful group that appears in any page, and for each session that appears in a page or in the log.
+    /// Copies the readable entries into the empty database `base`, without setting its log position. Writes a
+    /// line to `ids` for each address or session of a doubtful key group that appears in any page, and for
+    /// each such session in the log.
     pub fn copy(&self, base: &mut impl Base, ids: &mut impl Write) -> Result<(), SalvageError> {
         let mut part = Part { records: Vec::new(), next_key: Vec::new() };
         let mut put = |entries: &Entries| {

@@ -16,11 +16,11 @@ pub enum Boards {
 }
 
 pub struct Survey {
-    /// `None` if the base is sound.
+    /// The plan for repairing the LMDB base; `None` if it is undamaged.
     pub salvage: Option<Salvage>,
     pub boards: Boards,
     pub is_log_lost: bool,
-    /// The lost epochs that are on record.
+    /// The loss of committed epochs that an earlier start recorded, if any.
     pub degraded: Option<Degraded>,
 }
 

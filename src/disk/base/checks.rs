@@ -1,4 +1,4 @@
-//! Decides which parts of the base may be read and written. All threads share the findings.
+//! Decides which parts of the LMDB base are safe to read and write. All threads share the findings.
 //!
 //! ```text
 //!            a read checks it                any check or read fails
@@ -39,31 +39,33 @@ pub(super) struct Checks {
     groups: [Group; KEY_GROUPS as usize],
     damage: Mutex<Damage>,
     survey: Mutex<Survey>,
-    /// The roots of the last transaction that was walked.
+    /// The B-tree root pages of the transaction that was last checked, cached for the next check.
     roots: Mutex<Option<Roots>>,
-    /// Is called after each new finding.
+    /// A callback that runs whenever new damage is found.
     pub(super) on_damage: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 #[derive(Default)]
 struct Group {
-    /// In milliseconds since the base was opened.
+    /// Until this time the key group may be read without a new damage check, in milliseconds since the
+    /// database was opened.
     trusted_until_ms: AtomicU64,
-    /// When a reader's last successful check began. Cleared when a check succeeds after the trust has
-    /// expired.
+    /// When the last successful check by a reader began: if damage is found, reads since then are in doubt.
+    /// Cleared when a check succeeds after `trusted_until_ms`.
     read_since: Mutex<Option<Duration>>,
     is_damaged: AtomicBool,
     peeks: AtomicU32,
 }
 
 enum Survey {
-    /// `used` has a flag for each page.
+    /// The checks before the first write are not finished. `used` flags each page that a checked key group
+    /// uses.
     UnderWay {
         unchecked: Vec<KeyGroup>,
         used: Vec<bool>,
     },
     Done,
-    /// A write could overwrite data, for this reason.
+    /// LMDB's list of free pages is wrong, so a write could overwrite data. Holds the description.
     Failed(String),
 }
 
@@ -87,7 +89,7 @@ impl Checks {
         self.groups[group.index()].is_damaged.load(Ordering::SeqCst)
     }
 
-    /// Records damage in a group, and returns the error of reads from it.
+    /// Records damage in a key group, and returns the error with which reads from that group fail.
     pub(super) fn note(&self, group: KeyGroup, why: String) -> BaseError {
         let error = self.damage().note(group, why);
         if !self.groups[group.index()].is_damaged.swap(true, Ordering::SeqCst) {
@@ -101,7 +103,8 @@ impl Checks {
         error
     }
 
-    /// The warning for damage that is found `now`, if the group has been read since its last good check.
+    /// The warning that functions may have run with bad state, for damage that is found `now`. `None` unless
+    /// the key group has been read since its last good check.
     pub(super) fn doubt(&self, group: KeyGroup, now: Duration, wall_ms: u64) -> Option<String> {
         let ago = now.saturating_sub((*locked(&self.groups[group.index()].read_since))?);
         Some(format!(
@@ -122,7 +125,8 @@ impl Checks {
         }
     }
 
-    /// Makes the next read of each group check it again.
+    /// Discards the results of earlier damage checks, so that the next read of each key group checks it
+    /// again.
     pub(super) fn distrust(&self) {
         for group in &self.groups {
             group.trusted_until_ms.store(0, Ordering::SeqCst);
@@ -130,12 +134,14 @@ impl Checks {
         }
     }
 
-    /// Counts a peek into a group, and returns whether peeks are still cheaper than a check.
+    /// Counts a peek, a read that walks only the pages that it needs, without LMDB and without checking the
+    /// whole key group. Returns false once that check is cheaper than further peeks.
     pub(super) fn may_peek(&self, group: KeyGroup) -> bool {
         self.groups[group.index()].peeks.fetch_add(1, Ordering::SeqCst) < PEEKS_MAX
     }
 
-    /// Whether LMDB may follow and change every page of `values`.
+    /// Whether all key groups and the free list have been checked and no damage is known, so that LMDB may
+    /// safely read and change every page of `values`.
     pub(super) fn is_all_sound(&self) -> bool {
         matches!(*locked(&self.survey), Survey::Done) && self.damage().is_empty()
     }
@@ -153,12 +159,13 @@ impl std::fmt::Debug for Checks {
 }
 
 impl Shared {
-    /// Checks a group unless it is trusted.
+    /// Checks a key group for damage before a read, unless a recent check is still valid. Fails if the group
+    /// is damaged.
     pub(super) fn trust(&self, group: KeyGroup) -> Result<(), BaseError> {
         self.trust_by(group, || self.checks.opened.elapsed())
     }
 
-    /// `clock` returns the time since the base was opened.
+    /// Like `trust`, with a `clock` that returns the time since the database was opened.
     pub(super) fn trust_by(
         &self,
         group: KeyGroup,
@@ -177,7 +184,8 @@ impl Shared {
         self.checks.refuse_damaged(group).map(|()| *locked(read_since) = Some(begun))
     }
 
-    /// Checks a group, and records any damage. Returns the bytes of its entries.
+    /// Reads a whole key group to check it for damage, and records any that it finds. Returns the size of its
+    /// entries in bytes.
     pub(super) fn check(&self, group: KeyGroup, source: Source) -> usize {
         let mut tally = Tally::default();
         let Group { trusted_until_ms, read_since, .. } = &self.checks.groups[group.index()];
@@ -199,7 +207,8 @@ impl Shared {
         tally.bytes()
     }
 
-    /// Returns the group's pages.
+    /// Adds a key group's entries to `tally`, and fails if a checksum or the group's stored sum is wrong.
+    /// Returns the numbers of the pages that were read.
     fn add_up_group(&self, group: KeyGroup, source: Source, tally: &mut Tally) -> Result<Vec<usize>, String> {
         let _guard = Guard::enter();
         let (transaction, roots) = self.rooted()?;
@@ -220,7 +229,8 @@ impl Shared {
         tally.compare(sums.map(|sums| sums.of(group))).map(|()| walk.used).map_err(|error| error.to_string())
     }
 
-    /// Visits sealed entries without LMDB, which is safe in any group but slower.
+    /// Visits the entries in `keys`, checksums included, by parsing the pages without LMDB. That is slower,
+    /// but safe even in an unchecked or damaged key group.
     pub(super) fn walk_entries(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
         let _guard = Guard::enter();
         let (transaction, roots) = self.rooted()?;
@@ -228,7 +238,8 @@ impl Shared {
         self.with_diverted(&transaction, keys, &mut |visit| walk.entries(roots.values, keys, visit), visit)
     }
 
-    /// Like [`walk_entries`](Self::walk_entries), but damage in the tree does not hide the diverted changes.
+    /// Like [`walk_entries`](Self::walk_entries), but ignores damage in the `values` tree, so that the
+    /// changes stored beside that tree are still visited.
     pub(super) fn walk_readable(&self, keys: Keys<'_>, visit: &mut Visit<'_>) -> Result<(), String> {
         let _guard = Guard::enter();
         let (transaction, roots) = self.rooted()?;
@@ -237,8 +248,8 @@ impl Shared {
         self.with_diverted(&transaction, keys, &mut of_tree, visit)
     }
 
-    /// Continues the survey for about `bytes_max`, and returns whether it is over. Fails if the base must not
-    /// be written.
+    /// Continues the checks that precede the first write (all key groups, then the free list) for about
+    /// `bytes_max` bytes, and returns whether they are done. Fails if a write could destroy data.
     pub(super) fn survey(&self, bytes_max: usize) -> Result<bool, String> {
         let mut bytes = 0;
         loop {
@@ -279,7 +290,8 @@ impl Shared {
         taken.map_or(Ok(()), |page| Err(format!("page {page} is not free")))
     }
 
-    /// Begins a transaction, which keeps LMDB from reusing its pages, and finds its roots.
+    /// Begins a read transaction, which keeps LMDB from reusing its pages, and finds the root pages of its
+    /// B-trees.
     ///
     /// LMDB first reads the id of the last commit, and then copies that commit's roots from a page that is
     /// overwritten two commits later. So this function starts again if any commit happened in between.
@@ -299,7 +311,7 @@ impl Shared {
     }
 }
 
-/// Marks a page, and returns whether it was marked already.
+/// Sets the flag of `page`, and returns whether it was set already.
 fn mark(pages: &mut Vec<bool>, page: usize) -> bool {
     pages.resize(pages.len().max(page + 1), false);
     std::mem::replace(&mut pages[page], true)
@@ -313,12 +325,14 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A group is trusted for this multiple of the time that its check took. So repeated checks of all groups
-/// take at most 0.2 % of a core (chosen). A larger multiple leaves damage unnoticed for longer.
+/// After a damage check, a key group is read without a new check for this multiple of the time that the check
+/// took. So repeated checks of all groups take at most 0.2 % of a core (chosen). A larger multiple leaves
+/// damage unnoticed for longer.
 const TRUST_PER_CHECK: u32 = 500 * KEY_GROUPS as u32;
 const TRUST_MIN: Duration = Duration::from_secs(1);
-/// The longest time for which a group is trusted, even if slow storage prolonged its check (chosen).
+/// The longest time for which a key group is read without a new damage check, even if slow storage prolonged
+/// the last one (chosen).
 const TRUST_MAX: Duration = Duration::from_secs(600);
-/// Peeks into a group, after which it is checked instead. A start needs about 20, and a peek costs about as
-/// much as ten reads (chosen).
+/// How many peeks (reads that walk a key group's pages without LMDB) are allowed before the whole group is
+/// checked instead. A start needs about 20, and each costs about as much as ten normal reads (chosen).
 const PEEKS_MAX: u32 = 64;

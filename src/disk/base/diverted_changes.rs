@@ -18,14 +18,16 @@ use super::pages::Keys;
 use super::{MARK, Shared};
 
 impl Shared {
-    /// Records and returns whether the base has diverted changes. If it has none, readers skip that lookup.
+    /// Records and returns whether `meta` holds changes that were diverted there from a damaged `values`
+    /// tree. If it holds none, readers skip the lookup in `meta`.
     pub(super) fn note_diverted(&self, transaction: &RoTxn<'_>) -> heed::Result<bool> {
         let is_any = self.meta.first(transaction)?.is_some_and(|(key, _)| key < MARK);
         self.is_frozen.store(is_any, Ordering::SeqCst);
         Ok(is_any)
     }
 
-    /// Stores a sealed value or a delete beside the tree, and accounts for it in the sums.
+    /// Stores a put (a value with its checksum) or a delete in `meta` instead of the damaged `values` tree,
+    /// and updates the key group's sum.
     pub(super) fn divert(
         &self,
         transaction: &mut RwTxn<'_>,
@@ -48,7 +50,8 @@ impl Shared {
         self.meta.put(transaction, key, new.unwrap_or(&deleted(key)))
     }
 
-    /// Reads a sealed value from a damaged group. If the read fails, the group's sum simply stays wrong.
+    /// Reads a key's value and checksum from a damaged key group, so that the group's sum can be updated. If
+    /// the read fails, the sum simply stays wrong.
     fn readable(&self, key: &[u8]) -> Option<Vec<u8>> {
         let until = [key, &[0]].concat();
         let mut found = None;
@@ -59,7 +62,8 @@ impl Shared {
         found
     }
 
-    /// The diverted change of a key: a sealed value, or `None` for a delete.
+    /// Looks up a change of `key` that is stored in `meta` because `values` is damaged. `Some(Some(_))` is a
+    /// value with its checksum, `Some(None)` a delete.
     pub(super) fn diverted<'t>(
         &self,
         transaction: &'t RoTxn<'_>,
@@ -71,7 +75,8 @@ impl Shared {
         Ok(self.meta.get(transaction, key)?.map(|stored| change(key, stored)))
     }
 
-    /// Visits the sealed entries that `of_tree` visits, with the diverted changes of `keys` applied.
+    /// Visits the entries that `of_tree` yields from the `values` tree, merged with the newer puts and
+    /// deletes in `keys` that were diverted to `meta`.
     pub(super) fn with_diverted(
         &self,
         transaction: &RoTxn<'_>,
@@ -95,7 +100,7 @@ impl Shared {
                 flow = change(newer, stored).map_or(flow, |sealed| visit(newer, sealed));
                 flow?;
             }
-            // The loop below returns the error.
+            // Stop if the next diverted change cannot be read. The loop after this closure returns the error.
             if diverted.peek().is_some_and(Result::is_err) {
                 return ControlFlow::Break(());
             }
@@ -114,7 +119,7 @@ impl Shared {
     }
 }
 
-/// Decodes a diverted change: a sealed value, or `None` for a delete.
+/// Decodes a change that was diverted to `meta`: a value with its checksum, or `None` for a delete.
 fn change<'s>(key: &[u8], stored: &'s [u8]) -> Option<&'s [u8]> {
     (stored.len() != size_of::<u32>() || stored != deleted(key)).then_some(stored)
 }

@@ -14,7 +14,8 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// While a guard exists, the base is blamed for any memory fault, and for an abort of the guard's thread.
+/// Marks that a thread is using LMDB. While a guard exists, any memory fault, and an abort of the guard's
+/// thread, is reported as a damaged database.
 pub(super) struct Guard {
     /// The slot of [`USERS`] that holds the id of this guard's thread.
     user: Option<&'static AtomicUsize>,
@@ -94,7 +95,8 @@ extern "C" fn on_fault(signal: libc::c_int, info: *mut libc::siginfo_t, context:
 extern "C" fn on_abort(signal: libc::c_int, info: *mut libc::siginfo_t, _context: *mut libc::c_void) {
     // SAFETY: the kernel passes a valid `info`. The calls are async-signal-safe.
     unsafe {
-        // `abort` signals its own thread. systemd's watchdog signals the whole process.
+        // Tell an `abort` call, which signals its own thread, from systemd's watchdog, which signals the
+        // whole process.
         let is_own = (*info).si_code == libc::SI_TKILL;
         if is_own && USERS.iter().any(|user| user.load(Ordering::SeqCst) == this_thread()) {
             exit_with_advice();
@@ -117,14 +119,15 @@ fn exit_with_advice() -> ! {
 
 type Handler = extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void);
 
-/// LMDB's crate compiles it with assertions in debug builds only.
+/// Whether LMDB has assertions, which abort on some damaged pages. Its crate compiles them in debug builds
+/// only.
 const LMDB_ASSERTS: bool = cfg!(debug_assertions);
-/// Chosen: a few nested guards for each thread of a node.
+/// The number of slots in `USERS`: enough for a few nested guards on each thread of a node (chosen).
 const USERS_MAX: usize = if LMDB_ASSERTS { 64 } else { 0 };
 
 static GUARDS: AtomicUsize = AtomicUsize::new(0);
-/// The threads that are using the base; 0 marks a free slot. If a thread finds no free slot, its abort prints
-/// no advice.
+/// The ids of the threads that are using LMDB; 0 marks a free slot. If a thread finds no free slot, its abort
+/// is not reported as a damaged database.
 static USERS: [AtomicUsize; USERS_MAX] = [const { AtomicUsize::new(0) }; USERS_MAX];
 /// The handlers of SIGSEGV and SIGBUS that `install` replaced.
 static PREVIOUS: OnceLock<[Option<Handler>; 2]> = OnceLock::new();

@@ -1,4 +1,4 @@
-//! The mark as the base stores it.
+//! The stored form of the `Mark`, the log position up to which the LMDB base is complete.
 
 use fogfun_core::state::epoch::{Epoch, TimeStamp};
 use fogfun_store::Mark;
@@ -16,7 +16,7 @@ pub(super) struct MarkOnDisk {
     runtime_ms: u64,
     #[n(4)]
     proven: Option<(u64, u64)>,
-    /// Present, like `members`, only if the log was shared.
+    /// The Raft term of `entry`. Like `members`, it is present only if the log was replicated.
     #[n(5)]
     term: Option<u64>,
     #[cbor(n(6), with = "minicbor::bytes", skip_if = "Vec::is_empty")]

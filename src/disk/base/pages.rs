@@ -14,7 +14,7 @@ use fogfun_core::state::base::Visit;
 
 use crate::page::{Database, FIRST_PAGE, HEAD_BYTES, Kind, Page, Value, database_name, free_pages};
 
-/// LMDB's file.
+/// LMDB's data file, opened to read and check its pages without LMDB.
 #[derive(Debug)]
 pub(super) struct Pages {
     path: PathBuf,
@@ -22,7 +22,7 @@ pub(super) struct Pages {
     page_bytes: usize,
 }
 
-/// Where a walk gets its pages.
+/// From where a damage check reads LMDB's pages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Source {
     /// The kernel's page cache, which is what LMDB sees.
@@ -49,13 +49,14 @@ pub(super) struct Keys<'k> {
     pub(super) until: Option<&'k [u8]>,
 }
 
-/// Reads trees of one transaction, which the caller keeps open. Errors describe the damage.
+/// Reads the B-trees of one LMDB transaction page by page, without LMDB. The caller keeps the transaction
+/// open. Errors describe the damage that was found.
 pub(super) struct Walk<'p> {
     pages: &'p Pages,
     /// The file, opened so that reads bypass the page cache.
     direct: Option<File>,
     last_page: usize,
-    /// The pages of the trees and values that have been read.
+    /// The numbers of all pages that this walk has read, overflow pages included.
     pub(super) used: Vec<usize>,
 }
 
@@ -64,7 +65,8 @@ impl Pages {
         Ok(Self { file: File::open(&path)?, path, page_bytes })
     }
 
-    /// Fails if two later transactions have been committed, because the second reuses the page of the roots.
+    /// Reads the B-tree root pages of the LMDB transaction with this id. Fails if two later transactions have
+    /// been committed, because the second overwrites its header page.
     pub(super) fn roots(&self, transaction: usize) -> Result<Roots, String> {
         let mut walk = self.walk(Source::Cache, &Roots::default());
         let of_page = |number: usize| {
@@ -91,7 +93,7 @@ impl Pages {
     }
 
     pub(super) fn walk(&self, source: Source, roots: &Roots) -> Walk<'_> {
-        // A file system that refuses direct reads, such as tmpfs, has only its cache.
+        // If the file system refuses direct reads, as tmpfs does, fall back to the page cache.
         let open = || File::options().read(true).custom_flags(libc::O_DIRECT).open(&self.path).ok();
         let direct = if source == Source::Storage { open() } else { None };
         Walk { pages: self, direct, last_page: roots.last_page, used: Vec::new() }
@@ -111,12 +113,13 @@ impl Walk<'_> {
         self.descend(place, Some(keys), visit).map(drop)
     }
 
-    /// Returns the pages that LMDB will overwrite next.
+    /// Returns the pages on LMDB's free list, which it will overwrite next.
     pub(super) fn free_pages(&mut self, roots: &Roots) -> Result<Vec<usize>, String> {
         let mut free = Vec::new();
         let mut is_whole = true;
         let Some(root) = roots.free else { return Ok(free) };
-        // The keys are integers, which do not sort as bytes.
+        // Walk the free list without checking its key order: its keys are integers, which do not sort as
+        // bytes.
         let place = TreePage { number: root, depth: 0, holds: Keys::default() };
         let _all = self.descend(place, None, &mut |key, list| {
             is_whole &= free_pages(key, list).map(|pages| free.extend(pages)).is_some();
@@ -126,7 +129,8 @@ impl Walk<'_> {
         is_whole.then_some(free).ok_or_else(|| "it refers to pages that do not exist".to_owned())
     }
 
-    /// Visits the entries below a page. Without `wanted` it visits all, and ignores their order.
+    /// Visits the entries with the `wanted` keys in the subtree of a page. Without `wanted` it visits all,
+    /// and does not check their order.
     fn descend(
         &mut self,
         place: TreePage<'_>,
@@ -189,7 +193,7 @@ impl Walk<'_> {
         Ok(visit(key, all.bytes().get(HEAD_BYTES..end).ok_or_else(|| malformed(first))?))
     }
 
-    /// Reads a page that begins with its own number.
+    /// Reads the page `number`, and fails unless the page's head states that same number.
     fn page(&mut self, number: usize) -> Result<Block, String> {
         if !(FIRST_PAGE..=self.last_page).contains(&number) {
             return Err(format!("page {number} does not exist"));
@@ -246,12 +250,12 @@ fn is_searchable<'k>(keys: impl Iterator<Item = &'k [u8]>, wanted: Keys<'_>, hol
     true
 }
 
-/// A page in a tree.
+/// A page that a walk has reached, with its depth in the B-tree and the key range that belongs there.
 #[derive(Clone, Copy)]
 struct TreePage<'k> {
     number: usize,
     depth: usize,
-    /// The keys that searches look for in this page.
+    /// The range of keys that the parent branches assign to this page.
     holds: Keys<'k>,
 }
 
@@ -259,7 +263,7 @@ fn malformed(page: usize) -> String {
     format!("page {page} is malformed")
 }
 
-/// Bytes at an aligned address.
+/// A buffer for pages, which begins at an aligned address as direct reads require.
 struct Block {
     buffer: Vec<u8>,
     start: usize,
@@ -287,7 +291,7 @@ impl Block {
     }
 }
 
-/// The depth of LMDB's cursor.
+/// The deepest B-tree that LMDB's cursor can follow. A deeper tree is damaged.
 const DEPTH_MAX: usize = 32;
 /// A direct read needs a buffer that begins at a multiple of the device's block size.
 const DIRECT_ALIGNMENT: usize = 4096;

@@ -1,4 +1,4 @@
-//! The audit's thread, which finds damage in key groups that are not read.
+//! A background thread that finds damage in the LMDB base, also in key groups that no function reads.
 //!
 //! After a start or a takeover it checks all groups in one pass, and sleeps for as long as each check took.
 //! From then on it spreads the checks of all groups over a day, and reads the storage instead of the page
@@ -17,7 +17,7 @@ use fogfun_process::{AbortOnPanic, spawn_thread};
 use super::pages::Source;
 use super::{LmdbReader, Shared};
 
-/// Stops the thread when it is dropped.
+/// The handle of the background thread that checks the database for damage. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct Patrol {
     shared: Arc<Shared>,
@@ -25,7 +25,8 @@ pub struct Patrol {
 }
 
 impl LmdbReader {
-    /// Starts the audit's thread. From now on, any thread that finds damage calls `on_damage`.
+    /// Starts the background thread that checks the database for damage. From now on, any thread that finds
+    /// damage calls `on_damage`.
     pub fn patrol(&self, on_damage: impl Fn() + Send + Sync + 'static) -> io::Result<Patrol> {
         let on_damage = self.shared.checks.on_damage.get_or_init(|| Box::new(on_damage));
         if !self.shared.checks.damage().is_empty() {
@@ -36,14 +37,14 @@ impl LmdbReader {
         Ok(Patrol { shared: Arc::clone(&self.shared), thread: Some(thread) })
     }
 
-    /// Requests a new check of every key group: soon, and at the latest before the group's next read. A board
-    /// that takes over calls this.
+    /// Requests a new damage check of every key group: soon, and at the latest before the group's next read.
+    /// A board calls this when it becomes the active one.
     pub fn distrust(&self) {
         self.shared.checks.distrust();
         self.shared.passes.push(());
     }
 
-    /// Checks every key group now, even a trusted one, and records any damage.
+    /// Checks every key group for damage now, even one that was checked recently, and records what it finds.
     pub fn check_all(&self) {
         KeyGroup::all().for_each(|group| _ = self.shared.check(group, Source::Cache));
     }
@@ -83,7 +84,8 @@ fn run(shared: &Shared) {
     }
 }
 
-/// The time in which the whole base is read from storage once (chosen).
+/// The background check reads the whole database from storage once in this time (chosen).
 const PASS: Duration = Duration::from_secs(24 * 60 * 60);
-/// The thread skips shorter sleeps, because they are not worth a wake-up.
+/// The background check sleeps for as long as it has worked, but only once that adds up to this time. A
+/// shorter sleep is not worth a wake-up.
 const REST_MIN: Duration = Duration::from_millis(20);

@@ -1,4 +1,4 @@
-//! The reads of the base. Each stays in key groups that have been [checked](super::checks).
+//! Reads from the LMDB base, only in key groups that have been [checked](super::checks) for damage.
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::Ordering;
@@ -76,7 +76,7 @@ impl BaseRead for LmdbReader {
 }
 
 impl Shared {
-    /// Looks up a key's sealed value with LMDB.
+    /// Looks up a key with LMDB. The value still ends with its checksum.
     pub(super) fn stored<'t>(
         &self,
         transaction: &'t heed::RoTxn<'_>,
@@ -85,7 +85,8 @@ impl Shared {
         self.diverted(transaction, key)?.map_or_else(|| self.values.get(transaction, key), Ok)
     }
 
-    /// Visits sealed entries with LMDB. `visit` must break before a group that is not trusted.
+    /// Visits the entries from `from` on with LMDB, checksums included. `visit` must break before a key group
+    /// that has not been checked, where damage could crash LMDB.
     pub(super) fn seek_stored(
         &self,
         transaction: &heed::RoTxn<'_>,
@@ -96,8 +97,8 @@ impl Shared {
             let range = (Bound::Included(from), Bound::Unbounded);
             for entry in self.values.range(transaction, &range).map_err(|error| error.to_string())? {
                 let (key, sealed) = entry.map_err(|error| error.to_string())?;
-                // A diverted delete hides the key from `visit`, which then cannot notice that the cursor has
-                // entered a damaged group.
+                // Stop at a damaged key group here too. A delete that was diverted to `meta` hides the key
+                // from `visit`, which then cannot notice that the cursor has entered such a group.
                 let is_hidden_damage =
                     || self.is_frozen.load(Ordering::SeqCst) && self.trust(group_in(key)).is_err();
                 if visit(key, sealed).is_break() || is_hidden_damage() {

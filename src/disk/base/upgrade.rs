@@ -26,7 +26,7 @@ impl Progress {
         Self { file: base.join(FILE), begin: Instant::now(), next: SHORT }
     }
 
-    /// `done` of `all` entries are done.
+    /// Reports, if a report is due, that the format upgrade has processed `done` of `all` entries.
     pub(super) fn step(&mut self, done: u64, all: u64) {
         if !done.is_multiple_of(ENTRIES_PER_CHECK) || self.begin.elapsed() < self.next {
             return;
@@ -38,7 +38,8 @@ impl Progress {
         );
         log::info!("{text}");
         Supervisor::from_environment().extend();
-        // On a full disk only the log output shows the progress.
+        // Ignore a failure to write the progress file, as on a full disk. The log output still shows the
+        // progress.
         let _not_told = std::fs::write(&self.file, text);
     }
 }
@@ -49,7 +50,7 @@ impl Drop for Progress {
     }
 }
 
-/// The progress of the upgrade of this data directory, if one is running.
+/// The progress message of a running upgrade of this data directory's format; `None` if none is running.
 pub fn under_way(data: &Path) -> Option<String> {
     std::fs::read_to_string(data.join("base").join(FILE)).ok()
 }
@@ -61,7 +62,8 @@ pub fn is_of_first_version(data: &Path) -> bool {
     base.join(FIRST).exists() || has_first_table(&base)
 }
 
-/// Creates the marker file of [`is_of_first_version`]. The caller syncs it before the reader table changes.
+/// Creates the marker file of [`is_of_first_version`], if LMDB's reader table still has the first version's
+/// size. The caller syncs the marker before it extends the table.
 pub(super) fn remember_first_version(base: &Path) -> io::Result<()> {
     if has_first_table(base) {
         private().create(true).truncate(false).open(base.join(FIRST)).map(drop)
@@ -76,12 +78,14 @@ fn has_first_table(base: &Path) -> bool {
 
 const FILE: &str = "upgrade";
 const FIRST: &str = "first-version";
-/// The size of the first version's reader table. Later versions extend the file when they start.
+/// The size of LMDB's lock file (its reader table) in FogFun's first release. Later versions extend the file
+/// when they start.
 const FIRST_TABLE_BYTES: u64 = 8 * 1024;
 const _: () = assert!(FIRST_TABLE_BYTES < LOCK_BYTES as u64);
 /// An upgrade shorter than this reports no progress.
 const SHORT: Duration = Duration::from_secs(1);
-/// The interval between reports, well below the service manager's timeout.
+/// The interval between an upgrade's progress reports. Each extends the service manager's start timeout, so
+/// it is well below that timeout.
 const INTERVAL: Duration = Duration::from_secs(10);
 const ENTRIES_PER_CHECK: u64 = 1024;
 

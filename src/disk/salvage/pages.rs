@@ -13,7 +13,7 @@ use fogfun_store::audit::unseal;
 use crate::page::{HEAD_BYTES, Header, Kind, NODE_HEAD_BYTES, Page, PageEntry, SIGNED_BYTES, Value};
 
 pub(super) struct Pages {
-    /// `None` if the file does not exist.
+    /// LMDB's data file; `None` if it does not exist.
     file: Option<File>,
     length: u64,
     page_bytes: usize,
@@ -25,7 +25,7 @@ pub(super) struct Block {
     bytes: Vec<u8>,
 }
 
-/// Keys with their sealed values.
+/// Keys with their values, each of which still ends with its checksum.
 pub(super) type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The entries of a page that pass their checksums.
@@ -37,7 +37,7 @@ pub(super) struct IntactEntries {
     pub(super) overflow: Vec<Range<usize>>,
     /// Whether `entries` and `broken` together cover all entries of the page.
     pub(super) is_complete: bool,
-    /// Whether LMDB would read exactly `entries` from the page.
+    /// Whether the page is undamaged, so that LMDB would read exactly `entries` from it.
     pub(super) is_whole: bool,
 }
 
@@ -49,7 +49,8 @@ impl Pages {
         };
         let length = file.as_ref().map(File::metadata).transpose()?.map_or(0, |metadata| metadata.len());
         let mut pages = Self { file, length, page_bytes: PAGE_SIZES[0] };
-        // The headers state the page size, but they may be lost. Each page begins with its own number.
+        // Find the page size by trying each one: with the right size, pages begin with their own numbers.
+        // LMDB's meta pages state the size, but they may be lost.
         let numbered = |size: &usize| {
             let has_own = |number: &usize| {
                 pages
@@ -73,7 +74,7 @@ impl Pages {
         usize::try_from(self.length / self.page_bytes as u64).unwrap_or(usize::MAX)
     }
 
-    /// The headers that can be read, the newest first.
+    /// LMDB's meta pages that can still be read, the newest commit first.
     pub(super) fn headers(&self) -> Vec<Header> {
         let mut headers: Vec<Header> = (0..2).filter_map(|number| self.page(number)?.header()).collect();
         headers.sort_by_key(|header| std::cmp::Reverse(header.commit));
@@ -85,7 +86,8 @@ impl Pages {
         Some(Block { number, bytes: self.bytes_from(number, self.page_bytes)? })
     }
 
-    /// A node's value, the overflow pages that hold it, and whether their head is right.
+    /// Reads a leaf entry's value. Also returns the overflow pages that hold it, if any, and whether the head
+    /// of the first one is valid.
     pub(super) fn value(&self, node: &PageEntry<'_>) -> Option<(Vec<u8>, Range<usize>, bool)> {
         match node.value()? {
             Value::Here(value) => Some((value.to_vec(), 0..0, true)),
@@ -128,7 +130,8 @@ impl Pages {
         if failed.len() <= BIT_REPAIRS_MAX {
             failed.retain(|&at| !self.repair_bit(page, at));
         }
-        // The free space before the first node may hold remains of deleted entries.
+        // Search the page for entries that no pointer leads to. Skip the free space if its end is known,
+        // because it may hold remains of deleted entries.
         let first_node = if is_complete { page.page().first_node() } else { None };
         let mut at = first_node.unwrap_or(HEAD_BYTES);
         while at < page.bytes.len() {
@@ -152,13 +155,14 @@ impl Pages {
             .then(|| (node.key.to_vec(), value))
     }
 
-    /// Flips each bit of the node in turn, and keeps the flip with which the entry passes its checksum. The
-    /// sum of the key group confirms the result later.
+    /// Tries to repair the entry at offset `at`: flips each of its bits in turn, and keeps the flip with
+    /// which it passes its checksum. The sum of the key group confirms the result later.
     fn repair_bit(&self, page: &mut Block, at: usize) -> bool {
         for place in at..page.bytes.len().min(at + BIT_REPAIR_BYTES_MAX) {
             for bit in 0..8 {
                 page.bytes[place] ^= 1 << bit;
-                // An attempt with a value in overflow pages would cost a read of the disk.
+                // Consider only values stored in this page. Trying one in overflow pages would cost a disk
+                // read for each bit.
                 let value = page.page().node(at).and_then(|node| node.value());
                 if matches!(value, Some(Value::Here(_))) && self.entry(page, at).is_some() {
                     return true;
@@ -188,12 +192,14 @@ impl Block {
         Page(&self.bytes)
     }
 
-    /// The nodes of a branch or a leaf with an intact structure.
+    /// The entries of this branch or leaf page; `None` if it is not of this `kind` or its structure is
+    /// damaged.
     pub(super) fn nodes(&self, kind: Kind) -> Option<Vec<PageEntry<'_>>> {
         self.is_intact(kind).then(|| self.page().nodes())?
     }
 
-    /// Whether the page's head is that of an intact page of this kind, in this place.
+    /// Whether the page's head is intact: it states this `kind` and the page's own number, and agrees with
+    /// the pointers on where the entries begin.
     fn is_intact(&self, kind: Kind) -> bool {
         let first = self.page().pointers().and_then(Iterator::min);
         self.has_head(kind) && first.is_some() && first == self.page().first_node()
@@ -212,17 +218,19 @@ impl Block {
     }
 }
 
-/// Whether this is a diverted delete: the inverted checksum of an empty value.
+/// Whether `stored` marks a delete that was diverted to `meta` because `values` was damaged. The marker is
+/// the inverted checksum of an empty value.
 pub(super) fn is_delete(key: &[u8], stored: &[u8]) -> bool {
     <[u8; 4]>::try_from(stored).is_ok_and(|stored| unseal(key, &stored.map(|byte| !byte)).is_ok())
 }
 
 /// LMDB uses the kernel's page size, up to 32 KiB.
 const PAGE_SIZES: [usize; 4] = [4096, 8192, 16384, 32768];
-/// A node that claims more bytes is damaged. The free list of a base of 32 GiB still fits.
+/// An entry that claims a larger value is damaged. The free list of a database of 32 GiB still fits.
 const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// A page with more failed entries has worse damage than flipped bits.
+/// Single flipped bits are repaired only in a page where at most this many entries fail their checksums. More
+/// failures indicate worse damage.
 const BIT_REPAIRS_MAX: usize = 2;
-/// The search for a flipped bit covers this many bytes of a node: the largest node of a 4 KiB page. It costs
-/// 16,384 checksums.
+/// The search for a flipped bit covers this many bytes of an entry: the largest entry of a 4 KiB page. It
+/// costs 16,384 checksums.
 const BIT_REPAIR_BYTES_MAX: usize = 2048;

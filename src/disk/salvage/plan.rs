@@ -1,4 +1,4 @@
-//! Decides for each key group which leaves of a damaged file hold its committed entries.
+//! Decides for each key group which leaf pages of a damaged LMDB file hold its committed entries.
 //!
 //! The file holds more than its newest commit: LMDB leaves the pages of earlier commits in place until it
 //! needs them. The sums tell the right pages from the others.
@@ -22,9 +22,11 @@ use crate::page::{Header, Kind};
 
 pub(super) struct Plan {
     pub(super) mark: Mark,
-    /// Whether any record was usable. If not, no group is proven.
+    /// Whether the file has the sums of any commit from which the log can continue. If not, no key group can
+    /// be proven intact.
     pub(super) has_record: bool,
-    /// Per key group, the leaves that prove it.
+    /// For each key group, the leaf pages whose entries add up to its stored sum, which proves it intact;
+    /// `None` if none were found.
     proofs: Vec<Option<Proof>>,
     found: FileContents,
 }
@@ -32,23 +34,26 @@ pub(super) struct Plan {
 #[derive(Clone, Copy)]
 struct Proof {
     view: usize,
-    /// An index into all leaves.
+    /// One more leaf page that the key group needs besides those of `view`, as an index into
+    /// `FileContents::leaves`.
     further: Option<usize>,
 }
 
-/// Everything that the file holds.
+/// Everything that a search of all pages found in the damaged LMDB file, from any commit.
 struct FileContents {
     newest: Version,
-    /// Every leaf with values, of any commit.
+    /// Every leaf page with values, of any commit.
     leaves: Vec<Leaf>,
-    /// The first view is the newest tree, plus the leaves that its damaged branches no longer point to.
+    /// Candidate sets of leaf pages, each with its key groups' sums. The first is the newest tree, plus the
+    /// leaves that its damaged branches no longer point to.
     views: Vec<(Vec<Leaf>, Sums)>,
-    /// The newest first.
+    /// The log position and sums of each commit that was found, the newest first.
     records: Vec<Record>,
 }
 
 impl Plan {
-    /// Returns `None` if the base is sound.
+    /// Plans which pages a repair copies. Returns `None` if the database is undamaged and the log continues
+    /// it.
     pub(super) fn make<D: Disk>(
         pages: &Pages,
         log: &mut LogCoverage<'_, D>,
@@ -98,7 +103,8 @@ impl Plan {
         self.proofs[usize::from(group)].is_some()
     }
 
-    /// The leaves that hold the group's entries.
+    /// The leaf pages from which the repair takes this key group's entries: those that match its sum, or else
+    /// those of the newest tree.
     pub(super) fn leaves(&self, group: u16) -> impl Iterator<Item = &Leaf> {
         let Proof { view, further } =
             self.proofs[usize::from(group)].unwrap_or(Proof { view: 0, further: None });
@@ -106,8 +112,8 @@ impl Plan {
         leaves.filter(move |leaf| leaf.sum(group).is_some())
     }
 
-    /// The group's other leaves, each with whether it is known to be outdated. Those of older trees come
-    /// first.
+    /// The leaf pages with entries of this key group that the newest tree does not include, each with whether
+    /// it is known to be outdated. Leaves of older trees come first.
     pub(super) fn other_leaves(&self, group: u16) -> Vec<(&Leaf, bool)> {
         let FileContents { newest, leaves, views, .. } = &self.found;
         let is_in = |view: &[Leaf], leaf: &Leaf| view.iter().any(|other| other.page == leaf.page);
@@ -123,7 +129,7 @@ impl Plan {
         in_views
     }
 
-    /// The parts of the group that the newest tree cannot read.
+    /// The key ranges that overlap this key group and cannot be read from the newest tree.
     pub(super) fn holes(&self, group: u16) -> impl Iterator<Item = &Keys> {
         self.found.holes(group)
     }
@@ -150,8 +156,9 @@ impl FileContents {
                 leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
             }
         }
-        // The commits of a restore share one mark, and each holds only a part of the state. So a record that
-        // no header points to is kept only if its page is in use, or if a later fold wrote it.
+        // Keep a commit's log position and sums that no meta page leads to only if their page is in use, or
+        // if a later fold wrote them. Others may stem from a restore, whose commits share one position and
+        // each hold only a part of the state.
         let lowest = strays.iter().map(|(_, record)| record.mark.entry).min().unwrap_or(0);
         strays.retain(|(page, record)| {
             record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
@@ -178,8 +185,8 @@ impl FileContents {
         Self { newest, leaves, views: views.map(|(sums, leaves)| (leaves, sums)).collect(), records }
     }
 
-    /// Returns substitute records that follow from the log: one for the base at the last clean stop, and one
-    /// for an empty base if the log is complete.
+    /// Derives log positions and sums from the log, in case the file's own are lost: those of the database at
+    /// the last clean stop, and those of an empty database if the log has every entry.
     fn stand_ins<D: Disk>(
         &self,
         log: &mut LogCoverage<'_, D>,
@@ -199,7 +206,8 @@ impl FileContents {
     fn prove(&self, record: &Record) -> Vec<Option<Proof>> {
         let prove = |group: u16| {
             let Some(sums) = &record.sums else {
-                // Format 1 has no sums, so a group counts as proven if it has no visible damage.
+                // A database of format 1 has no sums, so a key group counts as intact if it has no visible
+                // damage.
                 let is_intact = self.holes(group).next().is_none() && self.broken(group).next().is_none();
                 return is_intact.then_some(Proof { view: 0, further: None });
             };

@@ -11,11 +11,12 @@ use super::pages::{Block, Entries, IntactEntries, Pages, is_delete};
 use crate::base::decode_mark;
 use crate::page::{Database, Header, Kind, PageEntry, Value, database_name, free_pages};
 
-/// The sum of each key group.
+/// For each key group, the sum of its entries' hashes.
 pub(super) type Sums = [u64; KEY_GROUPS as usize];
 pub(super) const NO_SUMS: Sums = [0; KEY_GROUPS as usize];
 
-/// The keys of diverted changes. They hide the entries of `values` with the same keys.
+/// The keys whose changes were diverted to `meta` because `values` was damaged. They override the entries of
+/// `values` with the same keys.
 pub(super) type DivertedKeys = BTreeSet<Vec<u8>>;
 
 /// One commit of the base, as far as it can be read.
@@ -29,35 +30,37 @@ pub(super) struct Version {
     pub(super) is_whole: bool,
 }
 
-/// The two databases that a page of LMDB's directory names.
+/// The roots of the two named databases, `values` and `meta`, as a page of LMDB's main database lists them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Roots {
     pub(super) values: Database,
     pub(super) meta: Database,
 }
 
-/// The database `meta`.
+/// What could be read of the database `meta`: the log position, the key groups' sums, and the changes
+/// diverted from a damaged `values`.
 #[derive(Default)]
 pub(super) struct Meta {
     pub(super) record: Option<Record>,
-    /// The diverted puts.
+    /// The leaf pages of `meta`, which hold the puts that were diverted from a damaged `values` tree.
     pub(super) tree: Tree,
     pub(super) hidden: DivertedKeys,
 }
 
-/// The mark and the sums of a commit.
+/// What one commit stores about itself: the log position that it has reached, and each key group's sum of
+/// entry hashes.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) mark: Mark,
-    /// `None` in a base of format 1.
+    /// Each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
     pub(super) sums: Option<Sums>,
 }
 
-/// The leaves of a database.
+/// What a walk of one B-tree has found: its leaf pages, and the damage.
 #[derive(Default)]
 pub(super) struct Tree {
     pub(super) leaves: Vec<Leaf>,
-    /// Where entries may be missing.
+    /// The key ranges that could not be read completely, so that entries may be missing there.
     pub(super) holes: Vec<Keys>,
     /// The keys of entries that fail their checksums.
     pub(super) broken: Vec<Vec<u8>>,
@@ -66,13 +69,15 @@ pub(super) struct Tree {
     is_whole: bool,
 }
 
-/// What a leaf adds to the sums. Its entries are read again when they are needed.
+/// A leaf page, summarised by what it adds to each key group's sum. Its entries are read again when they are
+/// needed.
 #[derive(Clone)]
 pub(super) struct Leaf {
     pub(super) page: usize,
     sums: Vec<(u16, u64)>,
     is_diverted: bool,
-    /// The entries of a damaged page.
+    /// The entries rescued from this page if it is damaged. `None` if the page is intact and can simply be
+    /// read again.
     rescued: Option<Entries>,
 }
 
@@ -135,7 +140,8 @@ impl Meta {
             Leaf { is_diverted: true, ..Leaf::new(page, leaf, &DivertedKeys::new()) }
         });
         if own.is_empty() && tree.leaves.len() == 1 {
-            // The only leaf has none of `meta`'s own keys, so it may be a misplaced page of `values`.
+            // Treat `meta` as lost: its only leaf has neither log position nor sums, so it may be a misplaced
+            // page of `values`.
             return Self::default();
         }
         let is_complete = tree.is_whole || (own.contains_key(MARK) && own.contains_key(SUMS));
@@ -174,7 +180,9 @@ impl Tree {
             let number = page.as_ref().map_or(0, |(number, _)| *number);
             let mut leaf = page.map(|(_, mut page)| pages.sealed(&mut page)).unwrap_or_default();
             if !leaf.entries.keys().all(|key| keys.contains(key)) {
-                // An intact page with keys outside this range is outdated or misplaced.
+                // The page has keys that do not belong at this place in the tree. If it is otherwise intact,
+                // it is outdated or misplaced, so drop all its entries; if it is damaged, drop only those
+                // keys.
                 leaf.entries.retain(|key, _| !leaf.is_whole && keys.contains(key));
                 leaf.is_whole = false;
                 leaf.is_complete = false;
@@ -214,12 +222,13 @@ impl Leaf {
         Self { page, sums, is_diverted: false, rescued: (!leaf.is_whole).then_some(leaf.entries) }
     }
 
-    /// What the leaf adds to the sum of this group; `None` if it has no entry of it.
+    /// What this leaf page adds to the sum of the key group; `None` if it has no entry of that group.
     pub(super) fn sum(&self, group: u16) -> Option<u64> {
         self.sums.iter().find(|(of, _)| *of == group).map(|(_, sum)| *sum)
     }
 
-    /// The leaf's entries of one group; `None` if they differ from those of the earlier read.
+    /// Reads this leaf page's entries of one key group again. `None` if they no longer match the sum from the
+    /// first read, which means that the storage is unreliable.
     pub(super) fn entries(&self, pages: &Pages, group: u16, hidden: &DivertedKeys) -> Option<Entries> {
         let none = DivertedKeys::new();
         let read = || {
@@ -287,13 +296,14 @@ fn free_list(pages: &Pages, database: &Database) -> Option<(BTreeSet<usize>, BTr
 /// range of keys that belongs there.
 type Visit<'v> = dyn FnMut(Option<(usize, Block)>, &Keys) + 'v;
 
-/// Visits a tree in key order. Returns its pages, and whether its depth and flags are as stated.
+/// Visits a B-tree's leaves and unreadable pages in key order. Returns the numbers of the pages that it
+/// reached, and whether the tree's depth and flags match what `database` states.
 fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) -> (BTreeSet<usize>, bool) {
     let mut reached = BTreeSet::new();
     let mut is_even = database.is_plain && database.root.is_some() == (database.depth > 0);
     let mut waiting: Vec<_> = database.root.map(|root| (root, 1, all)).into_iter().collect();
     while let Some((number, depth, keys)) = waiting.pop() {
-        // The pointers of a damaged branch may form a cycle.
+        // Read each page only once, because the pointers of a damaged branch may form a cycle.
         let page = reached.insert(number).then(|| pages.page(number)).flatten();
         let Some(children) = page.as_ref().and_then(|page| page.nodes(Kind::Branch)) else {
             is_even &= depth == database.depth;
@@ -301,7 +311,8 @@ fn walk(pages: &Pages, database: &Database, all: Keys, visit: &mut Visit<'_>) ->
             continue;
         };
         let mut to = &keys.to[..];
-        // LMDB ignores the first key of a branch.
+        // Give each child its key range. The first child's begins at `keys.from`, because LMDB ignores the
+        // first key of a branch.
         for (index, node) in children.iter().enumerate().rev() {
             let from = if index == 0 { &keys.from[..] } else { node.key.max(&keys.from[..]) };
             waiting.push((node.child(), depth + 1, Keys { from: from.to_vec(), to: to.to_vec() }));
