@@ -21,16 +21,19 @@ use compression::inflate;
 /// The records of one partition in a broker's answer.
 pub struct Fetched {
     batches: Bytes,
-    /// The producer id and first offset of each aborted transaction whose marker has not been passed.
+    /// The producer id and first offset of each aborted transaction whose end marker has not been read yet.
+    /// Their records are skipped.
     aborted: Vec<(i64, i64)>,
-    /// The batch that is being read. Its records are inflated, and shrink from the front.
+    /// The batch that is being read. Its records are decompressed, and each is removed from the front as it
+    /// is read.
     open: Option<Batch>,
-    /// The size of the answer and of the open batch. Each stays allocated in full until it is completely
-    /// read.
+    /// The bytes allocated for the broker's answer and for the decompressed batch. Each stays allocated in
+    /// full until it is completely read.
     bytes: (usize, usize),
     /// The leader epoch of the last batch that was opened, if it has one.
     pub leader_epoch: Option<i32>,
-    /// The offset behind the batch that is being read or has failed, unless its head is damaged.
+    /// The first offset after the batch that is being read or could not be read; `None` if its header is
+    /// damaged.
     pub batch_end: Option<i64>,
 }
 
@@ -67,8 +70,8 @@ impl Fetched {
         }
     }
 
-    /// Returns the first record at or after `next`, and moves `next` past it and past all offsets that hold
-    /// no visible record.
+    /// Returns the first record at or after the offset `next`. Moves `next` past it, and past transaction
+    /// markers, aborted records and offsets without a record.
     pub fn read(&mut self, next: &mut i64, inflated_bytes_max: usize) -> Result<Option<Record>, BatchError> {
         loop {
             if let Some(batch) = &mut self.open {
@@ -251,7 +254,8 @@ impl Writer {
         self.count += 1;
     }
 
-    /// Returns the batch. All records get the Unix time `time_ms`, or none if that is -1.
+    /// Encodes the collected records as one batch. All get the Unix time `time_ms`, or no timestamp if that
+    /// is -1.
     pub fn finish(&self, stamp: Stamp, time_ms: i64, attributes: u16) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.records.len());
         let length = u32::try_from(HEAD_BYTES - 12 + self.records.len()).unwrap_or(u32::MAX);
@@ -273,7 +277,7 @@ impl Writer {
     }
 }
 
-/// Sets the checksum of an encoded batch, which may be malformed.
+/// Computes and stores the CRC of an encoded batch, without checking that the batch is well-formed.
 pub fn seal(batch: &mut [u8]) {
     if let Some((head, rest)) = batch.split_first_chunk_mut::<21>() {
         head[17..].copy_from_slice(&crc32c::crc32c(rest).to_be_bytes());

@@ -22,28 +22,29 @@ use super::wire::{Action, Part, Request, Response, Rights, TopicMetadata, TopicP
 
 pub(super) struct Brokers {
     pub(super) sockets: Sockets,
-    /// By broker id. The bootstrap addresses have ids below -1.
+    /// The connection to each broker, by broker id. The bootstrap addresses have ids below -1.
     pub(super) channels: BTreeMap<i32, BrokerChannel>,
     /// The topics that the connector uses. One that has no metadata yet has no error and no partitions.
     pub(super) topics: BTreeMap<SmolStr, TopicMetadata>,
     /// Whether a broker that is set up to create missing topics may do so.
     pub(super) may_create: bool,
-    /// Whether the metadata has the user's rights on each topic.
+    /// Whether metadata requests also ask for the user's permissions on each topic.
     pub(super) with_rights: bool,
     /// The error code with which a producer id or the consumer group was last refused.
     pub(super) refusal: i16,
-    /// When to ask for metadata. `None` from then until it arrives.
+    /// When to request fresh metadata; `None` while a refresh is due or in flight.
     refresh_at: Option<Instant>,
     /// When metadata last arrived, and how many refreshes in a row came in quick succession.
     refreshed: (Instant, u32),
     coordinator: Option<i32>,
     /// The end of the pause after a request for a producer id or the coordinator was refused.
     paused_until: Option<Instant>,
-    /// Present while a broker throttles the connector.
+    /// Set while a broker throttles this connector because it exceeds a Kafka quota.
     pub(super) quota: Option<Quota>,
-    /// Why the last connection has failed, until metadata arrives.
+    /// Why the last connection to a broker failed. Cleared when metadata arrives.
     failure: Option<String>,
-    /// What the shell was last told: whether there is no [`failure`](Self::failure).
+    /// Whether Kafka was last reported to the host as reachable, which means without a
+    /// [`failure`](Self::failure).
     is_reached: bool,
     /// The current problems, each with a flag that says whether it was logged. A topic's problem is keyed by
     /// partition -1, and the cluster's problem by an empty topic.
@@ -53,14 +54,14 @@ pub(super) struct Brokers {
 }
 
 pub(super) enum Answer {
-    /// [`Brokers::topics`] is up to date.
+    /// New metadata has arrived, and [`Brokers::topics`] has been updated from it.
     Metadata,
     ProducerId(i64, i16),
     /// The user's rights on the consumer group.
     GroupRights(Rights),
     /// The error code and the response for a request to create or describe a topic.
     Topic(i16, Option<Response>),
-    /// The answer for one partition, with the offset or time of its request.
+    /// A broker's answer for one partition. `asked` is the offset or time that the request specified.
     Part {
         action: Action,
         asked: i64,
@@ -149,7 +150,7 @@ impl Brokers {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        // A request that fails as it is sent leaves an answer for the next flush.
+        // Time out at once if an answer is queued, as happens when a request fails while it is being sent.
         let answer = (!self.answers.is_empty()).then_some(self.refreshed.0);
         let own = [answer, self.refresh_at, self.paused_until, self.quota.as_ref().map(|quota| quota.until)];
         self.channels.values().map(BrokerChannel::poll_timeout).chain(own).flatten().min()
@@ -201,7 +202,7 @@ impl Brokers {
         self.sockets.requests.drain(..).for_each(|request| worker.peer().request(request));
     }
 
-    /// Keeps the metadata of this topic from now on.
+    /// Includes this topic in all metadata requests from now on, and makes a refresh due if the topic is new.
     pub(super) fn watch(&mut self, topic: &SmolStr) {
         if !self.topics.contains_key(topic) {
             self.topics.insert(topic.clone(), TopicMetadata::default());
@@ -255,10 +256,12 @@ impl Brokers {
         }
     }
 
-    /// Reports the error of a partition, which then has no leader until the next metadata.
+    /// Handles a partition's error, so that its request is retried. Unless the error is a throttle or a lost
+    /// connection, reports it and forgets the partition's leader until new metadata arrives.
     pub(super) fn retry(&mut self, now: Instant, part: &Part) {
         let Part { of, error, .. } = part;
-        // The channel waits until the quota allows the next request.
+        // A throttled request needs no new metadata: the connection waits until the quota allows the next
+        // request.
         if *error == code::THROTTLED {
             return;
         }
@@ -270,7 +273,8 @@ impl Brokers {
         self.refresh();
     }
 
-    /// Nothing is asked about the partition until there is new metadata.
+    /// Forgets the partition's leader and schedules a metadata refresh. Until that arrives, no request for
+    /// the partition is sent.
     pub(super) fn forget_leader(&mut self, of: &TopicPartition) {
         let index = usize::try_from(of.partition).unwrap_or(usize::MAX);
         if let Some(leader) = self.topics.get_mut(&of.topic).and_then(|topic| topic.leaders.get_mut(index)) {
@@ -309,7 +313,7 @@ impl Brokers {
         self.problems.remove(of);
     }
 
-    /// Whether the producer id or the consumer group is refused.
+    /// Whether Kafka refuses to give this connector a producer id or access to its consumer group.
     pub(super) fn is_refused(&self) -> bool {
         self.problems.contains_key(&TopicPartition::default())
     }
@@ -330,7 +334,7 @@ impl Brokers {
         failures.find(|(id, _)| leads(&self.topics, *id)).map(|(_, cause)| cause).or(self.failure.as_ref())
     }
 
-    /// The bytes of answers that are arriving.
+    /// The memory used by brokers' answers that have been received only in part, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.channels.values().map(BrokerChannel::memory_bytes).sum()
     }
@@ -372,7 +376,7 @@ impl Brokers {
         })
     }
 
-    /// Logs the first of a series of throttles.
+    /// Records that the broker `id` throttles this connector, and logs only the first throttle of a series.
     fn note_throttle(&mut self, now: Instant, id: i32) {
         let Some(end) = self.channels.get(&id).and_then(|channel| channel.throttled_until) else { return };
         let is_first = self.quota.is_none();
@@ -383,8 +387,8 @@ impl Brokers {
         }
     }
 
-    /// Sends a request that any broker can answer, unless its kind is in flight. If no channel is free,
-    /// the caller tries again after the next input.
+    /// Sends a request that any broker can answer, unless one of the same type is in flight. If no connection
+    /// is free, nothing is sent, and the caller tries again after the next input.
     fn ask_any(&mut self, now: Instant, request: Request) {
         if self
             .channels
@@ -395,14 +399,15 @@ impl Brokers {
             return;
         }
         if let Some((&id, channel)) = self.channels.iter().rfind(|(_, channel)| channel.is_free()) {
-            // The connection is sound, so it stays open, and the problem stays in `status`.
+            // The broker cannot issue producer ids. Fail only the request and keep the connection open, so
+            // that the problem stays in `status`.
             if matches!(request, Request::InitProducerId) && !channel.offers(&request) {
                 return self.on_outcome(now, (request, code::UNSUPPORTED_VERSION, None));
             }
             return self.ask(now, id, request);
         }
-        // A failing channel may be reconnecting all the time, and must not stop the other channels from
-        // connecting.
+        // Open a connection unless a healthy one is open or opening. One that has failed before does not
+        // count: it may be reconnecting all the time, and would keep the other brokers from being tried.
         if self.channels.values().all(|channel| channel.number().is_none() || channel.failures > 0) {
             let closed = self.channels.values_mut().rev().filter(|channel| channel.is_closed());
             closed
@@ -581,7 +586,7 @@ fn leads(topics: &BTreeMap<SmolStr, TopicMetadata>, id: i32) -> bool {
 }
 
 const REFRESH: Backoff = Backoff::millis(100, 5_000);
-/// New partitions are found within this time.
+/// The longest interval between metadata refreshes, so new partitions are found within this time.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(1);
 const QUIET_MS: u64 = 5_000;

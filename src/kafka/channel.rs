@@ -15,9 +15,9 @@ use super::wire::{Action, Reply, Request, Response, code, describe};
 
 pub(super) struct BrokerChannel {
     pub(super) address: BrokerAddress,
-    /// Why the last connection has failed, until the next one is ready.
+    /// Why the last connection to this broker failed. Cleared when a new connection is ready.
     pub(super) failure: Option<String>,
-    /// The connections that have failed since the last answer.
+    /// How many connections to this broker have failed since its last answer.
     pub(super) failures: u32,
     /// The broker reads no request before this time, because the client is over a quota.
     pub(super) throttled_until: Option<Instant>,
@@ -48,12 +48,12 @@ struct Connection {
 struct RequestInFlight {
     request: Request,
     version: i16,
-    /// When it was sent, or when bytes of its answer last arrived.
+    /// When the request was sent, or when bytes of its answer last arrived.
     silent_since: Instant,
     deadline: Instant,
 }
 
-/// What the channels of a connector share.
+/// The settings and socket state that all broker connections of one connector share.
 pub(super) struct Sockets {
     pub(super) config: Arc<KafkaConfig>,
     pub(super) password: Option<Secret>,
@@ -71,7 +71,7 @@ impl BrokerChannel {
         Self { address, failure: None, failures: 0, throttled_until: None, state: State::Closed }
     }
 
-    /// Whether the channel is ready for a request.
+    /// Whether a request may be sent now: the channel is idle, and the broker is not throttling it.
     pub(super) fn is_free(&self) -> bool {
         self.is_idle() && self.throttled_until.is_none()
     }
@@ -173,7 +173,7 @@ impl BrokerChannel {
         request
     }
 
-    /// Appends the likely explanation to the error with which a new connection closed.
+    /// Appends a likely cause, such as missing TLS or login, to the error with which a new connection closed.
     pub(super) fn explain(&self, cause: &str) -> String {
         let Some(connection) = self.connection() else { return cause.to_owned() };
         match (self.asked(), connection.correlation) {
@@ -183,7 +183,8 @@ impl BrokerChannel {
         }
     }
 
-    /// Sends a request. It counts as in flight after an error too.
+    /// Sends a request. Even after an error it counts as in flight, so that closing the connection returns it
+    /// to the caller.
     pub(super) fn ask(
         &mut self,
         now: Instant,
@@ -197,7 +198,7 @@ impl BrokerChannel {
             Some(&(_, oldest, newest)) => (oldest, newest),
             // The first request asks for the broker's versions, in version 0.
             None if connection.correlation == 0 => (0, 0),
-            // The broker does not support this request, so the range is empty.
+            // The broker does not support this request, so use an empty range of versions, which fails below.
             None => (0, -1),
         };
         let is_controller = known.is_none() && matches!(request, Request::Metadata { .. });
@@ -308,7 +309,8 @@ impl Connection {
                 Ok(login.as_ref().map(|login| Request::SaslHandshake(login.mechanism.name())))
             }
             (Response::Mechanisms(_), Some(login), sasl) if error == 0 => {
-                // The seed is random at each start. The hash keeps it from being guessed from a nonce.
+                // Derive a unique SCRAM nonce from the seed, which is random at each start. Hashing keeps the
+                // broker from learning the seed and predicting later nonces.
                 let unique = format!("{} {} {}", sockets.seed, self.number.0, sockets.config.name);
                 let nonce = hex::encode(digest(&SHA256, unique.as_bytes()).as_ref());
                 let (begun, message) = Sasl::begin(login.mechanism, &login.user, password, nonce);

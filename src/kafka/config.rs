@@ -16,7 +16,7 @@ pub struct KafkaConfig {
 }
 
 impl Cluster {
-    /// One broker, without TLS and login.
+    /// The settings for a single broker at `host:port`, without TLS and login.
     pub fn plain(host: &str, port: u16) -> Self {
         let bootstrap = vec![BrokerAddress { host: host.to_owned(), port }];
         Self { bootstrap, client_id: "fogfun".to_owned(), tls: None, login: None }
@@ -29,7 +29,8 @@ impl Cluster {
 }
 
 impl KafkaConfig {
-    /// The topics that the document names. Functions may send to others.
+    /// The topics that this ingress or egress lists in module.yaml. Functions may make an egress write to
+    /// others too.
     pub fn topics(&self) -> Vec<&str> {
         match &self.role {
             Role::Ingress(ingress) => ingress.topics.iter().map(|topic| topic.name.as_str()).collect(),
@@ -64,7 +65,7 @@ pub struct Login {
     pub user: String,
     /// The password from `sasl.jaas.config`.
     pub password: Option<Secret>,
-    /// Read for each connection. Its content replaces `password`.
+    /// A file with the password, which overrides `password`. It is read again for each connection.
     pub password_file: Option<PathBuf>,
 }
 
@@ -95,9 +96,9 @@ pub enum Role {
 
 #[derive(Clone, Debug)]
 pub struct Ingress {
-    /// Of several entries for a topic, the last counts.
+    /// The topics that the ingress reads. If a topic is listed several times, its last entry counts.
     pub topics: Vec<Topic>,
-    /// The consumer group under which the offsets are reported.
+    /// The consumer group to which the ingress commits its offsets. It never joins the group.
     pub group: Option<String>,
     /// Where reading begins in a topic that has no stored offsets.
     pub start: Start,
@@ -109,7 +110,7 @@ pub struct Ingress {
     pub skips_after_gap: bool,
     /// Whether records of open and aborted transactions are left out.
     pub is_read_committed: bool,
-    /// The bytes to ask for per partition and fetch.
+    /// The most bytes that one fetch requests from each partition.
     pub partition_bytes_max: usize,
 }
 
@@ -119,9 +120,11 @@ pub struct Topic {
     pub format: Format,
     pub value_type: Option<SmolStr>,
     pub targets: Vec<TypeName>,
-    /// The ids whose unused offsets in this topic do not stop the start.
+    /// `ignoreOffsetsOf`: ids whose stored offsets for this topic are ignored. Otherwise offsets that are
+    /// left unused under another id make the node refuse to start.
     pub ignored: Vec<TypeName>,
-    /// Partitions, each with the offset at which it continues if a batch below that offset cannot be read.
+    /// `skipTo`: pairs of partition and offset. If a batch below that offset cannot be read, the ingress
+    /// skips it instead of stopping.
     pub skip_to: Vec<(i32, i64)>,
     /// Whether a record without a value is skipped, instead of becoming a dead letter.
     pub ignores_tombstones: bool,
@@ -135,7 +138,8 @@ pub enum Start {
     Offsets(Vec<(SmolStr, i32, i64)>),
 }
 
-/// The times that stand for the two ends of a partition in Kafka's protocol.
+/// `EARLIEST` and `LATEST` are the special timestamps by which Kafka's protocol asks for a partition's first
+/// offset and its end offset.
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 
@@ -144,7 +148,7 @@ pub struct Egress {
     /// The default topic, for values that do not specify one.
     pub topic: Option<SmolStr>,
     pub format: Format,
-    /// A batch ends before it exceeds this size, unless it has only one record.
+    /// The size limit of a batch that the egress writes. A single larger record forms a batch by itself.
     pub batch_bytes_max: usize,
 }
 
@@ -158,7 +162,7 @@ pub fn check_topic(name: &str) -> Result<(), InvalidTopic> {
     Err(InvalidTopic { name })
 }
 
-/// A broker would refuse this name, which is shortened and escaped.
+/// The error for a topic name that a broker would refuse. Holds the name, shortened and escaped.
 #[derive(Debug, thiserror::Error)]
 #[error("`{name}` is not a Kafka topic: a name must have 1 to 249 letters, digits, `.`, `_` and `-`")]
 pub struct InvalidTopic {
@@ -167,7 +171,7 @@ pub struct InvalidTopic {
 
 #[cfg(test)]
 impl KafkaConfig {
-    /// Reads the topic `t` as the group `g`.
+    /// An ingress for tests, which reads the topic `t` as the consumer group `g`.
     pub(crate) fn sample_ingress() -> Self {
         let topic = Topic {
             name: "t".into(),
@@ -195,7 +199,7 @@ impl KafkaConfig {
         }
     }
 
-    /// Writes to the topic `t`.
+    /// An egress for tests, which writes to the topic `t`.
     pub(crate) fn sample_egress() -> Self {
         let egress = Egress { topic: Some("t".into()), format: Format::Text, batch_bytes_max: 1024 };
         Self {

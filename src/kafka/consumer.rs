@@ -49,7 +49,8 @@ pub(super) struct Origin {
     is_queued: bool,
 }
 
-/// Gets a record with its topic and origin. Returns the memory it takes.
+/// A callback that consumes one fetched record, given its topic and origin. Returns about how many bytes of
+/// memory the record now uses.
 type Take<'a> = dyn FnMut(&Topic, Origin, &Record, &mut dyn WorkerApi) -> usize + 'a;
 
 pub(super) struct Consumer {
@@ -60,21 +61,24 @@ pub(super) struct Consumer {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The partitions that no longer exist, whose offsets the next frame deletes.
     removed: Vec<TopicPartition>,
-    /// Each answer with the position of its topic in the module.
+    /// Fetched records that have not been passed to the worker yet: the partition, its records, and the index
+    /// of its topic in `config.topics`.
     queue: VecDeque<(TopicPartition, Fetched, usize)>,
-    /// The offsets in frames that are not committed yet.
+    /// The offsets that were stored with each epoch that is not committed yet. They are reported to Kafka
+    /// only after the commit.
     cuts: VecDeque<(Epoch, TopicPartition, i64)>,
     intake: Intake,
     pace: Pace,
     turns: Turns,
-    /// The time of the last flush.
+    /// The time of the last `flush` call, for methods that are not passed the time.
     now: Instant,
-    /// The earliest time at which the group gets offsets again; `None` once it has passed.
+    /// The earliest time for the next offset commit to the consumer group; `None` once it has passed.
     report_at: Option<Instant>,
-    /// When the group gets the offsets again although they have not changed. An operator may have reset them,
-    /// and Kafka drops them after a week.
+    /// When to commit the offsets to the consumer group again although they have not changed. An operator may
+    /// have reset them, and Kafka drops them after a week.
     repeat_at: Option<Instant>,
-    /// While the intake is closed: the earliest time at which to ask for the partitions' end offsets again.
+    /// While the worker accepts no records: the earliest time at which to query the partitions' end offsets
+    /// again, to measure the lag.
     measure_at: Option<Instant>,
     /// Randomly chooses the partition that comes first in a fetch.
     random: fastrand::Rng,
@@ -178,7 +182,8 @@ impl Consumer {
         })
     }
 
-    /// Closes the connections, and returns the keys that the ingress may have stored.
+    /// Closes the connections, and returns all storage keys that the ingress may have written, so that the
+    /// caller can delete them.
     pub(super) fn close(self, worker: &mut dyn WorkerApi) -> Vec<Vec<u8>> {
         self.brokers.close(worker);
         let all = self.partitions.keys().chain(&self.removed);
@@ -220,7 +225,8 @@ impl Consumer {
         self.store_starts();
     }
 
-    /// Drops the offsets of each topic that has another id now, and returns those topics.
+    /// Drops the offsets of each topic that was deleted and created again, as its new topic id shows. Returns
+    /// those topics.
     fn forget_replaced_topics(&mut self) -> Vec<SmolStr> {
         let mut replaced = Vec::new();
         for (topic, metadata) in &self.brokers.topics {
@@ -245,7 +251,7 @@ impl Consumer {
         replaced
     }
 
-    /// Stores a topic's start offsets once they are known for all its partitions.
+    /// Marks a new topic's start offsets for storing, once they are known for all its partitions.
     fn store_starts(&mut self) {
         let seeking = self.partitions.iter().filter(|(_, it)| it.is_new && it.seek.is_some());
         let seeking: Vec<_> = seeking.map(|(of, _)| of.topic.clone()).collect();
@@ -262,7 +268,8 @@ impl Consumer {
         let reset = Some(Seek::Time(self.config.reset));
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
         if let Action::OffsetCommit(_) = action {
-            // The metadata or a fetch reports what is wrong with a topic. The offsets are repeated later.
+            // Do not blame the consumer group for a missing or forbidden topic: the metadata or a fetch
+            // reports that. The offsets are committed again later.
             let error = if code::OF_TOPIC.contains(&part.error) { 0 } else { part.error };
             partition.reported = (error == 0).then_some(asked);
             return self.brokers.note_group(now, error);
@@ -287,7 +294,8 @@ impl Consumer {
             }
             (Action::ListOffsets { .. }, 0, None) if asked == LATEST => partition.end = Some(part.offset),
             (Action::ListOffsets { .. }, 0, Some(Seek::Time(time))) if time == asked => match part.offset {
-                // The broker has refused `next`, although the partition begins before it.
+                // The offset `next` was out of range, but not below the partition's start. So the partition
+                // may have shrunk: look up its end.
                 start @ 0.. if time == EARLIEST && start <= partition.next => {
                     partition.seek = Some(Seek::Back)
                 }
@@ -304,7 +312,7 @@ impl Consumer {
                 let offset = part.offset.min(partition.next);
                 self.move_to(&part.of, offset, worker);
             }
-            // The response concerns a topic that has since been replaced.
+            // Ignore an offset that is no longer wanted, because its topic was replaced after the request.
             (Action::ListOffsets { .. }, 0, _) => {}
             (Action::Fetch { .. }, _, None) if partition.identity.unchecked_offset() == Some(asked) => {
                 self.check_witness(part, worker);
@@ -340,7 +348,7 @@ impl Consumer {
             (Action::Fetch { .. }, code::OFFSET_OUT_OF_RANGE, _) => {
                 partition.seek = Some(Seek::Time(EARLIEST));
                 partition.last_epoch = None;
-                // The topic may have been replaced.
+                // Refresh the metadata, because the topic may have been deleted and created again.
                 self.brokers.forget_leader(&part.of);
             }
             (Action::Fetch { .. }, code::MESSAGE_TOO_LARGE, _) if !partition.is_suspect => {
@@ -389,7 +397,8 @@ impl Consumer {
         });
     }
 
-    /// Ends a seek. I5: if Kafka no longer has the offset that the partition had, that is reported.
+    /// Ends the search for a partition's position, and continues reading at `offset`. I5: reports it if that
+    /// skips records which Kafka has deleted, or goes back because the partition has shrunk.
     fn move_to(&mut self, of: &TopicPartition, offset: i64, worker: &mut dyn WorkerApi) {
         let Some(partition) = self.partitions.get_mut(of) else { return };
         let from = std::mem::replace(&mut partition.next, offset);
@@ -398,7 +407,8 @@ impl Consumer {
         partition.identity = Identity::default();
         partition.is_dirty = !is_new;
         let has_skipped = self.config.skips_after_gap && from >= 0;
-        // I2: a partition that was created later should have been read from offset 0.
+        // I2: a partition that was added to a known topic should be read from offset 0, so count any records
+        // before `offset` as missed.
         let from = if is_new { from } else { from.max(0) };
         if offset < from {
             partition.has_shrunk = true;
@@ -431,7 +441,8 @@ impl Consumer {
         }
     }
 
-    /// Passes a slice of the queue to the worker, which then decides whether the intake stays open.
+    /// Passes a limited number of bytes of the fetched records to the worker, which then decides whether it
+    /// can accept more.
     fn accept_slice(&mut self, worker: &mut dyn WorkerApi, take: &mut Take<'_>) {
         let bytes_max = self.brokers.sockets.answer_bytes_max;
         let mut room = (bytes_max / 4).min(SLICE_BYTES_MAX);
@@ -507,12 +518,13 @@ fn missed(partitions: &BTreeMap<TopicPartition, Partition>) -> Option<i64> {
     partitions.values().filter_map(|partition| partition.missed).reduce(i64::saturating_add)
 }
 
-/// The part of a topic's id that is stored.
+/// The lower 64 bits of a Kafka topic id. Only these are stored with the offsets.
 fn half(id: u128) -> u64 {
     u64::try_from(id & u128::from(u64::MAX)).unwrap_or(0)
 }
 
-/// A partition of a topic that the ingress sees for the first time.
+/// The initial state of a partition whose topic the ingress sees for the first time: it starts at the
+/// configured `startupPosition`.
 fn start_of(config: &Ingress, of: &TopicPartition, worker: &mut dyn WorkerApi) -> Partition {
     let seek = match &config.start {
         Start::Time(time) => Seek::Time(*time),
@@ -608,7 +620,8 @@ impl Connector for Consumer {
         let held =
             self.brokers.memory_bytes() + self.queue.iter().map(|it| it.1.memory_bytes()).sum::<usize>();
         let is_away = self.brokers.failure().is_some();
-        // After a stop the group has the last offsets, so that another reader can continue there.
+        // A stop waits until the last offsets are committed to the consumer group, if that is possible, so
+        // that another reader can continue there.
         let may_report = self.config.group.is_some() && !is_away && !self.brokers.is_refused();
         let is_unreported = |it: &Partition| it.next >= 0 && !it.is_new && it.reported != Some(it.next);
         Condition {

@@ -184,7 +184,8 @@ impl ConnectorConfig for KafkaConfig {
         })]
     }
 
-    /// The stand-in of an ingress reads without a group, from the end of its topics.
+    /// What replaces this connector in a dry run: an ingress reads from the end of its topics, without a
+    /// consumer group, and an egress prints its records.
     fn stand_in(&self, _: Option<SocketAddr>) -> StandIn {
         let Role::Ingress(ingress) = &self.role else { return StandIn::Printer };
         let ingress = Ingress { group: None, start: Start::Time(LATEST), ..ingress.clone() };
@@ -198,7 +199,7 @@ impl ConnectorConfig for KafkaConfig {
     }
 }
 
-/// A broker's answer may take an eighth of the worker's account, and so may an inflated batch. These are the
-/// limits of that bound, in bytes. Kafka accepts batches of 1 MiB by default.
+/// A broker's answer, and a decompressed batch, may each use an eighth of the worker's memory, clamped to
+/// these two sizes in bytes. Kafka accepts batches of 1 MiB by default.
 const BATCH_BYTES_LEAST: usize = 8 * 1024;
 const BATCH_BYTES_MOST: usize = 32 * 1024 * 1024;

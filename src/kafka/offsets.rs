@@ -14,7 +14,8 @@ use fogfun_core::state::value::encode;
 use super::config::{KafkaConfig, Topic};
 use super::values::{Position, position_of, topic_number};
 
-/// Handles the keys that Kafka's connectors have stored under an id, and that none of them uses now.
+/// Handles the stored keys of a Kafka ingress or egress that the module no longer uses. Offsets are kept, and
+/// may make the node refuse to start.
 pub fn retire(leftover: Leftover<'_>) -> Retired {
     let mut unused = UnusedOffsets::survey(leftover.name, &leftover.stored);
     if unused.topics.is_empty() {
@@ -27,11 +28,14 @@ pub fn retire(leftover: Leftover<'_>) -> Retired {
 /// The offsets under one id that no ingress of the module uses.
 #[derive(Default)]
 pub struct UnusedOffsets {
-    /// The id, with the number of each topic in which it has offsets.
+    /// Pairs of the id that stores the offsets and the hash of a topic's name, one for each topic with
+    /// offsets.
     pub topics: Vec<(String, u64)>,
-    /// Describes the records that the id has missed, until the operator accepts that loss.
+    /// Describes the records that Kafka deleted before the former ingress read them. Cleared when the
+    /// operator accepts that loss.
     pub gap: Option<String>,
-    /// The entries to write when the operator accepts the loss.
+    /// The stored offsets without their counts of missed records, to be written when the operator accepts
+    /// that loss.
     accepted: StoredEntries,
     refusals: Vec<String>,
 }
@@ -77,7 +81,8 @@ pub fn describe_gap(missed: i64) -> String {
     format!("up to {missed} records were missed, because Kafka deleted them before they were read")
 }
 
-/// Returns why a module must not start while these ids have offsets in the topics with these numbers.
+/// Returns why the node must not start: an ingress would read a topic whose offsets lie unused under another
+/// id. `stored` has pairs of such an id and the hash of the topic's name.
 pub fn refusals(module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -> Vec<String> {
     let module: Vec<&KafkaConfig> =
         module.iter().filter_map(|config| (&**config as &dyn Any).downcast_ref()).collect();
@@ -104,7 +109,8 @@ pub fn refusals(module: &[Arc<dyn ConnectorConfig>], stored: &[(String, u64)]) -
 }
 
 impl KafkaConfig {
-    /// The topic with this number, if an ingress reads it.
+    /// The settings of the topic whose name hashes to `number`, if this connector is an ingress that reads
+    /// it.
     pub(super) fn read(&self, number: u64) -> Option<&Topic> {
         self.topics_read().iter().rfind(|topic| topic_number(&topic.name) == number)
     }

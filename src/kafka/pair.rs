@@ -36,12 +36,13 @@ pub struct PairConfig<'a> {
     pub name: TypeName,
     pub cluster: &'a Cluster,
     pub written: SmolStr,
-    /// Read from its beginning, without the records of open and aborted transactions.
+    /// The topic to read. Reading starts at its beginning, and leaves out the records of open and aborted
+    /// transactions.
     pub read: SmolStr,
     pub memory_bytes: usize,
     pub seed: u64,
-    /// The number of pairs that the connector opened earlier. It keeps this pair's connection numbers
-    /// distinct from theirs.
+    /// How many producer-consumer pairs the connector has opened before this one. It keeps this pair's
+    /// connection numbers distinct from theirs.
     pub earlier: u64,
 }
 
@@ -55,7 +56,8 @@ impl Pair {
             let bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
             let mut brokers = Brokers::new(now, config, bytes_max, seed ^ side);
             brokers.sockets.connections = 2 * earlier * CONSUMER + side;
-            // A broker would create the topic with its defaults, and its partitions must never change.
+            // Do not let a broker create a missing topic: it would use its default number of partitions,
+            // which must never change later.
             brokers.may_create = false;
             brokers
         };
@@ -118,8 +120,8 @@ impl Pair {
         self.consumer.handle_timeout(now);
     }
 
-    /// Flushes the consumer. `take` gets each record, and whether it was written in a transaction. Once
-    /// `take` returns `Break`, it gets no further record in this call.
+    /// Runs the consumer, and passes each fetched record to `take`, with whether it was written in a
+    /// transaction. Once `take` returns `Break`, it gets no further record in this call.
     pub fn read(
         &mut self,
         now: Instant,
@@ -129,7 +131,7 @@ impl Pair {
         self.consumer.flush_into(now, worker, &mut |_, origin, record, worker| {
             match take(record, origin.is_transactional, worker) {
                 ControlFlow::Continue(()) => record.value.as_ref().map_or(0, |it| it.len()) + RECORD_BYTES,
-                // Uses up the room of the slice.
+                // Report the record as huge, so that the consumer passes on no further record in this call.
                 ControlFlow::Break(()) => usize::MAX,
             }
         });
@@ -139,12 +141,13 @@ impl Pair {
         self.consumer.has_read_all()
     }
 
-    /// Begins a skip, which needs a closed intake.
+    /// Has the partitions' end offsets queried again, as the first step of `skip_to_ends`. They are queried
+    /// only while the consumer's intake is closed.
     pub fn forget_ends(&mut self) {
         self.consumer.forget_ends();
     }
 
-    /// Skips all unread records. Returns false until the ends have been measured.
+    /// Skips all unread records. Returns false and does nothing until the partitions' end offsets are known.
     pub fn skip_to_ends(&mut self) -> bool {
         self.consumer.skip_to_ends()
     }
@@ -154,7 +157,8 @@ impl Pair {
         self.producer.partitions(&self.written)
     }
 
-    /// Adds a record to the outbox, in the working epoch.
+    /// Queues a record for the written topic. It is stored with the current epoch, and sent after that is
+    /// committed.
     pub fn write(&mut self, key: &[u8], value: Vec<u8>, message_id: MessageId) {
         self.producer.push(self.written.clone(), key, value, message_id);
     }
@@ -188,7 +192,8 @@ impl Pair {
         Some(ConnectorStatus { lag: reading.lag, ..status })
     }
 
-    /// Closes all connections, and returns the keys that the pair may have stored.
+    /// Closes all connections, and returns all storage keys that producer and consumer may have written, so
+    /// that the caller can delete them.
     pub fn close(self, worker: &mut dyn WorkerApi) -> Vec<Vec<u8>> {
         let mut keys = self.producer.close(worker);
         keys.extend(self.consumer.close(worker));

@@ -40,14 +40,15 @@ impl Probe {
         Self { brokers, has_producer_id: false, group_rights: None, preparation: None }
     }
 
-    /// Also asks for the user's rights, and for an egress's producer id.
+    /// Makes the probe also ask for the user's permissions and, for an egress, for a producer id.
     #[must_use]
     pub fn with_rights(mut self) -> Self {
         self.brokers.with_rights = true;
         self
     }
 
-    /// Also creates the egress's topic if it is missing, and otherwise asks for its settings.
+    /// Makes the probe also create the egress's topic if it is missing, and otherwise ask for the topic's
+    /// settings.
     #[must_use]
     pub fn with_topic(self, wanted: NewTopic) -> Self {
         Self { preparation: Some(Preparation::new(wanted)), ..self }
@@ -69,7 +70,8 @@ impl Probe {
         self.brokers.failure()
     }
 
-    /// Ends a probe [with a topic](Self::with_topic).
+    /// Ends a probe that was made [with a topic](Self::with_topic), and returns the topic that it created or
+    /// found.
     pub fn finish_topic(mut self) -> Result<PreparedTopic, PrepareError> {
         if let Some(outcome) = self.preparation.take().and_then(Preparation::finish) {
             return Ok(outcome?);
@@ -80,7 +82,8 @@ impl Probe {
 
     /// Finishes the probe. An error lists every problem that was found.
     pub fn finish(mut self) -> Result<Usable, Unusable> {
-        // A new cluster refuses the first request for a producer id or a coordinator.
+        // Ignore a temporary refusal: a new Kafka cluster refuses the first request for a producer id or a
+        // coordinator.
         if is_retriable(self.brokers.refusal) {
             self.brokers.clear_problem(&TopicPartition::default());
         }
@@ -140,7 +143,7 @@ impl PeerProbe for Probe {
             && let Some((id, request)) = preparation.next_request(&self.brokers)
         {
             self.brokers.ask(NOW, id, request);
-            // A request that fails as it is sent has its answer at once.
+            // Collect answers now, because a request that fails while it is being sent is answered at once.
             self.take_answers();
         }
         std::mem::take(&mut self.brokers.sockets.requests)
@@ -183,14 +186,14 @@ const ADVICE_FOR_RIGHTS: &str = "grant that permission in Kafka's ACLs (docs/ref
 const ADVICE_FOR_GATEWAY: &str =
     "run `fogfun flink files`, which creates the topics, or fix module.yaml, or Kafka's listeners or ACLs";
 
-/// All that keeps a connector from working with a Kafka.
+/// The error of a probe: every problem that keeps the connector from working with this Kafka cluster.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", reasons.join("; "))]
 pub struct Unusable {
     reasons: Vec<String>,
 }
 
-/// Why a topic is not known to exist.
+/// Why a probe could neither create a topic nor confirm that it exists.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
     #[error(transparent)]

@@ -46,28 +46,31 @@ pub(super) struct Producer {
     /// The records of topics whose partitions are not known, oldest first.
     unsorted: BTreeMap<SmolStr, VecDeque<Record>>,
     lanes: BTreeMap<TopicPartition, Lane>,
-    /// The id and epoch for new batches. E5: it is never stored, so each start gets a new one.
+    /// Kafka's producer id and epoch for new batches. E5: they are never stored, so each start requests new
+    /// ones.
     producer: Option<(i64, i16)>,
-    /// The number of the next record. Those from `cut` on are in no frame yet.
+    /// The outbox number of the next record. Records numbered `cut` or higher have not been stored yet.
     next: u64,
     cut: u64,
-    /// The numbers of the records that the next frame deletes.
+    /// The outbox numbers of the records that are finished with, and that the next epoch deletes from
+    /// storage.
     finished: Vec<u64>,
-    /// The number and size of all records.
+    /// `count` and `bytes`: the number and total size of the records in the outbox.
     count: u64,
     bytes: usize,
-    /// The records that Kafka has refused or the operator has dropped since the start.
+    /// How many records Kafka has refused or the operator has dropped since the start.
     refused: u64,
     /// Unix time minus runtime time, in milliseconds, unless the clock is only a guess.
     clock_ms: Option<i64>,
-    /// Whether a broker has refused the time of a batch since the start.
+    /// Whether a broker has refused a batch's timestamp since the start. Records are then sent without one.
     is_time_refused: bool,
-    /// The time of the last flush.
+    /// The time of the last `flush` call, for methods that are not passed the time.
     now: Instant,
-    /// Whether the next cut stores, deletes or forms a batch, as of the last flush.
+    /// Whether a batch must be formed, stored or deleted when the current epoch ends, as of the last `flush`.
     has_lane_changes: bool,
     stop_deadline: Option<Instant>,
-    /// Stored results that this egress cannot read.
+    /// The problem to report if stored results under this egress's id cannot be sent, because they are not
+    /// Kafka records.
     stranded: Option<ConnectorProblem>,
 }
 
@@ -106,7 +109,7 @@ impl Producer {
     fn recover(&mut self, stored: StoredEntries) {
         let mut records = BTreeMap::new();
         let mut stranded = 0;
-        // The keys of the outbox come before those of the batches.
+        // One pass is enough: the stored records sort before the stored batches that refer to them.
         for (key, value) in stored {
             match Key::decode(&key) {
                 Some(Key::Outbox { incarnation, number, .. }) => {
@@ -157,7 +160,8 @@ impl Producer {
         self.sort(topic, record);
     }
 
-    /// Closes the connections, and returns the keys that the egress may have stored.
+    /// Closes the connections, and returns all storage keys that the egress may have written, so that the
+    /// caller can delete them.
     pub(super) fn close(mut self, worker: &mut dyn WorkerApi) -> Vec<Vec<u8>> {
         self.brokers.close(worker);
         self.lanes.values_mut().for_each(Lane::dissolve);
@@ -180,7 +184,7 @@ impl Producer {
         self.bytes -= record.memory_bytes();
     }
 
-    /// Puts a record into the lane of its partition, if the partitions of its topic are known.
+    /// Queues a record for its partition, or in `unsorted` while the partitions of its topic are unknown.
     fn sort(&mut self, topic: SmolStr, record: Record) {
         let (id, count) = self.brokers.topics.get(&topic).map_or((0, 0), |it| (it.id, it.leaders.len()));
         match record.partition(count) {
@@ -213,7 +217,8 @@ impl Producer {
             {
                 continue;
             }
-            // A topic never shrinks, so this broker has not heard of the partition yet.
+            // The topic's id is unchanged and a topic never loses partitions, so the metadata is stale. Wait
+            // for newer metadata.
             if topic.id != 0 && topic.id == lane.topic_id {
                 let text = format!("`{}` no longer has the partition {}", of.topic, of.partition);
                 self.brokers.report(self.now, of, AlarmKind::KafkaWaits, text);
@@ -229,7 +234,8 @@ impl Producer {
                 worker.event(AlarmKind::KafkaDoubt, &text);
             }
             lane.dissolve();
-            // The batch's stamp must not be used for other records.
+            // Get a new producer id, so that the dissolved batch's sequence numbers are not reused for other
+            // records.
             self.producer = None;
             self.brokers.clear_problem(of);
             shrunk.insert(of.topic.clone());
@@ -244,7 +250,8 @@ impl Producer {
         }
     }
 
-    /// Forgets topics for which nothing waits: those that were deleted, or all if there are too many.
+    /// Stops tracking topics that have no waiting records: those that Kafka no longer has, or all of them if
+    /// more than `TOPICS_KEPT` are tracked.
     fn forget_unused_topics(&mut self) {
         let is_crowded = self.brokers.topics.len() > TOPICS_KEPT;
         let is_used = |topic: &SmolStr| {
@@ -258,7 +265,7 @@ impl Producer {
         let unused: Vec<_> =
             topics.map(|(topic, _)| topic).filter(|topic| !is_used(topic)).cloned().collect();
         for topic in unused {
-            // Removing a lane loses its sequence number, so the producer id must not be used again.
+            // Dropping a partition's queue loses its sequence number, so get a new producer id.
             self.lanes.retain(|of, _| of.topic != topic);
             self.producer = None;
             self.brokers.unwatch(&topic);
@@ -333,7 +340,8 @@ impl Producer {
         }
     }
 
-    /// Gives each idle leader one request, for those of its lanes whose request is the most urgent.
+    /// Sends each idle broker one request for the partitions that it leads. If they need different kinds of
+    /// request, the most urgent kind goes first.
     fn ask_leaders(&mut self) {
         let now = self.now;
         let mut led = BTreeMap::<i32, Vec<_>>::new();
@@ -350,8 +358,8 @@ impl Producer {
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(REQUEST_BYTES_MAX);
         for (id, mut lanes) in led {
             let urgent = if self.brokers.quota.is_some() {
-                // Serve the lane with the oldest record. Otherwise the first lane would get a new batch
-                // during each throttle, and starve the others.
+                // While throttled, serve the partition with the oldest record. Otherwise the first partition
+                // would get a new batch during each throttle, and starve the others.
                 lanes.sort_by_key(|(_, _, lane)| lane.oldest());
                 lanes.first().map(|(wanted, ..)| *wanted)
             } else {
@@ -369,7 +377,8 @@ impl Producer {
                 lane.is_asked = true;
                 bytes += part.records.len();
                 parts.push(part);
-                // Only the first partition of a fetch is sure to get a whole batch.
+                // End the request when it is full. A fetch that looks for a sent batch covers one partition,
+                // because only the first is sure to get a whole batch.
                 if urgent == LaneRequest::ReadBack || bytes >= REQUEST_BYTES_MAX {
                     break;
                 }
@@ -459,7 +468,8 @@ impl Connector for Producer {
                 frame.put(&key(record.number), |out| record.encode(topic, out));
             }
         }
-        // A batch must fit into an answer, to be read back.
+        // Keep batches small enough to be fetched again, which the egress does to check whether one has
+        // arrived.
         let bytes_max = self.config.batch_bytes_max.min(self.brokers.sockets.answer_bytes_max / 2);
         for (of, lane) in &mut self.lanes {
             if let Some(producer) = self.producer
@@ -480,7 +490,8 @@ impl Connector for Producer {
 
     fn condition(&self) -> Condition {
         let held = self.brokers.memory_bytes();
-        // Results that a missing topic or a quota holds up move to storage, like those for an absent broker.
+        // Treat a missing topic or a tight quota like an unreachable broker, so that the waiting results move
+        // to storage.
         let is_away = self.brokers.failure().is_some()
             || self.brokers.problems().next().is_some()
             || self.brokers.quota.as_ref().is_some_and(Quota::is_tight);
@@ -509,7 +520,7 @@ impl Connector for Producer {
             }
             dropped.extend(std::mem::take(&mut lane.queue));
         }
-        // The stamp of a dropped batch must not be used for other records.
+        // Get a new producer id, so that a dropped batch's sequence numbers are not reused for other records.
         self.producer = None;
         for record in &dropped {
             self.finish(record);
@@ -528,9 +539,9 @@ impl Connector for Producer {
     }
 }
 
-/// A request ends with the batch that brings it to this size, in bytes.
+/// No further batch is added to a produce request once it has this many bytes.
 const REQUEST_BYTES_MAX: usize = 512 * 1024;
-/// Beyond this many topics, those without waiting records are forgotten.
+/// If the egress tracks more topics than this, it forgets those without waiting records.
 const TOPICS_KEPT: usize = 256;
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use fogfun_core::admin::{AlarmKind, ConnectorProblem};
 /// A period in which a broker throttles the connector repeatedly.
 pub(super) struct Quota {
     since: Instant,
-    /// Shortly after the end of the last throttle.
+    /// When the connector stops counting as throttled: `LINGER` after the end of the last throttle.
     pub(super) until: Instant,
     longest: Duration,
     /// The times of the first and the last refused fetch since a fetch last returned records.
@@ -56,7 +56,8 @@ impl Quota {
     }
 }
 
-/// How long a throttled period lasts after a throttle, to span the few requests before the next one (chosen).
+/// The connector counts as throttled for this long after each throttle, to bridge the few requests before the
+/// next one (chosen).
 const LINGER: Duration = Duration::from_secs(10);
 const TIGHT: Duration = Duration::from_secs(5);
 /// After fetches are refused for this long, the next batch is assumed to be too large for the quota. Earlier

@@ -1,4 +1,4 @@
-//! `io.statefun.kafka.v1/ingress` and `…/egress`, as StateFun's users write them.
+//! Parses the module documents `io.statefun.kafka.v1/ingress` and `…/egress`, as StateFun's users write them.
 //!
 //! StateFun ignores keys that it does not know, so modules in the field have some. Here they are warnings.
 
@@ -109,7 +109,8 @@ fn read_egress(spec: &Yaml, report: &mut Report) -> Option<Declared<KafkaConfig>
     finish(spec, fields, properties, Role::Egress(egress), report)
 }
 
-/// Reads what both kinds share, and reports the keys and properties that are left.
+/// Parses the keys that ingress and egress have in common, and reports the keys and properties that were not
+/// used.
 fn finish<'n>(
     spec: &Yaml,
     mut fields: Fields<'n>,
@@ -323,5 +324,5 @@ fn hint(key: &str) -> Option<&'static str> {
 }
 
 const DATE: &str = "2026-02-01 04:15:00.000 +0000";
-/// Half of what a broker accepts by default.
+/// An egress's batches have at most this size: half of what a broker accepts by default.
 const BATCH_BYTES_MAX: usize = 512 * 1024;

@@ -24,7 +24,7 @@ pub(super) enum Sasl {
 }
 
 impl Sasl {
-    /// Returns the login and its first message.
+    /// Starts a login. Returns its state, and the first message for the broker.
     pub(super) fn begin(mechanism: Mechanism, user: &str, password: &str, nonce: String) -> (Self, String) {
         if mechanism == Mechanism::Plain {
             return (Self::Plain, format!("\0{user}\0{password}"));
@@ -34,7 +34,8 @@ impl Sasl {
         (Self::Greeted { mechanism, first, nonce }, message)
     }
 
-    /// Returns the next message, or `None` once the login is complete.
+    /// Handles the broker's `message`. Returns the client's next message, or `None` once the login is
+    /// complete.
     pub(super) fn answer(&mut self, message: &[u8], password: &str) -> Result<Option<String>, &'static str> {
         let message = std::str::from_utf8(message).unwrap_or_default();
         match self {

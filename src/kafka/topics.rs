@@ -23,7 +23,8 @@ pub struct PreparedTopic {
     pub settings: Vec<(String, String)>,
 }
 
-/// Asks one broker after the other, because without KRaft only the controller creates topics.
+/// Creates a topic, or queries its settings if it exists. It asks one broker after the other, because without
+/// KRaft only the controller creates topics.
 pub(super) struct Preparation {
     wanted: NewTopic,
     asked: Vec<i32>,
@@ -39,7 +40,7 @@ impl Preparation {
         Self { wanted, asked: Vec::new(), expected: None, outcome: None, is_final: false }
     }
 
-    /// `None` if no broker has answered.
+    /// The topic that was created or found, or why that failed; `None` if no broker has answered.
     pub(super) fn finish(self) -> Option<Result<PreparedTopic, TopicRefusal>> {
         self.outcome
     }

@@ -11,10 +11,10 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::batch::Record;
 use super::wire::TopicPartition;
 
-/// The incarnation in the keys of an outbox.
+/// The constant that fills the `incarnation` field in the storage keys of a Kafka egress's outbox.
 pub(super) const OUTBOX: u64 = u64::MAX;
 
-/// The key of an ingress's [`Position`] or an egress's `StoredBatch`.
+/// The storage key under which an ingress stores a partition's [`Position`], or an egress its `StoredBatch`.
 pub fn partition_key<'a>(id: &'a str, of: &TopicPartition) -> Key<'a> {
     Key::Accepted { id, incarnation: topic_number(&of.topic), number: of.partition.cast_unsigned().into() }
 }
@@ -23,7 +23,8 @@ pub fn topic_number(topic: &str) -> u64 {
     xxh3_64(topic.as_bytes()) | HASHED_INCARNATIONS
 }
 
-/// Returns the topic's number, the partition and the position, if this entry is an ingress's offset.
+/// Decodes a stored entry as an ingress's offset: the hash of the topic's name, the partition and the
+/// position. `None` for any other entry.
 pub fn position_of(key: &[u8], value: &[u8]) -> Option<(u64, i32, Position)> {
     let Key::Accepted { incarnation, number, .. } = Key::decode(key)? else { return None };
     Some((incarnation, number.try_into().ok()?, minicbor::decode(value).ok()?))
@@ -40,10 +41,11 @@ pub struct Position {
     /// The leader epoch of the record before `next`.
     #[n(2)]
     pub(super) last_epoch: Option<i32>,
-    /// The offsets that Kafka deleted before they were read, until the operator accepts that.
+    /// How many offsets Kafka deleted before they were read. Cleared when the operator accepts the loss.
     #[n(3)]
     pub(super) missed: Option<i64>,
-    /// The last record that was read, if the brokers have no topic ids.
+    /// The offset and hash of the last record that was read. If the brokers have no topic ids, it reveals a
+    /// topic that was created again.
     #[n(4)]
     pub(super) witness: Option<Witness>,
     /// Whether the partition has lost records that were read, until the operator accepts that.
@@ -51,7 +53,8 @@ pub struct Position {
     pub(super) has_shrunk: Option<bool>,
 }
 
-/// A record by which an ingress recognises its partition. Kafka never changes the record at an offset.
+/// The offset and hash of a record that an ingress has read. Kafka never changes the record at an offset, so
+/// a different one there means that the topic was created again or has lost records.
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Witness {
     #[n(0)]

@@ -63,12 +63,14 @@ pub(super) enum Action {
 #[derive(Default)]
 pub(super) struct Part {
     pub(super) of: TopicPartition,
-    /// In a request: the epoch of the leader, so that a deposed one refuses.
+    /// In a request: the partition's leader epoch, so that a deposed leader refuses the request.
     pub(super) leader_epoch: i32,
-    /// The topic's id, or 0. A fetch names the topic by it, so that a topic that was created again refuses.
+    /// The topic's id, or 0. A fetch names the topic by id, so that it fails if the topic was deleted and
+    /// created again.
     pub(super) topic_id: u128,
-    /// In a fetch: the leader epoch of the record before `offset`. In its answer, only if the log no longer
-    /// has that record: the last epoch that it has up to that one, which ends at `offset`.
+    /// In a fetch: the leader epoch of the record before `offset`. In the answer it is set only if the broker
+    /// has lost that record: then it is the broker's last epoch up to the requested one, and `offset` is
+    /// where that epoch ends.
     pub(super) last_epoch: Option<i32>,
     /// In the answer to a fetch: the partition's end, with open transactions.
     pub(super) high_watermark: i64,
@@ -86,7 +88,8 @@ impl Part {
         Self { of: of.clone(), offset, ..Self::default() }
     }
 
-    /// Whether this is the answer to `asked`. It names its topic either by name or by id.
+    /// Whether this part of an answer concerns the partition that was `asked` for. An answer identifies its
+    /// topic either by name or by id.
     pub(super) fn answers(&self, asked: &Self) -> bool {
         self.of.partition == asked.of.partition
             && if self.topic_id == 0 {
@@ -101,8 +104,8 @@ pub(super) enum Response {
     /// Key, oldest and newest version of each request that the broker knows.
     Versions(Vec<(i16, i16, i16)>),
     Mechanisms(Vec<String>),
-    /// The broker's next message of a login, or why it refuses; and for how many milliseconds the login
-    /// holds, 0 if for ever.
+    /// The broker's next SASL message, or its reason for refusing the login; and for how many milliseconds
+    /// the login is valid, 0 if it never expires.
     Login(Bytes, i64),
     Metadata {
         brokers: Vec<(i32, BrokerAddress)>,
@@ -129,11 +132,11 @@ pub(super) struct Reply {
 #[derive(Default)]
 pub(super) struct TopicMetadata {
     pub(super) error: i16,
-    /// 0 before Kafka 2.8.
+    /// The topic's UUID; 0 before Kafka 2.8, which has no topic ids.
     pub(super) id: u128,
     /// The leader of each partition, -1 if there is none, and its epoch.
     pub(super) leaders: Vec<(i32, i32)>,
-    /// The replicas of the partition that has the fewest.
+    /// The lowest number of replicas that any partition of the topic has.
     pub(super) replicas: usize,
     pub(super) rights: Rights,
 }
@@ -158,7 +161,7 @@ impl Rights {
     }
 }
 
-/// A request's key, and the versions in which its fields mean what this file assumes.
+/// A request type's API key, and the range of its versions that this client supports.
 pub(super) struct Api {
     pub(super) name: &'static str,
     pub(super) key: i16,
@@ -180,7 +183,8 @@ impl Request {
             Self::Partitions(Action::OffsetCommit(_), _) => ("OffsetCommit", 8, 2, 8, 8),
             Self::Partitions(Action::OffsetFetch(_), _) => ("OffsetFetch", 9, 2, 7, 6),
             Self::FindCoordinator(_) => ("FindCoordinator", 10, 0, 3, 3),
-            // From version 6 on, a group that does not exist yet is an error.
+            // Use at most version 5: from version 6 on, asking about a group that does not exist yet is an
+            // error.
             Self::DescribeGroup(_) => ("DescribeGroups", 15, 3, 5, 5),
             Self::SaslHandshake(_) => ("SaslHandshake", 17, 1, 1, 2),
             Self::ApiVersions => ("ApiVersions", 18, 0, 0, 3),
@@ -554,16 +558,18 @@ pub(super) mod code {
     pub(crate) const CORRUPT: i16 = 2;
     pub(crate) const UNKNOWN_TOPIC: i16 = 3;
     pub(crate) const LEADER_NOT_AVAILABLE: i16 = 5;
-    /// Also stands for an answer that exceeds this node's bound.
+    /// A batch is too large for the broker. FogFun also uses this code for an answer that exceeds its own
+    /// size limit.
     pub(crate) const MESSAGE_TOO_LARGE: i16 = 10;
-    /// Also stands for a request without an answer.
+    /// A network error. FogFun also uses this code for a request that got no answer.
     pub(crate) const NETWORK: i16 = 13;
     pub(crate) const NOT_ENOUGH_REPLICAS: i16 = 19;
     pub(crate) const TOPIC_FORBIDDEN: i16 = 29;
     pub(crate) const GROUP_FORBIDDEN: i16 = 30;
     pub(crate) const CLUSTER_FORBIDDEN: i16 = 31;
     pub(crate) const INVALID_TIMESTAMP: i16 = 32;
-    /// Also stands for a request that the broker does not offer.
+    /// The broker does not support the request's version. FogFun also uses this code for a request type that
+    /// the broker does not offer.
     pub(crate) const UNSUPPORTED_VERSION: i16 = 35;
     pub(crate) const DUPLICATE_SEQUENCE: i16 = 46;
     /// Stands for the empty answer to a fetch that is over its quota. Kafka has no such code.
@@ -598,7 +604,8 @@ pub(super) fn describe(error: i16) -> String {
     }
 }
 
-/// How long a leader may wait for its replicas, in milliseconds. It is less than a channel waits.
+/// How long a broker may wait for its replicas to acknowledge a batch, in milliseconds. It is less than this
+/// client's timeout for the answer.
 const REPLICATION_MS_MAX: i32 = 20_000;
 /// How long the controller may take to create a topic, in milliseconds. It is less than a probe waits.
 const CREATION_MS_MAX: i32 = 8_000;

@@ -1,4 +1,4 @@
-//! Inflates the records of a batch, up to a bound. A few kilobytes may expand to gigabytes.
+//! Decompresses the records of a batch, up to a size limit: a few kilobytes may expand to gigabytes.
 
 use std::io::Read;
 
@@ -8,7 +8,8 @@ use ruzstd::decoding::errors::FrameDecoderError;
 
 use super::BatchError::{self, Malformed, TooLarge};
 
-/// `codec` is Kafka's number: 1 gzip, 2 snappy, 3 lz4, 4 zstd.
+/// Decompresses `input` to at most `bytes_max` bytes. `codec` is Kafka's number: 1 gzip, 2 snappy, 3 lz4, 4
+/// zstd.
 pub(super) fn inflate(codec: u16, input: &[u8], bytes_max: usize) -> Result<Vec<u8>, BatchError> {
     let mut out = Output { bytes: Vec::new(), bytes_max };
     match codec {
@@ -34,7 +35,8 @@ impl Output {
         if self.bytes.len() > self.bytes_max { Err(TooLarge(self.bytes_max)) } else { Ok(()) }
     }
 
-    /// Appends `count` zeros, and returns them.
+    /// Grows the output by `count` zero bytes, and returns them for the decompressor to fill. Fails beyond
+    /// `bytes_max`.
     fn extend(&mut self, count: usize) -> Result<&mut [u8], BatchError> {
         let start = self.bytes.len();
         if count > self.bytes_max - start {
@@ -45,7 +47,8 @@ impl Output {
     }
 }
 
-/// Java's clients write a header and blocks with their lengths; librdkafka writes one bare block.
+/// Decompresses both forms of Snappy: Java's clients write a header and blocks with their lengths, while
+/// librdkafka writes one bare block.
 fn snappy(input: &[u8], out: &mut Output) -> Result<(), BatchError> {
     let mut block = |block: &[u8]| {
         let room = out.extend(snap::raw::decompress_len(block).map_err(|_| Malformed)?)?;
@@ -107,5 +110,6 @@ fn take<'a>(input: &mut &'a [u8], count: usize) -> Result<&'a [u8], BatchError> 
 
 /// Marks an LZ4 block that is not compressed.
 const LZ4_STORED: u32 = 1 << 31;
-/// The window of zstd's levels up to 19. The decoder holds as much of it as the batch fills, during one call.
+/// The largest zstd window that is accepted, which covers compression levels up to 19. The decoder allocates
+/// only as much of it as the batch fills, and only during one call.
 const ZSTD_WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;

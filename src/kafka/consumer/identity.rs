@@ -7,11 +7,13 @@
 use crate::batch::Fetched;
 use crate::values::Witness;
 
-/// Distinguishes a partition from the same partition of a later topic with the same name.
+/// Detects that a topic without an id was created again, by remembering the last record read from a partition
+/// (the *witness*).
 #[derive(Default)]
 pub(super) struct Identity {
     witness: Option<Witness>,
-    /// Whether the witness was looked up since the start and since the last error.
+    /// Whether the last record that was read has been fetched again and compared, since the start and since
+    /// the last error.
     is_checked: bool,
 }
 
@@ -28,18 +30,20 @@ impl Identity {
         self.witness
     }
 
-    /// The offset to fetch before reading goes on.
+    /// The offset of the last record that was read, if that record must be fetched again and compared before
+    /// reading continues.
     pub(super) fn unchecked_offset(&self) -> Option<i64> {
         if self.is_checked { None } else { self.witness.map(|witness| witness.offset) }
     }
 
-    /// Makes the consumer check the witness again before it reads on.
+    /// Makes the consumer fetch the last record that it read again before it continues, to detect a topic
+    /// that was created again.
     pub(super) fn doubt(&mut self) {
         self.is_checked = false;
     }
 
-    /// Compares the record fetched at the witness's offset with the witness. Returns that offset if the
-    /// records differ.
+    /// Compares the last record that was read with the one that Kafka now has at the same offset. Returns
+    /// that offset if they differ, which means that the topic was created again or has lost records.
     pub(super) fn check(&mut self, mut fetched: Fetched, bytes_max: usize) -> Option<i64> {
         self.is_checked = true;
         let witness = self.witness?;

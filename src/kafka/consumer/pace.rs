@@ -10,8 +10,9 @@ use embassy_time::{Duration, Instant};
 
 /// Holds the ingress back while too many messages wait for the worker's functions.
 ///
-/// Each hold that lasts for [`HOLD_MAX`] doubles the number of messages that may wait beyond [`WAITING_MAX`].
-/// So a function that pauses costs little memory, and one that is stuck delays the others by a few holds.
+/// Each such pause that lasts for [`HOLD_MAX`] doubles the number of messages that may wait beyond
+/// [`WAITING_MAX`]. So a function that stalls briefly costs little memory, and one that is stuck delays the
+/// others by only a few pauses.
 #[derive(Default)]
 pub(super) struct Pace {
     /// The number of messages that may wait beyond [`WAITING_MAX`].
@@ -20,7 +21,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Begins or ends a hold, given the number of messages that wait for the worker's functions.
+    /// Pauses or resumes the ingress, given the number of messages that wait for the worker's functions.
     pub(super) fn update(&mut self, now: Instant, waiting: u64) {
         let Some(beyond) = waiting.checked_sub(WAITING_MAX) else {
             *self = Self::default();
@@ -47,9 +48,10 @@ impl Pace {
 /// If a topic's records held the ingress back for some time, the other topics have priority for the same
 /// length of time.
 pub(super) struct Turns {
-    /// The topic with the earliest time has the next turn.
+    /// For each topic, the time at which it is due again. The topic with the earliest time passes its records
+    /// to the worker next.
     due: Vec<Instant>,
-    /// The topic that had the last turn, and when.
+    /// The index of the topic whose records were last passed to the worker, and when.
     last: Option<(usize, Instant)>,
 }
 
@@ -58,8 +60,9 @@ impl Turns {
         Self { due: vec![Instant::MIN; topics], last: None }
     }
 
-    /// Gives the next turn to one of the `waiting` topics, and returns its position among them. Call it as
-    /// soon as the ingress is not held, also if no topic waits.
+    /// Chooses which of the `waiting` topics passes records to the worker next, and returns its position
+    /// among them. Call it as soon as the ingress is not paused, even if no topic waits, since it times the
+    /// previous topic's turn.
     pub(super) fn take(&mut self, now: Instant, waiting: impl Iterator<Item = usize>) -> Option<usize> {
         if let Some((topic, since)) = self.last.take() {
             self.due[topic] = now + now.saturating_duration_since(since);
@@ -73,12 +76,14 @@ impl Turns {
 /// The number of waiting messages at which the ingress is held back. This many small messages use 4.5 MiB,
 /// and as much again in the store. A lower limit would make the batches of remote calls smaller.
 const WAITING_MAX: u64 = 8_000;
-/// The further messages that may wait after the first hold that times out (chosen).
+/// If the ingress has been paused for `HOLD_MAX`, at least this many more messages may wait for the functions
+/// (chosen).
 const EXTRA_STEP: u64 = 1_000;
-/// How much `extra` shrinks after a hold that ends before its timeout: about a tenth of a slice of small
-/// records (chosen).
+/// How much the allowance `extra` shrinks when a pause of the ingress ends before its timeout: about a tenth
+/// of the small records that are passed to the worker at a time (chosen).
 const EXTRA_DECAY: u64 = 8;
-/// Functions that need longer for one slice count as stuck (chosen).
+/// The longest pause of the ingress. If the functions have not made room by then, they count as stuck, and
+/// more messages may wait (chosen).
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -8,36 +8,41 @@ use crate::values::Position;
 
 #[derive(Default)]
 pub(super) struct Partition {
-    /// The offset of the next record; [`EARLIEST`] while there is none.
+    /// The offset of the next record to read; [`EARLIEST`] while that is not known yet.
     pub(super) next: i64,
-    /// What must be looked up to replace `next`.
+    /// Set while the position to read from is being looked up at Kafka. The result replaces `next`.
     pub(super) seek: Option<Seek>,
-    /// The lower half of the topic's id.
+    /// The lower 64 bits of Kafka's topic id, which changes if the topic is created again; 0 if unknown.
     pub(super) topic_id: u64,
     /// The leader epoch of the record before `next`, by which a broker notices that it has lost that record.
     pub(super) last_epoch: Option<i32>,
-    /// The offsets that were skipped because Kafka no longer had them, until the operator accepts that.
+    /// How many offsets were skipped because Kafka had deleted them. Cleared when the operator accepts the
+    /// loss.
     pub(super) missed: Option<i64>,
-    /// Whether it has lost records that were read, until the operator accepts that.
+    /// Whether the partition has lost records that the ingress had already read. Cleared when the operator
+    /// accepts that.
     pub(super) has_shrunk: bool,
-    /// Detects a topic that was created again. Holds a witness only if the topic has no id.
+    /// Detects that a topic without an id was created again, by comparing the last record that was read.
     pub(super) identity: Identity,
     /// The offset at which an open transaction holds up reading, and since when.
     pub(super) held_up: Option<(i64, Instant)>,
-    /// I2: the first offsets of a topic are stored together, and none of its partitions is read before.
+    /// I2: set until the start offsets of all partitions of a new topic are known and stored together. None
+    /// of them is read before.
     pub(super) is_new: bool,
     pub(super) is_dirty: bool,
     /// Whether it has a request in flight or an answer in the queue.
     pub(super) is_busy: bool,
-    /// Whether it was part of an answer that was too large. It is then fetched without others.
+    /// Whether the partition was part of a fetch whose answer was too large. It is then fetched alone.
     pub(super) is_suspect: bool,
     /// Set if the partition has an unreadable batch. It is not fetched again before this time.
     pub(super) stopped_until: Option<Instant>,
-    /// The end, with open transactions, as the broker has last reported it.
+    /// The partition's end offset as the broker last reported it, including open transactions.
     pub(super) end: Option<i64>,
-    /// The end of what could be read at the first fetch after the start. Timers wait for those records.
+    /// The readable end offset at the first fetch after the node's start. Timers do not fire until the
+    /// records before it have been read.
     pub(super) end_at_start: Option<i64>,
-    /// `next` in the last committed frame, and as the group knows it.
+    /// `committed` is the value of `next` in the last committed epoch, and `reported` the offset that the
+    /// consumer group has.
     pub(super) committed: Option<i64>,
     pub(super) reported: Option<i64>,
 }
@@ -46,7 +51,7 @@ pub(super) struct Partition {
 pub(super) enum Seek {
     Group,
     Time(i64),
-    /// The partition's end offset, which replaces `next` only if the end is lower.
+    /// Look up the partition's end offset, and move `next` back to it if the partition has shrunk.
     Back,
 }
 

@@ -129,7 +129,8 @@ const TOMBSTONE: &str = "the record has no value: it is a tombstone. `ignoreTomb
     topic's entry skips tombstones";
 /// The header in which a dead letter keeps the record's key.
 const KEY: &str = "key";
-/// The bytes of a record's key and headers: as many as an MQTT record has for its topic and properties.
+/// The size limit of a record's key and headers together. It equals the limit of an MQTT record's topic and
+/// properties.
 const METADATA_BYTES_MAX: usize = 64 * 1024;
 const HEADERS_MAX: usize = 256;
 /// About what a message and a new address take in memory, without value and headers.

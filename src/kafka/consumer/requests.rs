@@ -11,7 +11,7 @@ use crate::config::LATEST;
 use crate::wire::{Action, Part, TopicPartition};
 
 impl Consumer {
-    /// Asks the group for start offsets, or tells it the committed ones.
+    /// Fetches start offsets from the consumer group, or commits to it the offsets that the node has stored.
     pub(super) fn ask_coordinator(&mut self) {
         let Some(group) = &self.config.group else { return };
         let seeks = |partition: &Partition| partition.seek == Some(Seek::Group) && !partition.is_busy;
@@ -40,9 +40,9 @@ impl Consumer {
         }
     }
 
-    /// Gives each idle leader one request: for offsets if any are missing, else for records. A fetch waits
-    /// until the leader's last answer is used up. While the ingress is held back, it still fetches the topics
-    /// that have no answer waiting.
+    /// Sends each idle partition leader one request: for offsets if any are missing, else for records. It
+    /// fetches only once the leader's last records have been passed to the worker, except that a paused
+    /// ingress still fetches the topics that have none queued.
     pub(super) fn ask_leaders(&mut self) {
         let mut led = BTreeMap::<i32, Vec<(&TopicPartition, &mut Partition)>>::new();
         for (of, partition) in &mut self.partitions {
@@ -69,7 +69,8 @@ impl Consumer {
             let action = if partitions.iter().any(|(_, partition)| time_of(partition).is_some()) {
                 partitions.retain(|(_, partition)| time_of(partition).is_some());
                 self.measure_at = Some(self.now + REPORT_EVERY);
-                // The lag includes open transactions.
+                // A query that only measures the lag counts open transactions too. A search for a read
+                // position follows the isolation level.
                 let seeks = partitions.iter().any(|(_, partition)| partition.seek.is_some());
                 Action::ListOffsets { is_read_committed: is_read_committed && seeks }
             } else if self.intake != Intake::Closed
@@ -77,15 +78,18 @@ impl Consumer {
                 && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
             {
                 partitions.retain(|(_, partition)| partition.is_readable());
-                // A witness is fetched alone too, so that the answer has its whole batch.
+                // Fetch a partition alone after an oversized answer, or to compare its last read record, so
+                // that the answer has room for the whole batch.
                 let suspect = partitions
                     .iter()
                     .position(|(_, it)| it.is_suspect || it.identity.unchecked_offset().is_some());
-                // Only the first partition with records may exceed the size, so each must come first in turn.
+                // Start at a random partition. Kafka returns an oversized batch only for the first partition
+                // with records, so each must come first at times.
                 let turn = self.random.u32(..) as usize % partitions.len().max(1);
                 partitions.rotate_left(suspect.unwrap_or(turn));
                 partitions.truncate(if suspect.is_some() { 1 } else { usize::MAX });
-                // All topics' partial fetches together are no larger than a whole one.
+                // A fetch for only some topics gets one topic's fraction of the size, so that such fetches
+                // together are no larger than a full one.
                 let (wait_ms, bytes_max) = if is_partial {
                     (PARTIAL_FETCH_WAIT_MS, bytes_max / self.config.topics.len())
                 } else {
@@ -111,7 +115,8 @@ impl Consumer {
     }
 }
 
-/// Removes the topics that have a busy partition. Returns whether any other is left.
+/// Removes all partitions of each topic that has a request in flight or records queued. Returns whether any
+/// partition is left.
 pub(super) fn keep_idle_topics(partitions: &mut Vec<(&TopicPartition, &mut Partition)>) -> bool {
     while let Some(&(busy, _)) = partitions.iter().find(|(_, partition)| partition.is_busy) {
         partitions.retain(|(of, _)| of.topic != busy.topic);
@@ -119,15 +124,18 @@ pub(super) fn keep_idle_topics(partitions: &mut Vec<(&TopicPartition, &mut Parti
     !partitions.is_empty()
 }
 
-/// The bytes to ask all leaders for at a time. More would be wasted, because fetched records are discarded
-/// whenever the intake closes.
+/// The most bytes that are fetched from all brokers together at a time. More would be wasted, because fetched
+/// records are discarded whenever the worker stops accepting records.
 const FETCH_BYTES_MAX: usize = 1024 * 1024;
-/// How long a leader holds a fetch back while it has no records. Other requests wait as long for its channel.
+/// How long a broker may delay its answer to a fetch while it has no records. Other requests to that broker
+/// wait as long.
 const FETCH_WAIT_MS: i32 = 500;
-/// A fetch for only some topics must free the channel before the functions have emptied their mailboxes.
+/// The shorter wait of a fetch for only some topics. It must free the connection for the other topics before
+/// the functions run out of messages.
 const PARTIAL_FETCH_WAIT_MS: i32 = 100;
-/// How often the group's offsets are updated, and how often the lag is measured while the intake is closed.
+/// How often offsets are committed to the consumer group, and how often the lag is measured while the worker
+/// accepts no records.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// How often the group gets offsets that have not changed (chosen).
+/// How often unchanged offsets are committed to the consumer group again (chosen).
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 const LAST_REPORT_EVERY: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Skips records at the operator's request: an unreadable batch, or all records while the intake is closed.
+//! Skips records at the operator's request: a batch that cannot be read, or all unread records.
 
 use embassy_time::Duration;
 use fogfun_core::admin::AlarmKind;
@@ -54,13 +54,15 @@ impl Consumer {
         self.brokers.report(self.now, of, AlarmKind::KafkaBatch, text);
     }
 
-    /// Forgets the end offsets so that they are queried again. A skip then covers all records that exist now.
+    /// Forgets the partitions' end offsets so that they are queried again. `skip_to_ends` then skips all
+    /// records that exist now.
     pub(crate) fn forget_ends(&mut self) {
         self.partitions.values_mut().for_each(|partition| partition.end = None);
         self.measure_at = None;
     }
 
-    /// Skips to the ends, which include open transactions. Returns false while one of them is unknown.
+    /// Skips all unread records, including those of open transactions. Returns false and does nothing while a
+    /// partition's end offset is unknown.
     pub(crate) fn skip_to_ends(&mut self) -> bool {
         let are_known = self.partitions.values().all(|it| it.end.is_some() && it.is_readable());
         if self.partitions.is_empty() || !are_known {

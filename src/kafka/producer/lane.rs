@@ -31,28 +31,32 @@ pub(super) struct Lane {
     pub(super) queue: VecDeque<Record>,
     /// Whether a request for the partition is in flight.
     pub(super) is_asked: bool,
-    /// Whether the stored batch differs from `batch`.
+    /// Whether `batch` has changed since it was last stored, so that the next epoch must store or delete it.
     pub(super) is_changed: bool,
     /// The id that the topic had when the last record was queued; 0 if it is unknown.
     pub(super) topic_id: u128,
     batch: Option<Batch>,
-    /// The stamp that follows the last delivered batch.
+    /// The producer id, epoch and sequence number for the next batch, which continue those of the last
+    /// delivered one.
     following: Option<Stamp>,
-    /// An end offset of the partition, and until when it may serve as a floor.
+    /// A recent end offset of the partition, and until when it may be used. A new batch records it as the
+    /// offset from which to search for that batch before a retry.
     floor: Option<(i64, Instant)>,
-    /// Replaces the egress's bound on the size of a batch, after the broker has refused one.
+    /// A lower size limit for this partition's batches, set after the broker has refused a batch.
     bytes_max: Option<usize>,
-    /// The offsets that must be checked for a duplicate before anything else is sent.
+    /// After a repeated batch was delivered: the offsets where its first attempt may have landed too. They
+    /// are checked for a duplicate before anything else is sent.
     between: Option<OffsetGap>,
     doubt: Option<Doubt>,
-    /// Since when the broker has refused every read back because of a quota.
+    /// Since when a quota has made the broker refuse every fetch that searches for the sent batch.
     refused_since: Option<Instant>,
 }
 
 /// The number of results that may be in the partition twice.
 type Doubt = usize;
 
-/// The offsets between the end of a read back and the delivered repeat of a batch.
+/// The offsets between the end of the search for a batch and the place where its repeat was written. A late
+/// first attempt could be there.
 struct OffsetGap {
     offsets: Range<i64>,
     stamp: Stamp,
@@ -64,12 +68,12 @@ struct Batch {
     floor: i64,
     records: Vec<Record>,
     step: Step,
-    /// The attempts that the broker may have written.
+    /// How many attempts to send this batch the broker may have written to the partition.
     attempts: u32,
-    /// Where the last complete read back has ended.
+    /// The offset up to which the last complete search of the partition did not find this batch.
     read_to: Option<i64>,
-    /// Whether a read back found a gap in the offsets that is large enough for the batch. Compaction may then
-    /// have removed the batch.
+    /// Whether the search for this batch found a gap in the partition's offsets that is large enough for it.
+    /// Compaction may then have removed the batch.
     may_be_compacted: bool,
     /// Whether a possible duplicate of the batch was already reported.
     is_doubted: bool,
@@ -83,11 +87,12 @@ enum Step {
         epoch: Epoch,
         until: Instant,
     },
-    /// The batch was recently known not to be in the partition, so it may be sent.
+    /// The batch was recently known not to be in the partition, so it may be sent before `until`.
     Ready {
         until: Instant,
     },
-    /// The partition does not have the batch below `from`. `bytes` were read to learn that.
+    /// The batch may have been written, so the partition must be searched for it before a retry. It is not
+    /// below the offset `from`; `bytes` have been searched so far.
     Unsure {
         from: i64,
         bytes: usize,
@@ -110,8 +115,8 @@ impl Batch {
     }
 }
 
-/// What a lane asks its leader for, the most urgent first. Sending comes before reading back, which could
-/// use up the time in which a batch is ready.
+/// The requests that a partition may need, the most urgent first: query its end offset, send the batch, or
+/// search for the batch. Sending precedes searching, because a batch may be sent only for a limited time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LaneRequest {
     Floor,
@@ -135,7 +140,7 @@ impl Lane {
         self.batch.as_ref().map_or(0, |batch| batch.records.len())
     }
 
-    /// The number of the record that has waited longest.
+    /// The outbox number of the record that has waited longest for this partition.
     pub(super) fn oldest(&self) -> Option<u64> {
         let in_batch = self.batch.as_ref().and_then(|batch| batch.records.first());
         in_batch.or(self.queue.front()).map(|record| record.number)
@@ -154,7 +159,8 @@ impl Lane {
         match batch.step {
             Step::Committing { .. } => None,
             Step::Ready { until } if now < until => Some(LaneRequest::Send),
-            // Meanwhile a late attempt may have arrived, or another board may have taken over.
+            // The last check is too old: a late attempt may have arrived since, or another board may have
+            // taken over. Search the partition again.
             Step::Ready { .. } => {
                 batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
                 Some(LaneRequest::ReadBack)
@@ -171,7 +177,8 @@ impl Lane {
         self.batch.is_none() && !self.queue.is_empty() && self.floor.is_some_and(|(_, until)| now < until)
     }
 
-    /// Makes a batch of the oldest records, which the frame of `epoch` must store.
+    /// Forms a batch of the oldest queued records. It is stored with `epoch`, and may be sent once that is
+    /// committed.
     pub(super) fn form(&mut self, now: Instant, epoch: Epoch, (id, id_epoch): (i64, i16), bytes_max: usize) {
         let Some((floor, _)) = self.floor else { return };
         let bytes_max = self.bytes_max.unwrap_or(bytes_max);
@@ -206,7 +213,7 @@ impl Lane {
         }
     }
 
-    /// Returns the encoded batch, for [`LaneRequest::Send`].
+    /// Encodes the batch for [`LaneRequest::Send`], and counts an attempt to send it.
     pub(super) fn send(&mut self, time_ms: i64) -> Bytes {
         let Some(batch) = &mut self.batch else { unreachable!("a lane without a batch has nothing to send") };
         batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
@@ -216,7 +223,7 @@ impl Lane {
         writer.finish(batch.stamp, time_ms, 0).into()
     }
 
-    /// The offset to fetch, for [`LaneRequest::ReadBack`].
+    /// The offset from which [`LaneRequest::ReadBack`] fetches, to search the partition for the sent batch.
     pub(super) fn reading_from(&self) -> i64 {
         match (&self.between, self.batch.as_ref().map(|batch| batch.step)) {
             (Some(between), _) => between.offsets.start,
@@ -225,7 +232,8 @@ impl Lane {
         }
     }
 
-    /// Looks for the batch in fetched ones. `end` is the partition's end. Returns the delivered records.
+    /// Searches `fetched`, read from the partition, for the batch that was sent. `end` is the partition's end
+    /// offset. Returns the batch's records if it was found, and so is delivered.
     pub(super) fn read_back(&mut self, now: Instant, mut fetched: Bytes, end: i64) -> Vec<Record> {
         self.refused_since = None;
         if let Some(OffsetGap { mut offsets, stamp, count }) = self.between.take() {
@@ -260,8 +268,8 @@ impl Lane {
         Vec::new()
     }
 
-    /// Handles a read back that the broker refused because of a quota. The quota may never allow the read, so
-    /// after `STARVED_TIME` the lane gives up reading instead of blocking the egress. `free_at` is when the
+    /// Handles a quota's refusal of the fetch that searches for the sent batch. The quota may never allow it,
+    /// so after `STARVED_TIME` the search is given up instead of blocking the egress. `free_at` is when the
     /// broker accepts the next request.
     pub(super) fn on_read_refused(&mut self, now: Instant, free_at: Instant) {
         if now >= *self.refused_since.get_or_insert(now) + STARVED_TIME {
@@ -269,7 +277,8 @@ impl Lane {
         }
     }
 
-    /// The batch cannot be read back. It is repeated, and only its stamp prevents a duplicate.
+    /// Gives up searching the partition for the batch, and allows sending it again. Only Kafka's check of
+    /// producer id and sequence number then prevents a duplicate.
     pub(super) fn give_up_reading(&mut self, now: Instant) {
         self.refused_since = None;
         if let Some(between) = self.between.take() {
@@ -289,7 +298,8 @@ impl Lane {
         self.doubt.take()
     }
 
-    /// The partition has the batch, at `offset` unless that is negative. Returns its records.
+    /// Records that the batch was written to the partition, at `offset` unless that is negative. Returns its
+    /// records.
     pub(super) fn acknowledge(&mut self, now: Instant, offset: i64) -> Vec<Record> {
         let Some(Batch { stamp, records, attempts, read_to, is_doubted, .. }) = self.batch.take() else {
             return Vec::new();
@@ -304,8 +314,8 @@ impl Lane {
         records
     }
 
-    /// The broker has answered the last attempt with an error. After most errors, the broker may have written
-    /// the batch anyway.
+    /// Records that the broker answered the last attempt with `error`. After most errors, the attempt still
+    /// counts as possibly written.
     pub(super) fn refuse(&mut self, error: i16) {
         let Some(batch) = &mut self.batch else { return };
         if NOT_WRITTEN.contains(&error) {
@@ -335,8 +345,8 @@ impl Lane {
         self.is_changed = true;
     }
 
-    /// The broker refuses the batch for its content, so the next has half its size. If it has only one
-    /// record, that is removed and returned.
+    /// Handles a batch that the broker refuses for its content: requeues its records, and halves the size of
+    /// the next batch. If the batch had only one record, removes and returns that record instead.
     pub(super) fn split(&mut self) -> Option<Record> {
         let records = &self.batch.as_ref()?.records;
         let bytes = records.iter().map(Record::wire_bytes).sum::<usize>();
@@ -347,7 +357,7 @@ impl Lane {
     }
 }
 
-/// The errors with which a broker answers before it writes.
+/// The error codes that prove that the broker has not written the batch.
 const NOT_WRITTEN: [i16; 5] = [
     code::CORRUPT,
     code::UNKNOWN_TOPIC,
@@ -355,14 +365,15 @@ const NOT_WRITTEN: [i16; 5] = [
     code::TOPIC_FORBIDDEN,
     code::INVALID_TIMESTAMP,
 ];
-/// After this many "corrupt" errors, the lane assumes that a record without a key is the cause, and not
-/// damage in transit (chosen).
+/// After this many "corrupt" errors for one batch, the egress assumes that the cause is a record without a
+/// key in a compacted topic, and not damage in transit (chosen).
 const CORRUPT_REPEATS_MAX: u8 = 3;
-/// How long a partition's known end offset may be used. An older floor would make a read back longer. A
-/// broker keeps a producer for a day, or, if its batches have no time, until a check that runs every ten
-/// minutes.
+/// How long a partition's end offset, or the finding that a batch is not there, stays valid. An older offset
+/// would lengthen the search for a sent batch. The broker detects duplicates far longer: for a day, or, for
+/// batches without timestamps, until a check that runs every ten minutes.
 const FRESH: Duration = Duration::from_secs(10);
-/// The bytes after the floor in which a batch is looked for (chosen: others rarely write more in `FRESH`).
+/// The most bytes of a partition that are searched for a sent batch (chosen: other producers rarely write
+/// more in `FRESH`).
 const READ_BACK_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 #[cfg(test)]

@@ -17,14 +17,15 @@ use crate::config::{Egress, InvalidTopic, check_topic};
 use crate::values::StoredRecord;
 
 pub(super) struct Record {
-    /// The number in its key.
+    /// The record's number in the outbox, which is part of its storage key.
     pub(super) number: u64,
     key: Option<Payload>,
     value: Option<Payload>,
     message_id: MessageId,
 }
 
-/// Returns a function's value as the record that Flink's egress expects, or why there is none.
+/// Converts a function's value to the Kafka record that Flink's egress expects. Fails if it cannot be
+/// converted.
 pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValue, RecordError> {
     let (topic, record) =
         Record::of(config, 0, &Outgoing { envelope, message_id: MessageId::NONE, has_room: true })?;
@@ -35,7 +36,7 @@ pub fn producer_record(config: &Egress, envelope: &Envelope) -> Result<TypedValu
     }
 }
 
-/// Returns the topic of a function's value and its record as `KEY:VALUE`, or why there is no record.
+/// Converts a function's value for display: returns its topic, and its Kafka record as `KEY:VALUE`.
 pub(crate) fn shown_record(
     config: &Egress,
     outgoing: &Outgoing<'_>,
@@ -55,7 +56,8 @@ impl Record {
         Self { number, key: Some(Payload::copy_from(key)), value: Some(value.into()), message_id }
     }
 
-    /// Returns the topic and the record for a function's value, or why there is none.
+    /// Converts a function's value to a Kafka record with the outbox number `number`, and returns it with its
+    /// topic.
     pub(super) fn of(
         config: &Egress,
         number: u64,
@@ -159,10 +161,11 @@ fn murmur2(bytes: &[u8]) -> u32 {
     hash ^ hash >> 15
 }
 
-/// Marks the dead letter of a record without a value, which StateFun's record cannot express.
+/// The header that marks the dead letter of a record without a value, which StateFun's Kafka record type
+/// cannot express.
 const TOMBSTONE: &str = "tombstone";
 const MESSAGE_ID_HEADER: &str = "fogfun-message-id";
-/// Consecutive records without a key that go to one partition, so that they can share a batch.
+/// How many consecutive records without a key go to the same partition, so that they can share a batch.
 const RUN_RECORDS: u64 = 64;
 
 /// Why a function's value cannot be converted to a Kafka record.

@@ -31,8 +31,8 @@ pub fn read<'n>(
     ];
     let protocol_node = properties.take("security.protocol");
     let protocol = protocol_node.and_then(|node| word(node, &protocols, report));
-    // FogFun's own keys work without `security.protocol`. Java's properties apply only if it is set, as in
-    // Java.
+    // Without `security.protocol`, FogFun's own keys (`caFile`, `user` and so on) decide on TLS and login.
+    // Java's properties for them apply only if it is set, as in Java.
     let has_files =
         ["caFile", "clientCertificateFile", "clientKeyFile"].map(|key| fields.optional(key).is_some());
     let has_files = has_files.contains(&true);

@@ -4,7 +4,7 @@ use fogfun_document::error::Report;
 use fogfun_document::fields;
 use fogfun_document::yaml::{Entry, Value, Yaml};
 
-/// The properties that have not been taken yet.
+/// The `properties` of a Kafka document that the parser has not consumed yet.
 pub struct Properties<'n>(Vec<&'n Entry>);
 
 impl<'n> Properties<'n> {
@@ -21,7 +21,8 @@ impl<'n> Properties<'n> {
         fields::number(self.take(name)?, 1, u32::MAX, report).map(|bytes| bytes as usize)
     }
 
-    /// Refuses the remaining properties that would change the meaning, and warns of the others.
+    /// Reports the properties that were not consumed: as errors if ignoring them would change login, TLS or a
+    /// Java class, and otherwise as warnings.
     pub fn finish(self, report: &mut Report) {
         for Entry { key, key_place, .. } in self.0 {
             let help = match key.as_str() {
@@ -45,7 +46,7 @@ impl<'n> Properties<'n> {
 pub(super) fn pairs<'n>(node: &'n Yaml, report: &mut Report) -> Vec<&'n Entry> {
     let items = if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) };
     for item in items.iter().filter(|item| !matches!(item.value, Value::Mapping(_) | Value::Broken)) {
-        // The value is not quoted, because it may hold a password.
+        // Do not show the item in the error, because it may hold a password.
         report.add(item.place, "expected `name: value`", None);
     }
     items.iter().flat_map(Yaml::entries).collect()
