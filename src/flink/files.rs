@@ -13,11 +13,14 @@ use super::parcel::Parcel;
 use super::topics::{WANTED, own_cluster};
 use super::{DOOR, Deployment, Edge, RECORD_OF};
 
-/// Flink's module. It is overwritten at each run, while the user may edit the other files.
+/// The file name of the module for Flink. `fogfun flink files` overwrites this file at each run, while the
+/// user may edit the others.
 pub const MODULE: &str = "flink-module.yaml";
-/// Begins the part of the URL's path that has the [tags](tag_of) of all namespaces.
+/// The prefix of the URL path segment that lists the [tags](tag_of) of all namespaces for which Flink has an
+/// endpoint.
 pub const NAMESPACES: &str = "namespaces";
-/// Begins the part of the URL's path that has the job's name, so that `serve` needs no module with that name.
+/// The prefix of the URL path segment with the job's name. `serve` reads the name from there, so its own
+/// module.yaml may have another.
 pub(super) const JOB: &str = "fogfun-job.";
 /// The largest reply that Flink accepts.
 pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
@@ -26,11 +29,12 @@ pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
 pub struct Serving<'a> {
     pub url: &'a str,
     pub program: &'a Path,
-    /// `None` if the module is built into the program.
+    /// The path of module.yaml; `None` if the module is built into the program.
     pub module: Option<&'a Path>,
 }
 
-/// Returns each file's name and text. `offset_ms` is Unix time minus runtime time.
+/// Generates the files with which Flink runs the application, and returns each one's name and text.
+/// `offset_ms` is Unix time minus runtime time.
 pub fn files(
     deployment: &Deployment,
     serving: &Serving<'_>,
@@ -61,7 +65,8 @@ pub fn files(
     ])
 }
 
-/// `serve` has no login, so it listens on all interfaces only if its URL names another host than this one.
+/// Generates start.sh. `serve` has no login, so the script makes it listen on all interfaces only if its URL
+/// is not a loopback address.
 fn start_script(serving: &Serving<'_>, host: &str, port: u16) -> String {
     let listen = match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() => SocketAddr::new(address, port).to_string(),
@@ -75,8 +80,8 @@ fn start_script(serving: &Serving<'_>, host: &str, port: u16) -> String {
         .replace("{program}", &within_quotes(serving.program))
 }
 
-/// The tag of a namespace in the endpoint's URL. From these tags, `serve` knows to which namespaces Flink can
-/// deliver.
+/// A short hash of a namespace, for the URL at which Flink calls `serve`. From these hashes, `serve` knows to
+/// which namespaces Flink can deliver.
 pub fn tag_of(namespace: &str) -> String {
     format!("-{:08x}", xxhash_rust::xxh3::xxh3_64(namespace.as_bytes()) >> 32)
 }
@@ -158,7 +163,8 @@ fn module(
     ))
 }
 
-/// The keys of an ingress that say what it reads. `serve` finds each topic's `format` by the value's type.
+/// Generates the YAML keys of Flink's ingress that say what it reads. The value type contains the topic's
+/// name, so that `serve` can find the topic's `format`.
 fn reading(ingress: &Ingress, job: &str) -> String {
     let end = |time: i64| if time == EARLIEST { "earliest" } else { "latest" };
     let start = match &ingress.start {
@@ -187,7 +193,8 @@ fn reading(ingress: &Ingress, job: &str) -> String {
     text
 }
 
-/// The properties with which Java's client logs in. They hold the contents of the files, so Flink needs none.
+/// Generates the TLS and login properties for Flink's Kafka client. Passwords and certificates are inlined,
+/// so Flink needs no files.
 fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> io::Result<String> {
     let mut text = String::new();
     let mut set = |name: &str, value: &str| text += &format!("    - {name}: {}\n", json_string(value));
@@ -233,7 +240,8 @@ fn json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Finds the offset of the clock in a module that [`files`] has made.
+/// Extracts `offset_ms` (Unix time minus runtime time) from the endpoint's URL in a module that [`files`] has
+/// generated.
 pub fn offset_in(module: &str) -> Option<i64> {
     let url = module.lines().find(|line| line.contains("urlPathTemplate"))?;
     url.rsplit('/').next()?.trim_end_matches(['"', ' ']).parse().ok()

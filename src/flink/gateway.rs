@@ -1,4 +1,4 @@
-//! The node's connector to Flink: wires the [move](steps) to the two topics, and carries messages.
+//! The node's connector to Flink: it runs the [move](steps) there, then relays messages via two Kafka topics.
 //!
 //! Until a move begins it writes and stores nothing. It only *looks* once through Flink's topic: a result
 //! there shows that the node's data is older than a move. An aborted move deletes its outbox and offsets, so
@@ -47,13 +47,14 @@ pub(super) struct Gateway {
     steps: Move,
     kafka: Option<Pair>,
     look: Look,
-    /// What the other connectors were last told.
+    /// Whether the other connectors were last told that Flink does not answer.
     is_flink_away: bool,
     /// Whether the shell was told that the functions have moved to Flink.
     has_told_shell: bool,
-    /// The keys of the last pair, which the next frame deletes.
+    /// The storage keys of the Kafka producer and consumer of an aborted move, which the next epoch deletes.
     discarded: Vec<Vec<u8>>,
-    /// When the operator's order to discard the held results lapses.
+    /// Set while the operator's order to discard Flink's held-back results is pending: when that order
+    /// expires.
     skip_until: Option<Instant>,
     pairs: u64,
     intake: Intake,
@@ -67,7 +68,7 @@ pub(super) struct Gateway {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Look {
     Due,
-    /// The pair only reads, and its offsets are not stored.
+    /// The scan is running. Nothing is written to Kafka, and the offsets are not stored.
     UnderWay,
     Done,
 }
@@ -149,8 +150,8 @@ impl Gateway {
         }
     }
 
-    /// Discards the held results once their end is known. The same frame stores the new offsets and ends the
-    /// hold.
+    /// Carries out a pending order to discard Flink's held-back results, once the topic's end offsets are
+    /// known. One epoch stores both the new offsets and the end of the hold.
     fn skip_held_results(&mut self, now: Instant) {
         self.skip_until.take_if(|until| *until <= now || !self.steps.may_discard());
         if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(Pair::skip_to_ends) {
@@ -292,7 +293,7 @@ impl Connector for Gateway {
         let (key, parcel) = match &*argument.typename {
             RELAYED => (key_of(id), Parcel::Message(bytes.to_vec().into()).encode()),
             TIMER => (key_of(id), self.steps.timer(bytes).ok_or_else(unfit)?.encode()),
-            // `dlq retry` of a parcel that Kafka has refused.
+            // A record for Flink that Kafka once refused, and that `dlq retry` now sends again.
             KAFKA_PRODUCER_RECORD => {
                 let record = KafkaRecord::decode(bytes).map_err(|_| unfit())?;
                 (record.key, record.value.to_vec())
@@ -328,7 +329,8 @@ impl Connector for Gateway {
         self.kafka.as_ref().map_or(0, Pair::unsent)
     }
 
-    /// Parcels do not count as records: those count at their ingress and their egress.
+    /// The gateway's status. It reports no published records, because each record is already counted at its
+    /// ingress or egress.
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
         let mut status = match self.pair() {
             Some(kafka) if !self.steps.is_outdated() => kafka.status(general)?,
@@ -348,5 +350,6 @@ impl Connector for Gateway {
 
 const MOVED_ON: &str =
     "this node's data is older than a move to Flink, and Flink already has results, so results may repeat";
-/// The move reads more state while the outbox has fewer bytes than this (chosen: a thousand small states).
+/// A move to Flink reads further state only while the outbox has fewer bytes than this (chosen: a thousand
+/// small states).
 const OUTBOX_BYTES_MAX: usize = 256 * 1024;

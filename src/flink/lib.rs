@@ -47,7 +47,7 @@ pub use gateway::outdated;
 /// The settings of `fogfun.flink.v1/cluster`.
 #[derive(Clone, Debug)]
 pub struct FlinkConfig {
-    /// Names the two topics and Flink's job.
+    /// The name of Flink's job. The two topics are called `NAME.in` and `NAME.out`.
     pub name: String,
     pub cluster: Cluster,
     /// The URL at which Flink reaches `serve`.
@@ -88,7 +88,7 @@ pub struct UnfitForFlink {
     pub incompatibilities: Vec<String>,
 }
 
-/// Where records enter and leave.
+/// Whether records enter and leave through a FogFun node, or directly through Flink's Kafka connectors.
 pub enum Edge {
     Node(Arc<FlinkConfig>),
     /// Flink runs these ingresses and egresses itself.
@@ -96,7 +96,8 @@ pub enum Edge {
 }
 
 impl Deployment {
-    /// How long Flink waits for a request. Finding a message that hangs its program takes several timeouts.
+    /// The timeout of Flink's requests to `serve`. It is eight times the longest call timeout, and at least
+    /// 300 s, because finding a message that hangs its program takes several timeouts.
     fn call_seconds(&self) -> u64 {
         self.endpoints.iter().map(|endpoint| 8 * endpoint.transport.call.as_secs()).fold(300, u64::max)
     }
@@ -111,8 +112,9 @@ impl Deployment {
         Self { name: name.to_owned(), edge, ..self }
     }
 
-    /// The topic that Flink writes for the node, or else for dead letters. Its egress is `fogfun/TOPIC`:
-    /// Flink names transactions after the egress, so two applications must not share that name.
+    /// The topic to which Flink writes its results for the node or, without a node, its dead letters. Its
+    /// egress is `fogfun/TOPIC`: Flink names transactions after the egress, so two applications must not
+    /// share that name.
     pub fn own_topic(&self) -> String {
         match &self.edge {
             Edge::Node(config) => config.topic_out(),
@@ -145,7 +147,8 @@ fn probe(cluster: &Cluster, topic: String) -> Arc<KafkaConfig> {
     Arc::new(KafkaConfig { name: GATEWAY, cluster: cluster.clone(), role })
 }
 
-/// Whether a name suits a topic, an egress and a project of Compose.
+/// Whether `name` is valid as a job's name, which also goes into the names of topics, an egress and a Compose
+/// project.
 pub fn is_name(name: &str) -> bool {
     let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     name.len() <= NAME_BYTES_MAX && !name.starts_with('-') && name.bytes().all(is_plain)
@@ -195,8 +198,8 @@ impl ConnectorConfig for FlinkConfig {
         self.cluster.bootstrap.clone()
     }
 
-    /// Probes each of the two topics as an egress. Once a move has begun, the topics keep the name that the
-    /// module had then.
+    /// The probes with which `fogfun doctor` checks the two topics, each as if it were an egress's. Once a
+    /// move has begun, they are the topics of the name that the module had then.
     fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
         let Purpose::Doctor(status) = purpose else { return Vec::new() };
         let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
@@ -206,26 +209,30 @@ impl ConnectorConfig for FlinkConfig {
     }
 }
 
-/// What `fogfun flink move` tells the gateway, as the names of triggers.
+/// The commands that `fogfun flink move` sends to the node's gateway, as the names of triggers.
 pub mod order {
     pub const MOVE: &str = "move";
-    /// Moves, and leaves behind the states that no function accepts.
+    /// Moves the application to Flink, and leaves on the node the states that no function there accepts.
     pub const MOVE_ANYWAY: &str = "move-anyway";
     pub const CANCEL: &str = "cancel";
-    /// Drops the results that are held back.
+    /// Drops Flink's results that the node holds back because they may be repeats.
     pub const DISCARD: &str = "discard";
-    /// Changes nothing. Its answer shows that all earlier changes are committed.
+    /// A command without effect. When it is answered, all of the gateway's earlier changes are committed.
     pub const COMMIT: &str = "commit";
-    /// A discard lapses after this time, because a job with right results may have started since.
+    /// An order to discard Flink's held results expires if it is not carried out within this time, because a
+    /// job with correct results may have started since.
     pub const DISCARD_SECONDS_MAX: u64 = 30;
 }
 
-/// The function that gets all parcels from the node, because Flink fixes the targets of a topic.
+/// FogFun's own function on Flink that receives every record from the node and forwards it to its real
+/// target. It is needed because Flink fixes the targets of a topic.
 pub const DOOR: TypeName = TypeName::from_static("fogfun/door");
-/// The type of a record that Flink reads without a node begins with this, and ends with the topic.
+/// The prefix of the value type of a record that Flink reads directly from Kafka, without a node. The topic's
+/// name follows it.
 const RECORD_OF: &str = "fogfun.topics/";
 
-/// Bytes of one address's states. All of them travel with each call (chosen: the bound of its effects).
+/// The size limit of one address's states on Flink, which sends all of them with each call (chosen: equal to
+/// the limit of a call's effects).
 const ADDRESS_BYTES_MAX: Limit<usize> = Limit { real: 4 * 1024 * 1024, tiny: 16 * 1024 };
 
 /// What an entry counts towards [`ADDRESS_BYTES_MAX`].

@@ -12,8 +12,8 @@ use minicbor::{Decode, Encode};
 
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum Parcel {
-    /// A message with its target. Inwards that is a function. Outwards it is an egress or a waiting client,
-    /// or the function for which the node starts an operation or stores a dead letter.
+    /// A message with its target. Towards Flink, the target is a function. Towards the node, it is an egress,
+    /// a waiting client, or the function for which the node starts an operation or stores a dead letter.
     #[n(0)]
     Message(#[n(0)] ByteVec),
     #[n(1)]
@@ -22,22 +22,24 @@ pub enum Parcel {
     Welcome(#[n(0)] Welcome),
     #[n(3)]
     States(#[n(0)] States),
-    /// The number of the move, the due time, and the delayed message.
+    /// A timer that moves to Flink: the number of the move, the due time, and the delayed message.
     #[n(4)]
     Timer(#[n(0)] u64, #[n(1)] u64, #[n(2)] ByteVec),
     #[n(5)]
     Receipt(#[n(0)] Receipt),
 }
 
-/// Asks whether the whole loop works.
+/// A test record that the node sends through Kafka and Flink to `serve`, whose answer shows that the whole
+/// round trip works.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub struct Hello {
-    /// Tells one attempt to move from all others.
+    /// Identifies the attempt to move to Flink that sent this hello.
     #[n(0)]
     pub number: u64,
     #[n(1)]
     pub sent_ms: u64,
-    /// M6: whether this move claims the job, unless another move has already claimed it.
+    /// M6: whether Flink's job should record this move as its owner, so that no other move can use it. An
+    /// existing owner stays.
     #[n(2)]
     pub claims: bool,
 }
@@ -46,12 +48,12 @@ pub struct Hello {
 pub struct Welcome {
     #[n(0)]
     pub hello: Hello,
-    /// The move that has claimed the job.
+    /// The number of the move that has claimed Flink's job as its own; `None` if no move has.
     #[n(1)]
     pub owner: Option<u64>,
     #[n(2)]
     pub fingerprint: u64,
-    /// What functions get as `now_ms`.
+    /// The time that functions at `serve` see as `now_ms`. The node compares it with its own clock.
     #[n(3)]
     pub now_ms: u64,
     /// Why `serve` recently delayed or refused a request from Flink.
@@ -59,7 +61,7 @@ pub struct Welcome {
     pub trouble: Option<String>,
 }
 
-/// Entries of one address.
+/// State entries of one address, which the node sends to Flink during a move.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub struct States {
     #[n(0)]
@@ -72,7 +74,7 @@ pub struct States {
     pub function_type: String,
     #[n(3)]
     pub id: String,
-    /// When the node read them.
+    /// The node's runtime time when it read these entries.
     #[n(4)]
     pub now_ms: u64,
     #[n(5)]
@@ -89,7 +91,7 @@ pub struct Entry {
     value: ByteVec,
 }
 
-/// Answers a parcel with states or a timer.
+/// Flink's acknowledgement, or refusal, of the states or the timer that the node has sent.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub struct Receipt {
     #[n(0)]
@@ -99,13 +101,14 @@ pub struct Receipt {
     /// Why the entries were refused.
     #[n(2)]
     pub refusal: Option<String>,
-    /// In the answer to a mark: the trial of the first mark under its key that the job's state remembers.
+    /// Set in the answer to a mark (a numbered test record): the number of the first mark that the job's
+    /// state remembers in that partition. A later number than before shows that the job has lost its state.
     #[n(3)]
     pub first_mark: Option<u64>,
 }
 
 impl Parcel {
-    /// The type of a value that is a parcel.
+    /// The StateFun type name of a value that holds an encoded `Parcel`.
     pub const TYPENAME: &str = "fogfun.types/parcel";
 
     pub fn message(target: &Address, envelope: &Envelope) -> Self {
@@ -120,7 +123,7 @@ impl Parcel {
         bytes
     }
 
-    /// The error is a message for the operator.
+    /// Decodes a Kafka record's value. Fails if it is malformed or has another format version.
     pub fn decode(bytes: &[u8]) -> Result<Self, NotParcel> {
         let parcel = bytes.strip_prefix(&[VERSION]).and_then(|rest| minicbor::decode(rest).ok());
         parcel.ok_or(NotParcel)
@@ -140,7 +143,8 @@ impl Entry {
 }
 
 impl States {
-    /// Answers the parcel. `refusal` says why its entries were refused.
+    /// Builds the acknowledgement of these entries for the node. `refusal` says why they were refused, if
+    /// they were.
     pub fn receipt(&self, refusal: Option<&str>) -> Receipt {
         let what = match self.entries.first() {
             Some(entry) => format!("the state `{}` of {}", entry.name, self.function_type),
@@ -151,12 +155,14 @@ impl States {
     }
 }
 
-/// The key of a parcel for or from this id. Flink's job fails if a record has no key.
+/// The Kafka key of a record for or from this id: the id itself, or `-` if it is empty, because Flink's job
+/// fails on a record without a key.
 pub(super) fn key_of(id: &str) -> &[u8] {
     if id.is_empty() { b"-" } else { id.as_bytes() }
 }
 
-/// The keys of marks begin with this.
+/// The prefix of the Kafka keys of marks, the numbered test records that show whether Flink reads each record
+/// once.
 pub(super) const MARK_PREFIX: &str = "mark-";
 const VERSION: u8 = 1;
 

@@ -37,13 +37,14 @@ use batch::Batch;
 pub use batch::Next;
 use state::State;
 
-/// The application, as far as an endpoint needs it.
+/// What `fogfun serve` needs to know about the application's functions.
 pub trait Functions: Provider {
     /// The endpoint of a function that is not written in Rust.
     fn endpoint_of(&self, function_type: &TypeName) -> Option<EndpointIndex>;
 }
 
-/// What all requests share. It holds no durable data, so a restart may discard it.
+/// The state of `fogfun serve` that all of Flink's requests share. It holds no durable data, so a restart may
+/// discard it.
 pub struct Endpoint {
     functions: Arc<dyn Functions>,
     deployment: Arc<Deployment>,
@@ -52,7 +53,8 @@ pub struct Endpoint {
     /// The time, address and reason of a request that was refused with 503. Cleared when a request for that
     /// address succeeds.
     refused: Option<(Instant, Address, String)>,
-    /// The requests that wait for an endpoint, oldest first.
+    /// The start time and target of each request from Flink that has called a remote function, oldest first.
+    /// An entry is dead once its request is answered.
     waiting: Vec<Weak<(Instant, Address)>>,
     /// What the shell must log, each text with its kind.
     pub events: Vec<(AlarmKind, EventText)>,
@@ -71,7 +73,8 @@ impl Endpoint {
         }
     }
 
-    /// What holds Flink up, for the answer to a hello.
+    /// Describes a request from Flink that is slow or was recently refused, if any. The node gets this text
+    /// with the answer to its next hello (test record).
     pub fn trouble(&mut self, now: Instant) -> Option<String> {
         let oldest = self.waiting.iter().find_map(Weak::upgrade).filter(|oldest| now >= oldest.0 + SLOW);
         if let Some((since, address)) = oldest.as_deref() {
@@ -101,17 +104,17 @@ impl Endpoint {
     }
 }
 
-/// One request, until it is answered.
+/// One request from Flink, from its arrival until it is answered.
 pub struct Exchange<'a> {
     batch: Batch<'a>,
-    /// The time of the first step, and the target.
+    /// When `advance` was first called for this request, and the request's target address.
     begun: Option<Arc<(Instant, Address)>>,
     embedded: Option<State>,
     remote: Option<remote::Remote>,
 }
 
 impl<'a> Exchange<'a> {
-    /// `now_ms` is the runtime time that functions see.
+    /// Starts handling a request from Flink. `now_ms` is the runtime time that functions see.
     pub fn new(endpoint: &Endpoint, request: Request<'a>, now_ms: u64) -> Self {
         let batch = Batch::new(Arc::clone(&endpoint.deployment), request, now_ms);
         Self { batch, begun: None, embedded: None, remote: None }
@@ -132,7 +135,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Works until the shell must act. `outcome` answers the call that the last step has asked for.
+    /// Processes the request until the caller must make a call, wait, or answer Flink. `outcome` is the
+    /// result of the call that the previous `advance` asked for.
     pub fn advance(&mut self, endpoint: &mut Endpoint, now: Instant, outcome: Option<CallOutcome>) -> Next {
         let begun = Arc::clone(self.begun.get_or_insert_with(|| Arc::new((now, self.batch.address.clone()))));
         self.batch.is_late = now >= begun.0 + Duration::from_secs(endpoint.deployment.call_seconds() / 2);
@@ -182,9 +186,11 @@ impl<'a> Exchange<'a> {
     }
 }
 
-/// How long a request may wait for an endpoint before answers to hellos mention it.
+/// A request that has waited this long for a remote function is reported to the node as a problem.
 const SLOW: Duration = Duration::from_secs(10);
-/// Chosen: room for an error and its remedy.
+/// The reason for a refused request is cut to this length for the node (chosen: room for an error and its
+/// remedy).
 const TROUBLE_BYTES_MAX: usize = 512;
-/// How long answers to hellos mention a refused request, which Flink may have repeated at another `serve`.
+/// A refused request is reported to the node for at most this long, because Flink may have retried it
+/// successfully at another `serve`.
 const TROUBLE_TIME: Duration = Duration::from_secs(300);

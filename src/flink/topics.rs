@@ -7,12 +7,13 @@ use fogfun_kafka::{NewTopic, PreparedTopic};
 
 use super::{Deployment, Edge, probe};
 
-/// The partitions bound the tasks that read a topic, and must never change. The retention bounds how long
-/// Flink or the node may be down (chosen: longer than a holiday).
+/// The settings of the topics that FogFun creates. The number of partitions limits how many Flink tasks read
+/// a topic, and must never change. The retention limits how long Flink or the node may be down (chosen:
+/// longer than a holiday).
 pub const WANTED: NewTopic = NewTopic { partitions: 8, retention_ms: 30 * DAY_MS };
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
 
-/// Each topic that only FogFun and Flink use, with the settings that reach it.
+/// The topics that only FogFun and Flink use, each with the Kafka settings for probing it.
 pub fn own(deployment: &Deployment) -> Vec<(String, Arc<KafkaConfig>)> {
     let names = match &deployment.edge {
         Edge::Node(config) => vec![config.topic_in(), config.topic_out()],
@@ -21,7 +22,8 @@ pub fn own(deployment: &Deployment) -> Vec<(String, Arc<KafkaConfig>)> {
     names.into_iter().map(|name| (name.clone(), probe(own_cluster(deployment), name))).collect()
 }
 
-/// The Kafka that has the deployment's own topic. A module has at least one ingress.
+/// The Kafka cluster that has the topics which only FogFun and Flink use. Without a node, it is that of the
+/// first ingress or egress; a module always has one.
 pub fn own_cluster(deployment: &Deployment) -> &Cluster {
     match &deployment.edge {
         Edge::Node(config) => &config.cluster,
@@ -29,7 +31,8 @@ pub fn own_cluster(deployment: &Deployment) -> &Cluster {
     }
 }
 
-/// Describes a topic, with a further line for each weakness. The error says why it would lose records.
+/// Describes a topic for the operator, with a further line for each risky setting. Fails if the topic is
+/// compacted, since it would lose records.
 pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted> {
     let PreparedTopic { is_new, partitions, replicas, replicas_wanted, settings } = topic;
     let shape = format!("partitions: {partitions}, replicas: {replicas}");
@@ -76,7 +79,7 @@ pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted
     Ok(lines)
 }
 
-/// A topic would lose records.
+/// The error for a topic whose settings would make Kafka drop records that Flink or the node needs.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "The topic {name} is compacted, so Kafka would keep only the last message of each id. Set its \

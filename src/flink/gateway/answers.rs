@@ -1,4 +1,4 @@
-//! What the order of Flink's answers to hellos says about its job (M7).
+//! Detects from the order of Flink's answers to hellos (test records) whether its job lost state (M7).
 //!
 //! All hellos share a partition and an address, so a job that keeps its checkpoints answers each once, in
 //! order. A hello is known by its time alone, because an older `serve` repeats no other field.
@@ -10,18 +10,20 @@ use minicbor::{Decode, Encode};
 
 use crate::parcel::Hello;
 
-/// The times of four hellos.
+/// Tracks which hellos (test records) Flink's job has answered. Each is identified by the time at which it
+/// was sent.
 #[derive(Default, Encode, Decode)]
 pub(super) struct Answers {
-    /// The last hello that was sent.
+    /// The timestamp of the last hello (test record) that was sent to Flink.
     #[n(0)]
     asked_ms: Option<u64>,
-    /// The first and the last hello that the job has answered since the move has claimed it.
+    /// The timestamps of the first and the last hello (test record) that Flink's job has answered since this
+    /// move claimed it.
     #[n(1)]
     claimed_ms: Option<u64>,
     #[n(2)]
     answered_ms: Option<u64>,
-    /// The last hello that had been answered when results were last discarded.
+    /// The value of `answered_ms` when the operator last discarded Flink's held-back results.
     #[n(3)]
     before_discard_ms: Option<u64>,
 }
@@ -31,11 +33,11 @@ pub(super) enum Answer {
     InOrder,
     /// The job has answered this hello before, so it has gone back to an older checkpoint.
     Repeated,
-    /// The job has not read the hello that claims it. After a move, this means that it started without state
-    /// and is reading its topic again.
+    /// The job has not read the hello by which this move claimed it. After a move, this means that the job
+    /// started without state and is reading its topic again.
     Unclaimed,
-    /// The job started without state at an offset after the claim, so it has not read the states of the move
-    /// either.
+    /// The job started without state, at an offset after the hello by which this move claimed it. So it has
+    /// not read the states that were moved either.
     StateLost,
 }
 
@@ -46,7 +48,8 @@ impl Answers {
         *self.asked_ms.insert(now.as_millis().max(least_ms))
     }
 
-    /// `owner` is the move that has claimed the job.
+    /// Classifies Flink's answer to `hello`, and records it if it is in order. `owner` is the number of the
+    /// move that has claimed the job, according to the answer.
     pub(super) fn judge(&mut self, hello: &Hello, owner: Option<u64>) -> Answer {
         if owner != Some(hello.number) {
             let is_behind_claim = self.claimed_ms.is_some_and(|claimed_ms| claimed_ms <= hello.sent_ms);
@@ -59,7 +62,7 @@ impl Answers {
         Answer::InOrder
     }
 
-    /// Expects only answers to later hellos from now on.
+    /// Records `hello` as answered, so that from now on only answers to later hellos are in order.
     pub(super) fn continue_from(&mut self, hello: &Hello) {
         self.claimed_ms.get_or_insert(hello.sent_ms);
         self.answered_ms = Some(hello.sent_ms);
@@ -69,7 +72,8 @@ impl Answers {
         self.before_discard_ms = self.answered_ms;
     }
 
-    /// Forgets the answers of a wrong job, since the right one will give them again.
+    /// Forgets the answers since the operator last discarded results. They came from a job with the wrong
+    /// checkpoint, and the right job will give them again.
     pub(super) fn forget_since_discard(&mut self) {
         self.answered_ms = self.before_discard_ms;
     }

@@ -1,4 +1,4 @@
-//! The guard after a move: it decides from Flink's answers whether the job's results may pass.
+//! After a move to Flink, holds the job's results back if it has lost state or gone back to a checkpoint.
 //!
 //! ```text
 //! Open ── the job has gone back ──▶ Held ── `--yes` ──▶ Released ── the job has caught up ──▶ Open
@@ -24,23 +24,27 @@ use crate::parcel::Hello;
 
 #[derive(Default, Encode, Decode)]
 pub(super) struct Guard {
-    /// Stored in the move's `Progress`, not with the other fields.
+    /// Whether Flink's results may pass. It is not encoded here, because the move's `Progress` stores it in
+    /// two fields.
     #[cbor(skip)]
     hold: Hold,
     #[n(0)]
     answers: Answers,
     #[n(1)]
     marks: Marks,
-    /// Whether the job lacks the application's state, until it has caught up or its results are discarded.
+    /// Whether Flink's job runs without the application's state. Cleared when the job has caught up after a
+    /// release, or when its results are discarded.
     #[n(2)]
     has_lost_state: bool,
-    /// Whether the results are held because the job has not computed the discarded ones again.
+    /// Whether Flink's results are held back because the job continued without recomputing results that the
+    /// operator had discarded.
     #[n(3)]
     lacks_discarded: bool,
-    /// When a mark has shown that Flink has skipped records, until the operator accepts that.
+    /// When Flink was found to have skipped records of its input topic. Cleared when the operator accepts the
+    /// loss.
     #[n(4)]
     gap_ms: Option<u64>,
-    /// When the present hold was first reported.
+    /// When it was first reported that Flink's results are being held back; `None` if they are not.
     #[n(5)]
     held_ms: Option<u64>,
 }
@@ -49,9 +53,10 @@ pub(super) struct Guard {
 pub(super) enum Hold {
     #[default]
     Open,
-    /// The results wait for the operator.
+    /// Flink's results are held back in Kafka until the operator releases or discards them.
     Held,
-    /// The operator lets repeated results pass, until Flink has caught up with this time.
+    /// At `at_ms` the operator allowed repeated results to pass. That lasts until Flink has caught up with
+    /// that time.
     Released { at_ms: u64 },
 }
 
@@ -61,9 +66,9 @@ pub(super) enum JobCheck {
     Pass,
     /// The job has gone back to an older checkpoint.
     WentBack,
-    /// The job has started empty, or has not returned to the right checkpoint.
+    /// The job has started without state, or from a checkpoint that skips results which were discarded.
     WrongJob,
-    /// The job has skipped records, and no earlier gap is reported.
+    /// The job has skipped records of its input topic, and no earlier gap is still being reported.
     FirstGap,
 }
 
@@ -72,17 +77,18 @@ impl Guard {
         self.hold = hold;
     }
 
-    /// Stops the results of a job that reads its topic again: they would repeat old commands to devices.
+    /// Holds back the results of a job that reads its topic again, because they would repeat old commands to
+    /// devices. Does nothing while the operator has released them.
     pub(super) fn hold(&mut self) {
         if self.released_ms().is_none() {
             self.hold = Hold::Held;
-            // M9: send marks now. If the job reads them and the results are then discarded, it cannot
-            // continue unnoticed.
+            // M9: send numbered marks to Flink now. If this job reads them and its results are then
+            // discarded, the missing answers reveal any job that continues from there.
             self.marks.hasten();
         }
     }
 
-    /// Returns true once for each hold.
+    /// Returns true once each time that Flink's results begin to be held back, so that the caller reports it.
     pub(super) fn take_new_hold(&mut self, now: Instant) -> bool {
         let is_new = self.is_held() && self.held_ms.is_none();
         if is_new {
@@ -98,8 +104,8 @@ impl Guard {
         self.marks.begin_anew(now);
     }
 
-    /// Ends the hold. The next job must continue from the last hello and marks that were answered before the
-    /// hold.
+    /// Lets results pass again after the operator has discarded the held ones. The next job must continue
+    /// from the last test records (hellos and marks) that were answered before the hold.
     pub(super) fn on_discarded(&mut self) {
         self.hold = Hold::Open;
         self.held_ms = None;
@@ -114,14 +120,15 @@ impl Guard {
         self.answers.stamp(now)
     }
 
-    /// Whether the next hello must claim the job. A job that continues without its state is claimed again, so
-    /// that the next loss of state is noticed too. A released job is also claimed if no claim was seen,
-    /// because earlier versions did not store that.
+    /// Whether the next hello must claim Flink's job for this move again, after the operator has released its
+    /// results. That is needed if the job lost its state, so that a further loss is noticed too, and if no
+    /// claim is on record, because earlier versions did not store it.
     pub(super) fn wants_claim(&self) -> bool {
         self.released_ms().is_some() && (self.has_lost_state || !self.answers.has_seen_claim())
     }
 
-    /// Ends a release once the job has caught up. `owner` is the move that has claimed the job.
+    /// Checks what Flink's answer to `hello` shows about its job, and stops allowing repeated results once
+    /// the job has caught up. `owner` is the number of the move that has claimed the job.
     pub(super) fn judge_hello(&mut self, hello: &Hello, owner: Option<u64>) -> JobCheck {
         let is_after_release = self.released_ms().is_some_and(|at_ms| at_ms <= hello.sent_ms);
         let has_caught_up = is_after_release && self.answers.is_last(hello);
@@ -147,14 +154,17 @@ impl Guard {
         self.marks.due(has_room)
     }
 
-    /// Returns the key and the trial's number of each mark of a new round.
+    /// Starts a round of marks, one numbered test record per partition. Returns each mark's Kafka key and
+    /// number.
     pub(super) fn send_marks(&mut self, now: Instant, partitions: usize) -> Vec<(String, u64)> {
         self.marks.send(now, partitions)
     }
 
-    /// `first_mark` is missing in the answer of an older `serve`.
+    /// Checks what Flink's answer to the mark numbered `trial` shows about its job. `first_mark` is the first
+    /// mark that the job remembers in that partition; an older `serve` omits it.
     pub(super) fn judge_mark(&mut self, now: Instant, trial: u64, first_mark: Option<u64>) -> JobCheck {
-        // An answer from a job that lost its state is not recorded, because the right job will send it again.
+        // If the job has forgotten its first mark, it has lost its state. Do not record its answer, because
+        // the right job will send it again.
         if first_mark.is_some_and(|first_mark| self.marks.has_forgotten(first_mark)) {
             return self.on_lost_state();
         }
@@ -176,7 +186,8 @@ impl Guard {
         }
     }
 
-    /// Returns whether a gap was reported.
+    /// Clears the report that Flink has skipped records, at the operator's request. Returns whether there was
+    /// one.
     pub(super) fn accept_gap(&mut self) -> bool {
         self.gap_ms.take().is_some()
     }
@@ -204,7 +215,8 @@ impl Guard {
         self.lacks_discarded
     }
 
-    /// Whether a partition has yet to catch up with the last discard.
+    /// Whether results were discarded, and Flink's job has not yet caught up with that moment in every
+    /// partition.
     pub(super) fn is_returning(&self) -> bool {
         self.marks.is_returning()
     }
@@ -214,7 +226,8 @@ impl Guard {
     }
 
     fn on_lost_state(&mut self) -> JobCheck {
-        // The operator may have agreed to repeats, but not yet to the loss of state.
+        // Hold the results again at a new loss of state, even after a release: the operator has agreed to
+        // repeats, but not to this loss.
         if !self.has_lost_state {
             self.has_lost_state = true;
             self.end_release();

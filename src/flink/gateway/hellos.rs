@@ -1,4 +1,4 @@
-//! Decides when the gateway sends a hello to Flink, and tracks whether and how quickly Flink answers.
+//! Decides when the gateway sends a hello (a test record) to Flink, and tracks how quickly Flink answers.
 //!
 //! Each hello is a write to storage, so an idle node sends few.
 
@@ -16,7 +16,7 @@ pub(super) struct Hellos {
     /// The number of messages that were sent to Flink while a hello was waiting for an answer.
     pub(super) unanswered: u64,
     pub(super) round_trip_ms: Option<u64>,
-    /// When a parcel of any kind last came from Flink.
+    /// When a record of any kind last arrived from Flink.
     pub(super) heard: Option<Instant>,
 }
 

@@ -23,25 +23,28 @@ use crate::parcel::MARK_PREFIX;
 
 #[derive(Default, Encode, Decode)]
 pub(super) struct Marks {
-    /// The number of the last round.
+    /// The number of the last round of marks that was sent. A round has one test record for each partition.
     #[n(0)]
     sent: u64,
-    /// The first round that is checked. Earlier ones may repeat or be missing.
+    /// The first round of marks whose answers are checked. Answers to earlier rounds may repeat or be
+    /// missing.
     #[n(1)]
     checked_from: u64,
-    /// The highest round that each partition has answered.
+    /// For each partition, the highest round of marks that Flink has answered.
     #[n(2)]
     answered: Vec<u64>,
-    /// The first round after the last discard. A partition has caught up once it has answered this one.
+    /// The first round of marks sent after the operator last discarded results. Flink has caught up in a
+    /// partition once it answers this round there.
     #[n(3)]
     after_discard: Option<u64>,
-    /// The first round that the job remembers in each partition, once an answer has named it.
+    /// For each partition, the first round of marks that the state of Flink's job remembers; `None` until an
+    /// answer has reported it.
     #[n(4)]
     remembered: Vec<Option<u64>>,
     /// When the last round of marks was sent. `None` makes the next round due at once.
     #[cbor(skip)]
     sent_at: Option<Instant>,
-    /// Whether a message was sent to Flink since the last round.
+    /// Whether a message was sent to Flink since the last round of marks.
     #[cbor(skip)]
     has_traffic: bool,
 }
@@ -50,9 +53,10 @@ pub(super) struct Marks {
 pub(super) enum Mark {
     InOrder,
     Repeated,
-    /// An earlier mark of its partition is missing.
+    /// Flink has not answered an earlier mark of this partition, so it has skipped records.
     AfterGap,
-    /// An earlier mark of its partition was discarded, and the job has not answered it again.
+    /// The answer to an earlier mark of this partition was discarded with the held results, and the job has
+    /// not repeated it. So the job continued from too late a checkpoint.
     AfterDiscarded,
 }
 
@@ -61,8 +65,8 @@ impl Marks {
         self.has_traffic = true;
     }
 
-    /// When the next round is due. An unanswered round is followed by another, since only a later mark shows
-    /// a gap.
+    /// When to send the next round of marks (numbered test records). An unanswered round is followed by
+    /// another, since only the answer to a later mark reveals that records were skipped.
     pub(super) fn due(&self, has_room: bool) -> Option<Instant> {
         let Some(sent_at) = self.sent_at else { return Some(Instant::MIN) };
         if self.has_traffic {
@@ -72,7 +76,8 @@ impl Marks {
         (is_awaited && has_room).then(|| sent_at + AWAITED_PAUSE)
     }
 
-    /// Returns the key and the trial's number of each mark of a new round.
+    /// Starts a round of marks, one numbered test record per partition. Returns each mark's Kafka key, and
+    /// its number, which encodes partition and round.
     pub(super) fn send(&mut self, now: Instant, partitions: usize) -> Vec<(String, u64)> {
         let keys = keys(partitions);
         if self.answered.len() != keys.len() {
@@ -106,7 +111,8 @@ impl Marks {
         let is_returning = self.after_discard.is_some_and(|first| first > before);
         let has_gap = round > self.checked_from.max(before + 1);
         if has_gap && is_returning {
-            // This answer does not count, because the right job will continue after round `before`.
+            // Do not record this answer: it is from a job with the wrong checkpoint, and the right job will
+            // continue after round `before`.
             return Mark::AfterDiscarded;
         }
         *answered = before.max(round);
@@ -119,26 +125,28 @@ impl Marks {
         }
     }
 
-    /// Makes a round due at once.
+    /// Makes the next round of marks (numbered test records for Flink) due at once.
     pub(super) fn hasten(&mut self) {
         self.sent_at = None;
     }
 
-    /// Expects the discarded answers again. Until a partition has caught up, its marks may also repeat: the
-    /// wrong job may have answered a new one before the hold.
+    /// Records that the operator has discarded Flink's held results, so the job must answer their marks
+    /// again. Until it has caught up, repeated answers are tolerated, because the wrong job may have answered
+    /// a new mark before the hold.
     pub(super) fn on_discarded(&mut self) {
         self.after_discard = Some(self.sent + 1);
         self.hasten();
     }
 
-    /// Whether a partition has yet to catch up with the last discard.
+    /// Whether results were discarded, and some partition has not yet answered a mark that was sent after
+    /// that.
     pub(super) fn is_returning(&self) -> bool {
         self.after_discard.is_some_and(|first| self.answered.iter().any(|round| *round < first))
     }
 
-    /// Stops checking the rounds sent so far, and makes a new round due. The new round's number is at least
-    /// the current time in milliseconds, so it also exceeds rounds that were sent after a restored snapshot
-    /// was taken.
+    /// Stops checking the answers to the marks sent so far, and makes a new round of marks due. Its number is
+    /// at least the current time in milliseconds, so it also exceeds rounds that were sent after a restored
+    /// snapshot was taken.
     pub(super) fn begin_anew(&mut self, now: Instant) {
         self.sent = self.answered.iter().copied().fold(self.sent.max(now.as_millis()), u64::max);
         self.checked_from = self.sent + 1;
@@ -153,7 +161,8 @@ fn partition_and_round(trial: u64) -> (usize, u64) {
     (partition, trial & ((1 << ROUND_BITS) - 1))
 }
 
-/// Returns a key for each partition of a topic that has this many.
+/// Finds, for each of a topic's `partitions`, a Kafka key that hashes to it, so that a mark can be sent
+/// there.
 fn keys(partitions: usize) -> Vec<String> {
     let mut keys = vec![String::new(); partitions.min(PARTITIONS_MAX)];
     let mut number = 0_u64;
@@ -168,12 +177,13 @@ fn keys(partitions: usize) -> Vec<String> {
     keys
 }
 
-/// The bits of a trial's number that hold the round. The others hold the partition.
+/// The low bits of a mark's number, which hold its round. The high bits hold its partition.
 const ROUND_BITS: u32 = 48;
-/// The partitions that get marks (chosen: Flink's key groups). Each takes 18 bytes in the stored progress.
+/// Only this many partitions are checked with marks (chosen: the number of Flink's key groups). Each takes 18
+/// bytes in the stored progress.
 const PARTITIONS_MAX: usize = 128;
-/// The interval between rounds while messages flow. Records can repeat or be lost for this long before a mark
-/// reveals it (chosen: equal to the interval between hellos).
+/// The interval between rounds of marks (numbered test records) while messages flow. Flink can repeat or skip
+/// records for this long before a mark reveals it (chosen: equal to the interval between hellos).
 const BUSY_PAUSE: Duration = Duration::from_secs(5);
 const AWAITED_PAUSE: Duration = Duration::from_secs(30);
 

@@ -1,4 +1,4 @@
-//! The stored form of a move: one byte for its phase, and then its [`Progress`] as CBOR.
+//! The stored form of a move to Flink: one byte for its phase, and then its [`Progress`] as CBOR.
 
 use fogfun_core::connector::moving::Phase;
 use fogfun_core::state::value::encode;
@@ -7,44 +7,48 @@ use minicbor::{Decode, Encode};
 
 use super::guard::{Guard, Hold};
 
-/// The progress of a move. A frame stores it after the byte for the phase.
+/// How far the application's move to Flink has got. It is stored after one byte for the phase.
 #[derive(Default, Encode, Decode)]
 pub(super) struct Progress {
     #[n(0)]
     pub(super) step: Step,
     #[n(1)]
     pub(super) number: u64,
-    /// Whether the operator lets states stay behind.
+    /// Whether the operator has agreed, with `--yes`, that states which Flink's functions refuse stay on the
+    /// node.
     #[n(2)]
     pub(super) may_leave: bool,
-    /// The key after which the next page begins; `None` after the last.
+    /// The storage key after which the move reads its next page of state; `None` once all state has been
+    /// read.
     #[n(3)]
     pub(super) cursor: Option<ByteVec>,
-    /// Parcels without a receipt.
+    /// How many records with states or timers were sent to Flink and have not been acknowledged yet.
     #[n(4)]
     pub(super) awaited: u64,
-    /// The entries and timers that were sent.
+    /// How many state entries, and how many timers, have been sent to Flink.
     #[n(5)]
     pub(super) states: u64,
     #[n(6)]
     pub(super) timers: u64,
-    /// The kinds of entries that stay behind.
+    /// The kinds of state entries that Flink's functions refuse, and that stay on the node. A kind is a hash
+    /// of function type, state name and value type.
     #[n(7)]
     pub(super) left: Vec<u64>,
     /// Descriptions of the states that stay on the node, or the reasons why the last move was aborted.
     #[n(8)]
     pub(super) findings: Vec<String>,
-    /// The name under which the move has begun. It does not follow changes of the module, because queued
-    /// parcels are addressed to the topics of this name.
+    /// The job's `name` from module.yaml when the move began. It does not follow later changes of the module,
+    /// because queued records are addressed to the topics of this name.
     #[n(9)]
     pub(super) name: String,
-    /// The guard's [`Hold`] is stored in these two fields, because the release 638647f reads them and does
-    /// not know the guard.
+    /// Whether Flink's results are held back or released (the guard's [`Hold`]). It is stored in these two
+    /// fields, not in `guard`, because the release 638647f reads only them.
     #[n(10)]
     is_held: bool,
     #[n(11)]
     released_ms: Option<u64>,
-    /// Whether the node's data has gone back in time, so that all traffic with Flink waits for the operator.
+    /// Whether the node's data was restored to an earlier state, so that all traffic with Flink waits for the
+    /// operator.
     #[n(12)]
     #[cbor(default)]
     pub(super) is_outdated: bool,
@@ -103,8 +107,8 @@ impl Progress {
     }
 }
 
-/// Returns the stored progress with `is_outdated` set, for data that was restored to an earlier state. `None`
-/// if no move had begun.
+/// Returns a move's `stored` progress with `is_outdated` set, for data that was restored to an earlier state.
+/// `None` if no move to Flink had begun.
 pub fn outdated(stored: &[u8]) -> Option<Vec<u8>> {
     let mut progress = Progress::from_stored(stored).filter(|progress| progress.step != Step::Here)?;
     progress.is_outdated = true;

@@ -1,9 +1,10 @@
-//! The reasons for aborting a move, which leaves the application on the node, as the operator reads them.
+//! The messages that tell the operator why a move to Flink was aborted, leaving the application on the node.
 
-/// Why a move is aborted.
+/// Why a move to Flink is aborted.
 #[derive(Clone, Copy)]
 pub(super) enum Refusal<'a> {
-    /// The findings of the check already say why.
+    /// The check before the move found state that cannot move. Its findings already say why, so no text is
+    /// added.
     Findings,
     /// The job or its topics were used by another move, so the next attempt needs new ones.
     Used,

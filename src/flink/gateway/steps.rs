@@ -1,4 +1,4 @@
-//! The steps of a move.
+//! The steps by which an application's state and timers move from the node to Flink.
 //!
 //! ```text
 //! Here ─▶ Check ─▶ Rest ─▶ States ─▶ Timers ─▶ Moved
@@ -39,46 +39,52 @@ pub(super) struct Move {
     progress: Progress,
     is_dirty: bool,
     step: StepState,
-    /// The phase that the workers have.
+    /// The phase of the move that the workers were last told.
     told: Phase,
-    /// Whether a query is under way.
+    /// Whether the workers have been asked for a page of state or a count of their messages, and have not
+    /// answered yet.
     is_asking: bool,
-    /// The workers' answer, until the next [`advance`](Self::advance).
+    /// The workers' answer to the last query, kept until the next [`advance`](Self::advance) handles it.
     pub(super) report: Option<Report>,
-    /// What the gateway must write to Flink, each parcel with its id.
+    /// The records that the gateway must write to Flink's input topic, each with the id that becomes its
+    /// Kafka key.
     pub(super) parcels: Vec<(String, Parcel)>,
     hellos: Hellos,
-    /// The problem that the last answer to a hello revealed, if any.
+    /// The problem with Flink or `serve` that the answer to the last hello (test record) revealed, if any.
     trouble: Option<String>,
-    /// The boards that could not go on with a move, each with its reason. `None` until the shell has said so.
+    /// Why other boards could not continue a move if they took over, one text per board. `None` until the
+    /// host has reported that.
     pub(super) lagging: Option<Vec<String>>,
     /// Whether Flink has written results although this node's application has not moved.
     pub(super) has_missed_move: bool,
     /// The number of partitions of the topic to Flink; 0 while it is unknown.
     pub(super) partitions: usize,
-    /// What has yet to be logged, each with its kind.
+    /// The events that have not been logged yet, each with its alarm kind.
     events: Vec<(AlarmKind, String)>,
     timeout: Option<Instant>,
 }
 
-/// What is known within the current step, since the start of the node.
+/// What the move has learned during its current step. It is not stored, so it begins empty after a restart.
 #[derive(Default)]
 struct StepState {
-    /// Whether the query under way belongs to this step.
+    /// Whether the pending query to the workers was made in this step. An answer from an earlier step is
+    /// ignored.
     has_asked: bool,
-    /// The earliest time of the next query.
+    /// The earliest time at which the workers may be queried again.
     ask_at: Option<Instant>,
     deadline: Option<Instant>,
     census: Option<Census>,
-    /// Whether Flink has sent the answer to a hello that this step is waiting for.
+    /// Whether Flink has answered the hello (test record) that this step waits for.
     is_welcome: bool,
-    /// Whether the findings rule the move out, whatever the operator allows.
+    /// Whether the check found state that rules the move out even with `--yes`, such as a value that is too
+    /// large for Flink.
     is_refused: bool,
     survey: Survey,
 }
 
 impl Move {
-    /// `stored` is the value of [`PHASE_KEY`], or empty.
+    /// Restores the move's progress at startup. `stored` is the value of [`PHASE_KEY`], or empty if there is
+    /// none.
     pub(super) fn recover(now: Instant, config: Arc<FlinkConfig>, identity: u64, stored: &[u8]) -> Self {
         let told = Phase::decode(stored);
         // The fallback for progress that a later version wrote. An application that has moved must not return
@@ -162,8 +168,8 @@ impl Move {
         }
     }
 
-    /// Whether the operator may discard the held results. Not before the move is complete, because until then
-    /// the held records include receipts that the move needs.
+    /// Whether the operator may discard Flink's held-back results. Not before the move is complete, because
+    /// until then the held records include acknowledgements that the move needs.
     pub(super) fn may_discard(&self) -> bool {
         self.progress.step == Step::Moved && self.progress.guard.is_held() && !self.is_outdated()
     }
@@ -238,7 +244,8 @@ impl Move {
         self.hellos.on_answer(now, hello.sent_ms);
         let on_time = hello.sent_ms.saturating_sub(SKEW_MS_MAX)..=now.as_millis() + SKEW_MS_MAX;
         let refusal = match owner {
-            // M3: without checkpoints Flink only logs a warning, and writes without transactions.
+            // M3: refuse a job that writes without transactions. Flink does that, with only a warning, if
+            // checkpoints are off.
             _ if !is_transactional => Some(Refusal::Other(refusal::NO_CHECKPOINTS)),
             Some(owner) if owner != hello.number => Some(Refusal::Used),
             _ if fingerprint != self.config.outline.fingerprint => {
@@ -273,7 +280,8 @@ impl Move {
         }
     }
 
-    /// M8: reports records that Flink has skipped.
+    /// M8: the problem to show if Flink has skipped records of its input topic, until the operator accepts
+    /// that.
     pub(super) fn gap(&self) -> Option<ConnectorProblem> {
         let since_ms = self.progress.guard.gap_ms()?;
         let text = format!(
@@ -287,8 +295,8 @@ impl Move {
         self.is_dirty |= self.progress.guard.accept_gap();
     }
 
-    /// The number that marks carry instead of the move's number, so that a receipt for a trial of the check
-    /// is not mistaken for the answer to a mark.
+    /// The number that marks (test records after a move) carry instead of the move's number. It keeps Flink's
+    /// answers to them apart from its answers to the trial states sent before the move.
     fn number_of_marks(&self) -> u64 {
         !self.progress.number
     }
@@ -320,7 +328,8 @@ impl Move {
         }
     }
 
-    /// Adds a text of the form `what: why`. Trials that have failed for the same reason share a line.
+    /// Adds a line `what: why` about a state that Flink refused. States that were refused for the same reason
+    /// share one line.
     fn add_finding(&mut self, text: String) {
         let (what, why) = trial_and_rest(&text);
         let findings = &mut self.progress.findings;
@@ -330,7 +339,8 @@ impl Move {
         }
     }
 
-    /// M6: Flink has written something that this move has not asked for.
+    /// M6: handles a record from Flink that this move did not ask for, which shows that another move used the
+    /// job. Aborts the move, or holds the results if the application has already moved.
     pub(super) fn on_foreign(&mut self) {
         self.hold();
         self.refuse(Refusal::Used);
@@ -343,7 +353,8 @@ impl Move {
         }
     }
 
-    /// Makes the parcel of a timer that a worker has handed over.
+    /// Converts a timer that a worker has handed over into a record for Flink, and counts it as sent. `None`
+    /// if `bytes` is too short.
     pub(super) fn timer(&mut self, bytes: &[u8]) -> Option<Parcel> {
         let (due_ms, delayed) = bytes.split_first_chunk()?;
         self.progress.timers += 1;
@@ -361,7 +372,7 @@ impl Move {
         self.progress.guard.on_message();
     }
 
-    /// Takes the next steps. `has_room` says whether the outbox may grow.
+    /// Advances the move to Flink as far as is possible now. `has_room` says whether the outbox may grow.
     pub(super) fn advance(&mut self, now: Instant, has_room: bool, worker: &mut dyn WorkerApi) {
         if let Some(report) = self.report.take() {
             self.is_asking = false;
@@ -488,7 +499,8 @@ impl Move {
         self.parcels.push((states.id.clone(), Parcel::States(states)));
     }
 
-    /// Ends a step that has read all pages and has all receipts, or that has run out of time.
+    /// Goes on to the move's next step once all state has been read and Flink has acknowledged it. Aborts the
+    /// move if the step has failed or timed out.
     fn end_step(&mut self, now: Instant) {
         let Progress { step, cursor, awaited, may_leave, left, .. } = &self.progress;
         let is_complete = cursor.is_none() && *awaited == 0 && self.step.is_welcome;
@@ -578,19 +590,21 @@ impl Move {
     }
 }
 
-/// How long the steps `Check` and `Rest` may take. A Flink that has just been started answers within that
-/// time.
+/// The move is aborted if its step `Check` (testing Flink) or `Rest` (draining the node's messages) takes
+/// longer. A Flink that has just been started answers within this time.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// The pauses between two queries, in which the workers do their other work.
+/// The pauses between two queries to the workers, for a page of state and for a count of their messages. The
+/// workers do their other work in them.
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const CENSUS_PAUSE: Duration = Duration::from_millis(20);
 /// How far the clock of `serve` may be from the node's. A timer that moves fires early or late by as much.
 const SKEW_MS_MAX: u64 = 2_000;
-/// The id at which a function is tried without a state. Messages for the operator leave it out.
+/// The id used to test whether a function exists on Flink, without sending a state. Messages for the operator
+/// leave it out.
 const TRIAL_ID: &str = "fogfun-trial";
-/// Findings that are stored and shown.
+/// The most problems found by a move's check that are stored and shown to the operator.
 const FINDINGS_MAX: usize = 20;
-/// Once a finding has this many bytes, no further state names are appended to it.
+/// Once a line about refused states has this many bytes, no further state names are appended to it.
 const FINDING_BYTES: usize = 500;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Turns pages of state into parcels: trials before a move, and the entries themselves during it.
+//! Turns pages of the node's state into records for Flink: test entries before a move, the real ones in it.
 //!
 //! A *kind* of entry is a function type, a state's name, a value's type, and whether the entry has a subkey.
 //! A function accepts all entries of a kind or none, so one trial per kind shows what would stay behind (M5).
@@ -19,12 +19,14 @@ pub(super) type Page = Vec<(Vec<u8>, StateValue)>;
 #[derive(Default)]
 pub(super) struct Survey {
     kinds: Vec<u64>,
-    /// The function type and id of the last entry, and the bytes of that address so far.
+    /// The function type and id of the last entry that was read, and the size of that address's entries so
+    /// far.
     address: (String, String, usize),
 }
 
 impl Survey {
-    /// Returns a trial for each kind that is new, and adds what cannot move to `findings`.
+    /// Returns a test entry for each kind of state in `page` that has not been tested on Flink yet. Adds to
+    /// `findings` the states that are too large to move.
     pub(super) fn try_out(&mut self, page: Page, findings: &mut Vec<String>) -> Vec<States> {
         let mut trials = Vec::new();
         for (key, value) in page {
@@ -48,7 +50,8 @@ impl Survey {
                 ));
             }
             let kind = kind_of(function_type, name, subkey, &value);
-            // Further kinds move without a trial. If one is refused then, the move is aborted.
+            // Kinds of state beyond `KINDS_MAX` move without a test. If Flink refuses one of them, the move
+            // is aborted then.
             if !self.kinds.contains(&kind) && self.kinds.len() < KINDS_MAX {
                 self.kinds.push(kind);
                 let entry = Entry::new(name, subkey, &StateValue { value: Payload::EMPTY, ..value });
@@ -59,7 +62,8 @@ impl Survey {
     }
 }
 
-/// Returns one parcel for each address of the page, without the entries whose kind is in `left`.
+/// Groups a page of state into one record for Flink per address. Leaves out the entries whose kind is in
+/// `left`, which stay on the node.
 pub(super) fn pack(page: Page, left: &[u64]) -> Vec<States> {
     let mut parcels = Vec::<States>::new();
     for (key, value) in page {
@@ -76,7 +80,8 @@ pub(super) fn pack(page: Page, left: &[u64]) -> Vec<States> {
     parcels
 }
 
-/// A parcel without entries, number and time.
+/// An empty `States` record for this address. The caller fills in its entries, the move's number and the
+/// time.
 pub(super) fn parcel(function_type: &str, id: &str) -> States {
     let function_type = function_type.to_owned();
     let id = id.to_owned();
@@ -88,5 +93,6 @@ fn kind_of(function_type: &str, name: &str, subkey: &[u8], value: &StateValue) -
     xxh3_64_with_seed(value.typename.as_bytes(), xxh3_64_with_seed(name.as_bytes(), first))
 }
 
-/// Kinds that get a trial. An application has a few per function.
+/// The most kinds of state (function type, name and value type) that are tested on Flink before a move. An
+/// application has a few per function.
 const KINDS_MAX: usize = 1_024;

@@ -1,4 +1,4 @@
-//! Writes effects into Flink's reply. What is for the node goes into parcels on its topic.
+//! Writes functions' effects into the reply to Flink. Those for the node become records on its Kafka topic.
 
 use std::sync::Arc;
 
@@ -25,10 +25,11 @@ use crate::{DOOR, Deployment, Edge, topic_out};
 pub(super) struct Answer {
     deployment: Arc<Deployment>,
     topic: String,
-    /// The namespaces for which Flink's module has endpoints, if the request's URL names them.
+    /// The hashes of the namespaces for which Flink's module has endpoints, from the request's URL; `None` if
+    /// the URL has none.
     pub(super) namespaces: Option<String>,
     pub(super) response: Response,
-    /// A line for the log for each dead letter, up to a bound.
+    /// A log line for each dead letter of this request, up to `LOGGED_MAX`.
     pub(super) dead_letters: Vec<EventText>,
 }
 
@@ -43,7 +44,8 @@ impl Answer {
         }
     }
 
-    /// Writes to the topic of the job with this name. Writing to any other topic would make Flink's job fail.
+    /// Directs the records for the node to the topic of the job called `name`. Writing to any other topic
+    /// would make Flink's job fail.
     pub(super) fn write_for(&mut self, name: &str) {
         if let Edge::Node(_) = self.deployment.edge {
             self.topic = topic_out(name);
@@ -60,7 +62,8 @@ impl Answer {
         self.namespaces.as_ref().is_none_or(|known| known.contains(&tag_of(namespace)))
     }
 
-    /// Takes all effects of an invocation of `sender` at this Unix time, except those on its state.
+    /// Moves all effects of an invocation of `sender`, except its state changes, into the reply to Flink.
+    /// `wall_ms` is the invocation's Unix time.
     pub(super) fn add(&mut self, sender: &Address, wall_ms: u64, effects: &mut Effects) {
         let from_sender =
             |argument| Envelope { caller: Some(sender.clone()), value: argument, headers: None };
@@ -95,14 +98,16 @@ impl Answer {
             let Ok(target) = Address::new(SESSION_TYPE, egress.as_str()) else { continue };
             let mut record = from_sender(value);
             if record.value.typename == QUESTION_TYPENAME {
-                // The timeout counts from here, however long the question waits in Kafka.
+                // Record when the question was asked, so that its timeout counts from now, however long it
+                // waits in Kafka.
                 Headers::stamp(&mut record.headers, wall_ms);
             }
             self.egress(sender.id(), &target, record);
         }
     }
 
-    /// Sends a delayed message in a parcel, so that it keeps its caller and Flink need not know its target.
+    /// Sends a delayed message wrapped to `fogfun/door`, which forwards it when it is due. So it keeps its
+    /// caller, and Flink need not know its target.
     pub(super) fn delay_at_door(
         &mut self,
         delay_ms: u64,
@@ -135,7 +140,8 @@ impl Answer {
             let subject = if function_type == SESSION_TYPE.as_str() { target.id() } else { function_type };
             self.dead_letters.push(EventText::at(subject, target, why));
         }
-        // Kafka would refuse the record, which would make Flink's job fail.
+        // Drop an oversized value from the dead letter. Kafka would refuse the record, which would make
+        // Flink's job fail.
         letter.value.value.take_if(|value| value.len() > VALUE_BYTES_DEFAULT);
         if let Edge::Kafka(_) = self.deployment.edge {
             let json = serde_json::json!({
@@ -165,7 +171,8 @@ impl Answer {
         self.for_node(address.id(), &Parcel::message(address, &envelope));
     }
 
-    /// Parcels from one id share a partition, and so keep their order.
+    /// Writes a record to the node's topic, keyed by the id `sender`, so that the records of one id share a
+    /// partition and keep their order.
     pub(super) fn for_node(&mut self, sender: &str, parcel: &Parcel) {
         self.write(sender, &parcel.encode());
     }
@@ -177,5 +184,5 @@ impl Answer {
 }
 
 const REASON_BYTES_MAX: usize = 2_048;
-/// Dead letters of one request that are logged.
+/// The most dead letters that are logged for one request from Flink.
 const LOGGED_MAX: usize = 10;

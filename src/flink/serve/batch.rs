@@ -1,4 +1,4 @@
-//! The messages of one request: which is next, what it is, and how often it has failed.
+//! The messages of one request from Flink: which is next, what it is, and how often it has failed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::answer::Answer;
 use crate::parcel::{Parcel, Receipt, States};
 use crate::{DOOR, Deployment, Edge, RECORD_OF};
 
-/// What the shell must do for a request.
+/// What the HTTP server must do next for a request from Flink.
 #[derive(Debug)]
 pub enum Next {
     Call(Call),
@@ -32,7 +32,8 @@ pub enum Next {
 pub(super) struct Batch<'a> {
     pub(super) deployment: Arc<Deployment>,
     pub(super) request: Request<'a>,
-    /// The target; the door's address in place of one that exceeds FogFun's limits.
+    /// The address that the request is for. If that exceeds FogFun's limits, the address of `fogfun/door`
+    /// stands in for it.
     pub(super) address: Address,
     pub(super) now_ms: u64,
     pub(super) wall_ms: u64,
@@ -40,18 +41,19 @@ pub(super) struct Batch<'a> {
     /// The position of the next message, and the number of its failed attempts.
     next: usize,
     pub(super) failures: u32,
-    /// The time that was spent between attempts.
+    /// The total time that this request has paused between retries.
     paused: Duration,
-    /// Whether Flink's timeout for the request is about to expire.
+    /// Whether half of Flink's timeout for the request has passed. Its remaining messages then become dead
+    /// letters.
     pub(super) is_late: bool,
 }
 
 pub(super) enum Item {
     Message(Envelope),
     States(States),
-    /// The address's own reminder to delete what has expired.
+    /// A delayed message that the address sent to itself, to delete its expired state entries.
     Sweep,
-    /// A message that no function may get, and why.
+    /// A message that must become a dead letter instead of reaching the function, and the reason.
     Invalid(Envelope, String),
 }
 
@@ -73,7 +75,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The message that follows the next one by `ahead`.
+    /// The message at `ahead` positions after the next unhandled one; 0 gives that one itself.
     pub(super) fn peek(&self, ahead: usize) -> Option<Item> {
         let envelope = self.request.message(self.next + ahead)?;
         let caller = envelope.caller.as_ref();
@@ -136,7 +138,8 @@ impl<'a> Batch<'a> {
         self.consume(1);
     }
 
-    /// Sends the receipt for the next message, which is a parcel of states, and consumes that message.
+    /// Consumes the next message, which carries states from the node, and sends the node the `receipt` for
+    /// them.
     pub(super) fn acknowledge(&mut self, receipt: Receipt) {
         self.answer.for_node(self.address.id(), &Parcel::Receipt(receipt));
         self.consume(1);
@@ -152,7 +155,8 @@ impl<'a> Batch<'a> {
         Next::Wait(pause)
     }
 
-    /// Answers a request for a function that cannot run.
+    /// Answers a request for a function that cannot run: its messages become dead letters with the reason
+    /// `why`, and states from the node are refused.
     pub(super) fn refuse_all(&mut self, why: &str) -> Next {
         while let Some(item) = self.peek(0)
             && self.answer.response.byte_count() < REPLY_BYTES_MAX
@@ -192,7 +196,9 @@ pub(super) fn own_address(function_type: TypeName, id: &str) -> Address {
 pub(super) const SWEEP: &str = "fogfun.types/sweep";
 /// Further messages of a batch become dead letters once its reply has this many bytes.
 const EFFECTS_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Bytes of a reply: the effects, and dead letters for all messages of the largest request.
+/// The size limit of a reply to Flink. It leaves room for the effects, plus dead letters for all messages of
+/// the largest request.
 const REPLY_BYTES_MAX: usize = crate::files::PAYLOAD_BYTES_MAX - 1024;
-/// The pauses between attempts within one request (chosen: enough for three messages by default).
+/// The limit of all pauses between retries within one request together (chosen: enough for three messages by
+/// default).
 const PAUSES_MAX: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! FogFun's own two functions on Flink: the door, which gets every parcel of the node, and the reception.
+//! FogFun's own functions on Flink: the door forwards the node's records, the reception answers its hellos.
 //!
 //! The door remembers only the first mark of each partition, by which the node notices a loss of state (M7).
 //! The reception has one address, which answers hellos and remembers which move has claimed the job (M6).
@@ -36,7 +36,8 @@ pub(super) fn pass_on(batch: &mut Batch<'_>, functions: &dyn Functions) -> Next 
     batch.finish()
 }
 
-/// Flink's job fails if it gets a message for a function without an endpoint, so each target is checked.
+/// Handles one record from the node, usually by forwarding it to its target. Checks the target first, because
+/// a message for a function without an endpoint makes Flink's job fail.
 fn pass_one_on(
     batch: &mut Batch<'_>,
     functions: &dyn Functions,
@@ -74,7 +75,8 @@ fn pass_one_on(
         }
         Parcel::Timer(number, due_ms, delayed) => {
             let (target, message, token) = decode_delayed(delayed).ok_or(DeliveryError::Malformed)?;
-            // Flink keeps a token under the id that has set it, which must be the sender's.
+            // Flink scopes a timer's cancellation token to the id that sets the timer. So pass the timer on
+            // to this function's instance with the sender's id.
             if let Some(sender) = message.caller.as_ref().filter(|sender| sender.id() != door.id()) {
                 answer.response.send(&own_address(DOOR, sender.id()), value);
                 return Ok(());
@@ -128,7 +130,7 @@ pub(super) const UNBOUND: &str = "the application has no such function";
 const OWNER: &str = "owner";
 const FIRST_MARK: &str = "first_mark";
 
-/// Why a record at the door becomes a dead letter.
+/// Why `fogfun/door` cannot forward a record from the node, which then becomes a dead letter.
 #[derive(Debug, thiserror::Error)]
 enum DeliveryError {
     #[error(transparent)]

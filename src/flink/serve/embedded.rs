@@ -42,5 +42,5 @@ pub(super) fn advance(
     Next::Wait(Duration::ZERO)
 }
 
-/// The messages between two readings of the clock.
+/// How many messages are handled before control returns to the caller, which reads the clock again.
 const MESSAGES_PER_STEP: usize = 8;

@@ -29,7 +29,8 @@ use super::batch::{Batch, Item, Next, own_address};
 use super::state::State;
 use crate::parcel::States;
 
-/// What the requests so far have shown of each remote function.
+/// What `serve` has learned about each remote function from earlier requests: its declared states and its
+/// health.
 #[derive(Default)]
 pub(super) struct Remotes(Vec<Function>);
 
@@ -41,11 +42,11 @@ struct Function {
     is_declared: bool,
     has_answered: bool,
     health: Health,
-    /// The address that has failed last, and when.
+    /// The address for which a call of this function last failed, and when.
     last_failure: Option<(Address, Instant)>,
 }
 
-/// One request for a remote function.
+/// Handles one request from Flink for a function that runs in a program or at a URL.
 pub(super) struct Remote {
     endpoint: EndpointIndex,
     config: Arc<EndpointConfig>,
@@ -53,9 +54,11 @@ pub(super) struct Remote {
     began: Instant,
     state: State,
     asked: CallInFlight,
-    /// Whether a call has failed, so that each further one has one message.
+    /// Set once a call has failed. Each further call of this request then carries a single message, to find
+    /// the one at fault.
     is_split: bool,
-    /// Whether a call has broken or timed out, so that a program gets the next one without other suspects.
+    /// Set once a call has lost its connection or timed out. Further calls then count as suspects, which a
+    /// program runs one at a time to find the message that crashes it.
     is_suspect: bool,
     /// After a broken call, which may have crashed the endpoint: until when to wait for the endpoint to
     /// restart.
@@ -66,13 +69,16 @@ pub(super) struct Remote {
     gives_up: bool,
 }
 
-/// The call in flight.
+/// What this request is waiting for.
 enum CallInFlight {
-    /// This many messages, or none to learn the states; with the version of the specs.
+    /// A call of the function. Holds the number of its messages, which is 0 if it only asks for the declared
+    /// states, and the version of the state specs that it used.
     Messages(usize, u64),
-    /// A probe after this many messages have failed for this reason.
+    /// A probe of the endpoint after a failed call, to see whether the endpoint or the messages are at fault.
+    /// Holds the number of failed messages and the reason.
     Probe(usize, String),
-    /// No call: a pause, after which that probe is repeated.
+    /// The probe found the endpoint down, and is repeated after a pause. Holds the number of failed messages
+    /// and the reason.
     Pause(usize, String),
 }
 
@@ -96,8 +102,9 @@ impl Remotes {
         &mut self.0[position]
     }
 
-    /// The function to probe. An SDK refuses all requests for a function that it does not know, so a function
-    /// that has never answered says nothing about its endpoint.
+    /// Chooses the function with which to probe an endpoint after `failed` has failed: one that has answered
+    /// before, if possible. An SDK refuses all requests for a function that it does not know, so any other
+    /// says nothing about the endpoint.
     fn witness(&self, failed: &TypeName, endpoint: EndpointIndex) -> TypeName {
         let sound = self.0.iter().filter(|known| known.endpoint == endpoint && known.has_answered);
         let witness = sound.max_by_key(|known| known.function_type == *failed);
@@ -165,7 +172,8 @@ impl Remote {
         self.state.finish(batch)
     }
 
-    /// M5: imports only what the function declares.
+    /// M5: imports states that the node has sent. Refuses them all unless the function declares each with the
+    /// same type.
     fn import(&mut self, specs: &Specs, states: &States) -> Result<(), &'static str> {
         for entry in &states.entries {
             let spec = specs.current().find(|spec| spec.name == entry.name && entry.subkey.is_empty());
@@ -233,7 +241,8 @@ impl Remote {
         }))
     }
 
-    /// Returns `None` if the request goes on with its next message.
+    /// Handles the outcome of a call or probe. Returns what the caller must do, or `None` if the request
+    /// continues with its next unhandled message.
     fn on_outcome(
         &mut self,
         now: Instant,
@@ -253,9 +262,9 @@ impl Remote {
                     Err(why) => (count, why),
                 }
             }
-            // Retry with one message, as a suspect. A smaller batch may finish in time, and only a suspect's
-            // call reveals that a program hangs. A suspect's call times out only if the program may have hung
-            // before that call.
+            // The call timed out, so retry with a single message, marked as suspect. A smaller batch may
+            // finish in time, and only a suspect call can show that its message hangs a program. If a suspect
+            // call merely times out, the program may have hung before it.
             (CallInFlight::Messages(count @ 1.., _), Err(Failure { kind: CallFailure::TimedOut, .. }))
                 if count > 1 || self.config.is_program() =>
             {
@@ -263,7 +272,8 @@ impl Remote {
                 self.is_suspect = true;
                 return None;
             }
-            // The probe shows whether the endpoint is down, or only this message takes too long.
+            // A single message timed out. The probe that follows shows whether the endpoint is down, or only
+            // this message takes too long.
             (CallInFlight::Messages(1, _), Err(Failure { kind: CallFailure::TimedOut, text })) => {
                 self.is_suspect = true;
                 (1, text)
@@ -300,7 +310,8 @@ impl Remote {
         self.probe(batch, remotes, count, why)
     }
 
-    /// Makes a dead letter of a rejected message. Returns the error of one that has failed.
+    /// Handles a reply that stopped at one message. If the function rejected that message, makes a dead
+    /// letter of it; if the function failed on it, returns the error.
     fn on_stop(&mut self, batch: &mut Batch<'_>, stop: Stop) -> Option<String> {
         self.is_split = true;
         match stop.cause {
@@ -315,7 +326,8 @@ impl Remote {
         }
     }
 
-    /// Applies the effects of a reply, and consumes its messages. Returns where a partial reply stops.
+    /// Applies the effects of a function's reply, and consumes the messages that it handled. If it handled
+    /// only some, returns where and why it stopped.
     fn apply(
         &mut self,
         now: Instant,
@@ -358,12 +370,14 @@ impl Remote {
         }
     }
 
-    /// Once a call has broken or timed out, all further failures of the request count as such.
+    /// How to classify this request's failures: as `Broken` once any call has lost its connection or timed
+    /// out, and otherwise as `BadResponse`.
     fn cause(&self) -> CallFailure {
         if self.is_suspect { CallFailure::Broken } else { CallFailure::BadResponse }
     }
 
-    /// Decides what becomes of `count` messages that have failed. `fault` is the result of the probe.
+    /// Decides what becomes of `count` messages whose call failed: a retry, a dead letter, or a 503 to Flink.
+    /// `fault` says what the probe of the endpoint found to be at fault.
     fn blame(
         &mut self,
         now: Instant,
@@ -394,8 +408,9 @@ impl Remote {
         let health = &mut function.health;
         let fails_for_all = blame::fails_for_all(health, self.others_fail, self.began);
         if !self.gives_up && (!works || fails_for_all || health.fails_since().is_some()) {
-            // Bad messages can fill Flink's queues, so that no good one gets through to prove that the
-            // function works.
+            // If the function has failed for `PATIENCE` although its endpoint works, make dead letters. Bad
+            // messages can fill Flink's queues, so that no good one gets through to prove that the function
+            // works.
             let is_spent = works && health.fails_since().is_some_and(|since| now >= since + PATIENCE);
             self.gives_up = is_spent || health.gives_one_up(now);
             if !self.gives_up {
@@ -407,8 +422,10 @@ impl Remote {
     }
 }
 
-/// How long an endpoint may take to come back after a broken call: a program's longest pause, and its start.
+/// How long to wait for an endpoint that may have crashed during a call. It covers a program's longest
+/// restart delay, and its startup.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 const RESTART_POLL: std::time::Duration = std::time::Duration::from_millis(500);
-/// Function types that are remembered. A namespace that is bound as a whole has any number of them.
+/// The most remote function types that `serve` remembers. An endpoint for a whole namespace can have any
+/// number of them.
 const FUNCTIONS_MAX: usize = 4_096;

@@ -29,13 +29,14 @@ pub(super) struct State {
     is_changed: bool,
 }
 
-/// The value of the state [`NAME`].
+/// All state entries of an address, as Flink stores them in the single state [`NAME`].
 #[derive(Default, Encode, Decode)]
 struct StoredValue {
-    /// The time of the last write. Functions see no earlier one, whichever machine invokes them.
+    /// The time of the last write. The clock that functions see never goes below it, whichever machine
+    /// invokes them.
     #[n(0)]
     written_ms: u64,
-    /// When the pending sweep is due.
+    /// When the delayed message that deletes expired entries is due; `None` if none is pending.
     #[n(1)]
     sweep_ms: Option<u64>,
     #[n(2)]
@@ -43,7 +44,8 @@ struct StoredValue {
 }
 
 impl State {
-    /// The error is the answer to the request.
+    /// Decodes the address's state from Flink's request. If Flink did not send it, or it cannot be decoded,
+    /// the error is the reply to send to Flink.
     pub(super) fn open(batch: &mut Batch<'_>) -> Result<Self, Next> {
         let Some(stored) = batch.request.state(NAME) else {
             return Err(Next::Reply(Response::missing(NAME, TYPENAME)));
@@ -54,14 +56,15 @@ impl State {
         })
     }
 
-    /// Handles the reminder to delete what has expired.
+    /// Consumes the delayed message that deletes expired entries. It marks the state as changed, so that it
+    /// is written back without them.
     pub(super) fn sweep(&mut self, batch: &mut Batch<'_>) {
         self.sweep_ms = None;
         self.is_changed = true;
         batch.consume(1);
     }
 
-    /// Answers the request.
+    /// Adds the state to the reply if it has changed, and returns the finished reply to Flink.
     pub(super) fn finish(&mut self, batch: &mut Batch<'_>) -> Next {
         if self.is_changed {
             self.store(batch);
@@ -87,7 +90,8 @@ impl State {
         Some(())
     }
 
-    /// M6: an entry that exists is newer than any that arrives.
+    /// M6: adds the `entries` that the state does not have yet. An existing entry is kept, because it is
+    /// newer than one that the node sends. `None` if an entry is malformed.
     fn add(&mut self, entries: &[Entry]) -> Option<()> {
         for entry in entries {
             let subkey = Payload::copy_from(&entry.subkey);
@@ -103,7 +107,8 @@ impl State {
         Some(())
     }
 
-    /// Applies an invocation's changes, unless the state grows beyond its bound by them.
+    /// Applies an invocation's state changes. Fails and changes nothing if they would grow the state beyond
+    /// `ADDRESS_BYTES_MAX`.
     pub(super) fn apply(&mut self, effects: &mut Effects) -> Result<(), FunctionError> {
         let size =
             |state: &StateCopy| state.live().map(|(name, key, value)| entry_bytes(name, key, value)).sum();
@@ -133,7 +138,8 @@ impl State {
         let first_expiry = self.copy.live().filter_map(|(.., value)| value.expires_at_ms).min();
         let wanted = first_expiry.map(|at_ms| at_ms.max(now_ms + SWEEP_PAUSE_MS));
         if let Some(due_ms) = wanted.filter(|due_ms| self.sweep_ms.is_none_or(|pending| *due_ms < pending)) {
-            // All functions of an id share its tokens.
+            // Put the function type into the cancellation token, because on Flink all functions with the same
+            // id share their tokens.
             let token = format!("{SWEEP} {}", batch.address.function_type());
             let delay_ms = (due_ms - now_ms).min(DELAY_MS_MAX);
             let sweep = TypedValue::new(SWEEP, Payload::EMPTY);
@@ -151,5 +157,6 @@ impl State {
 
 const NAME: &str = "fogfun_state";
 const TYPENAME: &str = "fogfun.types/states";
-/// The least time between a write and a sweep, so that entries which expire one by one share a call.
+/// Expired entries are deleted no sooner than this after a write, so that entries which expire one by one are
+/// deleted in a single call.
 const SWEEP_PAUSE_MS: u64 = 60_000;
