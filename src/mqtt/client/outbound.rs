@@ -183,7 +183,8 @@ impl Outbound {
             && !self.learned.is_qos_to_blame(wire.protocol, self.qos_of(number))
         {
             let reason = format!(
-                "the broker closed the connection each of the {STRIKES_MAX} times that it was sent alone"
+                "this record was sent {STRIKES_MAX} times with no other record in flight, and each time the \
+                 broker closed the connection"
             );
             self.refuse(number, reason, RefusalScope::Record, wire);
         }

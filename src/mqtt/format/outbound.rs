@@ -107,8 +107,8 @@ pub enum EncodeError {
     #[error("not a KafkaProducerRecord: {cause}")]
     KafkaProducerRecord { cause: String },
     #[error(
-        "the value is binary, as the SDKs put numbers and typed values into a record for Kafka. Send it with \
-         `egress_message_builder`, which applies the egress's `format`, or as a string"
+        "the value is binary, because the SDK encodes numbers and typed values that way in a Kafka record. \
+         Send it with `egress_message_builder`, which applies the egress's `format`, or as a string"
     )]
     Encoded,
     #[error("not an MQTT record: {0}")]

@@ -79,7 +79,7 @@ impl Hub {
         if user != declared.user.as_deref() {
             let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted_excerpt);
             let text = refused(&format!(
-                "its session is declared for another user: {} instead of {}",
+                "its session is declared for another user ({}), not for the one that it logged in as ({})",
                 name(declared.user.as_deref()),
                 name(user)
             ));

@@ -166,14 +166,14 @@ impl Server {
             let why = format!("all {sessions_max} persistent sessions are connected or have queued records");
             context.event(
                 AlarmKind::ListenerSessionsFull,
-                &format!("the client {id} gets no persistent session: {why}"),
+                &format!("the client {id} is refused, since it needs a persistent session and {why}"),
             );
             return None;
         }
         let is_small = !is_persistent && will_bytes <= SMALL_SESSION_BYTES;
         if !is_small && !self.make_room(SESSION_BYTES + will_bytes, context) {
             let text =
-                format!("the client {} gets no session: memory is full", quoted_excerpt(&connect.client_id));
+                format!("the client {} is refused: memory is full", quoted_excerpt(&connect.client_id));
             context.event(AlarmKind::ListenerMemory, &text);
             return None;
         }

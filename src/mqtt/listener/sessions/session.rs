@@ -262,8 +262,10 @@ impl Session {
 
     /// Disconnects a client that reads a large record too slowly, to free the memory that the record holds.
     pub(super) fn cut_off(&mut self, context: &mut ListenerContext<'_>) {
-        let text =
-            format!("{} reads a large record too slowly, and the listener's memory is full", self.name());
+        let text = format!(
+            "{} is disconnected: it reads a large record too slowly, and the listener's memory is full",
+            self.name()
+        );
         context.event(AlarmKind::ClientTooSlow, &text);
         if let Some(connection) = &mut self.connection {
             connection.close_socket(context);
