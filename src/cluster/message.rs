@@ -122,7 +122,7 @@ impl Message {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("cannot decode its message: check that all boards run the same version")]
+#[error("cannot decode a message from that board: check that all boards run the same version")]
 pub struct MalformedMessage;
 
 fn pack(out: Vec<u8>, value: &impl Serialize) -> Vec<u8> {

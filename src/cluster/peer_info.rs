@@ -325,7 +325,7 @@ pub struct Table {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("cannot decode its status report: check that all boards run the same version")]
+#[error("cannot decode a status report from that board: check that all boards run the same version")]
 pub struct MalformedPeerInfo;
 
 impl Table {
