@@ -195,7 +195,7 @@ impl LmdbBase {
             passes: Inbox::default(),
         });
         if shared.note_diverted(&*shared.env.read_txn().map_err(base_error)?).map_err(base_error)? {
-            shared.checks.note_structure("it has not been repaired since damage was found".to_owned());
+            shared.checks.note_structure("damage that was found earlier has not been repaired".to_owned());
         }
         let audit = stored_sums(&shared, &*shared.env.read_txn().map_err(base_error)?)?;
         let reader = LmdbReader { shared: Arc::clone(&shared), moment: None };
