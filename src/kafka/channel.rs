@@ -319,7 +319,7 @@ impl Connection {
             }
             (Response::Mechanisms(offered), Some(login), _) => {
                 let offered = if offered.is_empty() { "no login".to_owned() } else { offered.join(", ") };
-                Err(format!("the port offers {offered}, not {}", login.mechanism.name()))
+                Err(format!("the port offers {offered}, but the login is set to {}", login.mechanism.name()))
             }
             (Response::Login(message, lifetime_ms), _, Some(sasl)) if error == 0 => {
                 let lifetime_ms = u32::try_from(lifetime_ms).ok().filter(|ms| *ms > 0);

@@ -41,7 +41,7 @@ pub fn read<'n>(
     if let Some(node) = protocol_node
         && (has_files && !is_tls || has_user && !is_sasl)
     {
-        let message = "this protocol does not use the document's `user` or its files for TLS";
+        let message = "this `security.protocol` would ignore `user` or the TLS files that are set here";
         report.add(node.place, message, "`SASL_SSL` uses both".to_owned());
     }
     let user = keys::login(fields, files, report);
