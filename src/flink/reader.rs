@@ -56,7 +56,7 @@ fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<FlinkConfig>> {
 fn name(node: &Yaml, report: &mut Report) -> Option<String> {
     let name = fields::text(node, report)?;
     if !is_name(name) {
-        return report.reject(node.place, "this name may have 64 lower-case letters, digits and `-`", None);
+        return report.reject(node.place, "use at most 64 lower-case letters, digits and `-`", None);
     }
     Some(name.to_owned())
 }
