@@ -22,7 +22,7 @@ pub(crate) struct Sessions {
     touched: VecDeque<u64>,
     /// The sessions that wait for a commit.
     awaiting: Vec<u64>,
-    /// The sessions that [must be retried](Client::is_blocked) once the node accepts records or storage has
+    /// The sessions that [must be retried](Session::is_blocked) once the node accepts records or storage has
     /// room.
     blocked: Vec<u64>,
     usage: Usage,
