@@ -87,7 +87,8 @@ explain! {
         TimersUnread,
         ListenerUnread => "A read from storage failed, and the node retries.";
         LogDamaged =>
-            "A part of the log is unreadable, but its values are still in memory or on other boards.";
+            "A part of the write-ahead log is unreadable, but its values are still in memory or on other \
+             boards.";
         BacklogDamaged,
         TimerDamaged,
         SessionValueUnreadable =>
@@ -116,18 +117,19 @@ explain! {
             "Functions may have read wrong state since the time that the alarm gives. No repair undoes the \
              effects.";
         CopyNeeded =>
-            "The cluster has lost acknowledged records that only this board had. Compare the state in \
-             `given-up-TIME`, and accept the loss on this board.";
+            "The cluster has lost acknowledged records that only this board had. Its old state is in the \
+             data directory's `given-up-TIME` folder. Compare it with the current state, and run `fogfun \
+             doctor --accept` on this board.";
         Restored =>
             "A [restore](listener.md#a-new-card-a-restore-or-a-new-name) emptied the queues of sites, or \
              makes a site send its results again. Correct the effects, and run `fogfun doctor --accept` \
              while the node runs.";
         KafkaGap =>
-            "Kafka deleted unread records. Increase the topic's retention, and accept the loss while the \
-             node runs.";
+            "Kafka deleted unread records. Increase the topic's retention, and run `fogfun doctor --accept` \
+             while the node runs.";
         KafkaShrunk =>
-            "Kafka lost records that the node had counted. Increase the topic's replication factor, or read \
-             a recreated topic under [a new id](kafka.md#a-new-id).";
+            "Kafka lost records that the node had already read. Increase the topic's replication factor, or \
+             read a recreated topic under [a new ingress id](kafka.md#a-new-id).";
     }
 
     "Raise a limit":
@@ -182,7 +184,8 @@ explain! {
             "A call has been unanswered for 10 s. If several ids wait and a program has answered none for \
              30 s, the node is [stalled](remote-functions.md#programs).";
         FunctionBehind =>
-            "Messages, timers or operations are [a minute late](#late-or-refused-work), and not catching up.";
+            "A function's messages, timers or asynchronous operations are [a minute \
+             late](#late-or-refused-work), and not catching up.";
         ProgramEnded, ProgramKeepsEnding =>
             "A [program](remote-functions.md#programs) exited, once or repeatedly, and the node restarts it.";
         ProgramFailing =>
@@ -219,8 +222,9 @@ explain! {
      Then run `dlq retry` or `dlq drop`." {
         DeadLetter => "A message or record has become a dead letter.";
         DeadLettersDropped =>
-            "Dead letters were dropped, because a worker has 1,000 of them, or 4 MiB, for one function type, \
-             or for one ingress or egress and kind of reason. It keeps the first 10 and the newest.";
+            "Dead letters were dropped, because a worker thread has 1,000 of them, or 4 MiB, for one \
+             function type, or for one ingress or egress and kind of reason. It keeps the first 10 and the \
+             newest.";
         DeadLettersFull =>
             "The limit on dead letters is reached under `whenFull: wait`, so the node stops accepting \
              records.";
@@ -233,7 +237,8 @@ explain! {
     "The program was built without a [feature](rust.md#features) that has stored data here. The node keeps \
      that data. Add the feature if you still need it." {
         FeatureMissing =>
-            "The data directory has Kafka's offsets, or a move to Flink, which this program cannot read.";
+            "The data directory has Kafka's offsets, or the data of a move to Flink, which this program \
+             cannot read.";
     }
 
     "Look after a site":
@@ -318,8 +323,8 @@ explain! {
             "The listener has not started, or has answered no new client for 10 s. If the log shows no \
              cause, restart the node.";
         CannotServe =>
-            "A board [could not take over](cluster.md#could-they-serve), because its brokers or functions do \
-             not work.";
+            "A board [would be unable to take over](cluster.md#could-they-serve), because its brokers or \
+             functions do not work.";
     }
 
     "Correct the login or the rights":
@@ -422,8 +427,8 @@ explain! {
     "Set the clock":
     "Check the clock with `timedatectl`, and configure a time server." {
         ClockNotSet =>
-            "[Schedules](schedules.md#the-clock) with a time of day wait. If the clock is right without a \
-             server, write `clock: trusted`.";
+            "[Schedules](schedules.md#the-clock) with a time of day wait until the clock is synchronised. If \
+             it is right without a time server, write `clock: trusted`.";
         ClockSetBack =>
             "The clock was set back, so a schedule waits until the clock has passed its last tick. If that \
              tick's time was wrong, give the schedule a new `name` (in Python and Rust, rename its method).";
@@ -474,8 +479,8 @@ explain! {
      empty data directory." {
         LeftOut => "This board was removed from the cluster.";
         StateElsewhere =>
-            "Two boards have started from [the same \
-             state](cluster.md#a-board-that-ran-alone-brings-its-state).";
+            "This board cannot [bring its state](cluster.md#a-board-that-ran-alone-brings-its-state) into a \
+             cluster, because another board runs, or may run, with a copy of that state.";
         SecondCluster =>
             "Another board already has a different state, so neither joins the other.";
         BoardTwice =>
@@ -497,11 +502,11 @@ explain! {
             "The job restarted from older state, so its results are held until you \
              [decide](flink.md#if-flink-restarts).";
         FlinkOutdated =>
-            "The node's data was rolled back, so the node forwards no messages. Switch off devices that must \
-             not get old commands, and run `flink move --yes`.";
+            "The node's data was rolled back and Flink's was not, so the node forwards no messages. Switch \
+             off devices that must not get old commands, and run `flink move --yes`.";
         FlinkMovedOn =>
-            "The node runs on data from before a move. Restore a later snapshot, or stop the job and remove \
-             or rename the Flink document.";
+            "The node runs on data from before the application moved to Flink. Restore a later snapshot, or \
+             stop the job and remove or rename the Flink document.";
     }
 
     "No action is needed":
@@ -530,8 +535,8 @@ explain! {
         ClientSessionEvicted =>
             "An offline client's empty session was deleted to make room for another.";
         ConnectionOutdated =>
-            "The listener has closed a connection that [arrived \
-             late](listener.md#connections-that-arrive-late).";
+            "The listener has closed an [outdated connection](listener.md#connections-that-arrive-late), \
+             which waited at a frozen board while its client reconnected.";
         MetricsMoved =>
             "The broker refuses topics that begin with `$`, so the [metrics](metrics.md#over-mqtt) are under \
              `fogfun/<node>/`.";
@@ -553,8 +558,9 @@ explain! {
         Failed => "The function rejected the message, or failed on it too often.";
         NotUtf8, NotJson, NotNumber =>
             "The payload is not in the topic's `format`.";
-        Id => "The id or the message id is missing or invalid.";
-        TooLong => "The payload, the id or the message id is longer than allowed.";
+        Id => "The record's id (which selects the function instance) or its message id is missing or \
+            invalid.";
+        TooLong => "The payload, the function instance's id or the message id is longer than allowed.";
         TooLarge =>
             "The record exceeds `packetBytesMax`, or 8 MiB from Kafka. Its payload is not kept.";
         Topic => "The record's topic matches none of the ingress's topics.";
@@ -566,7 +572,8 @@ explain! {
         Refused => "The broker or server refused the result, or `dlq add` set it aside.";
         Expired => "The result waited for longer than its egress's `giveUpAfter` (`give_up_after` in Python \
             and Rust).";
-        NotPublishable => "The value cannot be published as a record.";
+        NotPublishable => "A function sent an egress a value that the egress cannot publish or send as a \
+            request.";
         Skipped => "Every method of a hub has skipped this record of [a site](listener.md#the-health-of-sites).";
         NoSession => "The module no longer has this egress.";
         Other => "An earlier version stored the dead letter without a kind.";
@@ -592,16 +599,17 @@ explain! {
             "A Python class skipped a record without a field that its method needs. `fogfun dev` shows the \
              field, and so does `status` if the method has skipped all its recent records.";
         RecordsRefused, RepliesOverHttp =>
-            "A record that came over HTTP was refused, or got a reply.";
+            "An HTTP ingress refused a record, or a function replied to the HTTP client that sent one.";
         FieldsLeftOut => "A field of an InfluxDB point was omitted, because it was null, NaN or infinite.";
         OperationsEnded => "An asynchronous operation finished.";
         QuestionsFailed =>
             "The node answered a question with a failure instead of making a dead letter. `fogfun why` shows \
              the reason in the calls of the id that asked.";
-        AnswersLate => "An answer came after its question's timeout, and was dropped.";
+        AnswersLate => "The answer to a function's question (a request with a timeout) came too late, and \
+            was dropped.";
         IntakeClosed, IntakeOpened =>
-            "The node stopped accepting records because it had no room, or resumed. If that is frequent, the \
-             board is too slow.";
+            "The node stopped accepting records because its memory, storage or dead letters were full, or it \
+             resumed. If that is frequent, the board is too slow.";
         EpochFull =>
             "Uncommitted changes reached `epoch_bytes`, so work waited for a commit. If that is frequent, \
              the storage is slow.";

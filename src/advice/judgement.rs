@@ -228,7 +228,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
                 .map_or_else(|| "All is well".to_owned(), |what| format!("Running, and waiting for {what}"));
         }
         _ if problems.iter().all(Problem::is_of_update) => {
-            "the boards differ, as they do during an update".to_owned()
+            "the boards run different code, as they do during an update".to_owned()
         }
         1 => "1 problem needs attention".to_owned(),
         count => format!("{count} problems need attention"),
@@ -294,7 +294,7 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
     }
     let is_full = control.is_some_and(|control| control.log_full);
     if let Some(why) = control.and_then(|control| control.not_folded.as_ref()) {
-        let text = format!("The log keeps growing, because it cannot be compacted: {why}");
+        let text = format!("The write-ahead log keeps growing, because it cannot be compacted: {why}");
         let advice = "Nothing is lost, but the node stops accepting messages when the log is full.";
         problems.push(Problem {
             halts: is_full,

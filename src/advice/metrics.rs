@@ -139,7 +139,7 @@ const WORKER: &[Row<WorkerStatus>] = &[
     ("fogfun_records_without_session", |of| of.records_without_session, "Records for an egress that is no longer in the module."),
     ("fogfun_dead_letters", |of| of.dead_letters, "Dead letters that have not been retried or dropped."),
     ("fogfun_addresses_retrying", |of| of.addresses_retrying, "Addresses whose invocation failed and is tried again."),
-    ("fogfun_addresses_held", |of| of.addresses_held, "Addresses held until the states of their function are known."),
+    ("fogfun_addresses_held", |of| of.addresses_held, "Addresses that wait until their function has said which states it declares."),
     ("fogfun_calls_out", |of| of.calls_out, "Requests in flight to remote functions and helper processes."),
     ("fogfun_operations_running", |of| of.operations_running, "Running operations."),
     ("fogfun_operations_waiting", |of| of.operations_waiting, "Operations that have not begun."),
@@ -179,7 +179,7 @@ const DECLARED: &[Row<DeclaredStatus>] = &[
     ("fogfun_declared_connected", |of| of.away_since_ms.is_none().into(), "1 if the client of a declared session is connected."),
     ("fogfun_declared_queued", |of| of.queued, "Records that wait for the client."),
     ("fogfun_declared_queued_bytes", |of| of.queued_bytes, "Storage used by the client's queue."),
-    ("fogfun_declared_queued_bytes_max", |of| of.queued_bytes_max, "The size at which the client's queue drops records."),
+    ("fogfun_declared_queued_bytes_max", |of| of.queued_bytes_max, "The size in bytes at which the client's queue drops records."),
     ("fogfun_declared_dropped_total", |of| of.dropped, "Records that the client's queue has lost."),
 ];
 
@@ -200,7 +200,7 @@ const FUNCTION: &[Row<FunctionStatus>] = &[
     ("functions_invocation_failures_total", |of| of.invocation_failures, "Invocations that failed, embedded or remote."),
     ("functions_remote_invocation_failures_total", |of| of.remote_invocation_failures, "Attempts at remote invocations that failed."),
     ("functions_inflight_async_ops", |of| of.inflight_async_ops, "Requests to the function in flight."),
-    ("functions_num_blocked_address", |of| of.num_blocked_address, "Addresses that wait for a reply or for their turn to call."),
+    ("functions_num_blocked_address", |of| of.num_blocked_address, "Ids that wait for the remote function's reply, or for their turn to call it."),
     ("functions_num_backlog", |of| of.num_backlog, "Messages that wait for the function."),
 ];
 
@@ -293,7 +293,7 @@ impl Exporter<'_> {
         if let Some(control) = &node.control {
             self.rows(CONTROL, &[(Vec::new(), control)]);
             self.rows(NETWORK, &[(Vec::new(), node)]);
-            let help = "Time from the end of an epoch until its changes are committed.";
+            let help = "Time from the end of an epoch (a batch of work) until its changes are committed.";
             self.histogram("fogfun_commit_seconds", help, vec![(Vec::new(), &control.commit_latency)]);
         }
         if let Some(store) = &node.store {
@@ -301,7 +301,7 @@ impl Exporter<'_> {
         }
         let mut ends =
             node.certificates.iter().map(|of| (vec![("file", of.file.clone())], (of.ends_ms / 1000) as f64));
-        let help = "When the first certificate of a file expires, in Unix time.";
+        let help = "The earliest expiry among a file's certificates, in Unix time.";
         self.family("fogfun_certificate_end_timestamp_seconds", help, &mut ends);
         let copies = copies(node);
         let own_name = node.cluster.as_ref().map_or("", |cluster| &cluster.own_name);

@@ -125,8 +125,8 @@ impl Cause {
     pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The client may have received them after the snapshot was made. Send again what it still \
-                 needs, and then run `fogfun doctor --accept` while the node runs."
+                "The client may have received these records after the snapshot was made. Send again what it \
+                 still needs, and then run `fogfun doctor --accept` while the node runs."
             }
             Self::QueueFilling => {
                 "A full queue loses its oldest records. Bring the client back, or raise the session's `queueBytesMax`. All queues share a quarter of `base_bytes`."
@@ -135,8 +135,8 @@ impl Cause {
                 "Records that it may not read are not queued for it. Check its `user` and `topics` under `sessions`, or else allow the topic in the access list."
             }
             Self::LeftOut => {
-                "The hub queues no records for such a site. If the user is not a site, list it under \
-                 `except`."
+                "The hub could not create all MQTT sessions of this site, and queues no records for the \
+                 missing ones. If the user is not a site, list it under `except`."
             }
             Self::Removed => {
                 "Its user is not in `usersFile`, so these records are lost after `sessionExpiry`. Restore \

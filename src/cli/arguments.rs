@@ -55,7 +55,7 @@ pub(super) enum Command {
     Sim(Sim),
 }
 
-/// Create an application with a test. Begin with --app.
+/// Create an application with a test. If you are new to FogFun, use --app.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
@@ -93,13 +93,13 @@ pub(super) struct Dev {
     /// the module file (default: the one built into this program, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
     /// serve the live page on PORT, ADDRESS or ADDRESS:PORT, or `off` (default: 127.0.0.1:8094)
     #[argh(option, default = "String::from(\"8094\")")]
     pub(super) page: String,
-    /// a board profile: `server` to allow larger values, or a TOML file (default: auto)
+    /// a board profile: `server` to allow larger states and messages, or a TOML file (default: auto)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
     /// subscribe at the real broker, but only print the results; uses temporary data instead of --data
@@ -121,7 +121,7 @@ pub(super) struct Run {
     /// the module file (default: the one built into this program, else module.yaml or app.py)
     #[argh(positional)]
     pub(super) module: Option<PathBuf>,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
     /// a board profile: rpi4, server or another name, or a TOML file (default: auto, which limits SD card
@@ -256,7 +256,7 @@ pub(super) struct Check {
     /// wear)
     #[argh(option, default = "String::from(\"auto\")")]
     pub(super) board: String,
-    /// warn if changes in app.py affect the stored data in this directory (default: data)
+    /// warn if changes in app.py affect the stored data in this directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -314,7 +314,8 @@ pub(super) enum ClusterCommand {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "status", example = "{command_name} --data /var/lib/fogfun")]
 pub(super) struct ClusterStatus {
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -323,7 +324,8 @@ pub(super) struct ClusterStatus {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "add", example = "{command_name} --data /var/lib/fogfun")]
 pub(super) struct ClusterAdd {
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -338,7 +340,7 @@ pub(super) struct ClusterRemove {
     /// proceed even if the remaining boards cannot tolerate a failure
     #[argh(switch)]
     pub(super) yes: bool,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -350,7 +352,7 @@ pub(super) struct ClusterRecover {
     /// confirm without a prompt that the other boards are powered off or permanently broken
     #[argh(switch)]
     pub(super) yes: bool,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -393,7 +395,8 @@ pub(super) struct SnapshotCreate {
     /// oldest
     #[argh(positional, default = "String::from(\".\")")]
     pub(super) place: String,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -424,7 +427,7 @@ pub(super) struct SnapshotRestore {
     /// the file, s3://BUCKET/PREFIX/FILE, or - for standard input
     #[argh(positional)]
     pub(super) file: String,
-    /// the data directory, which must hold no state (default: data)
+    /// the data directory, which must hold no state (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -433,7 +436,8 @@ pub(super) struct SnapshotRestore {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "status", example = "{command_name} --data /var/lib/fogfun")]
 pub(super) struct Status {
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
     /// show every problem and every counter
@@ -459,7 +463,8 @@ pub(super) struct Status {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "top", example = "{command_name} --data /var/lib/fogfun")]
 pub(super) struct Top {
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -468,7 +473,8 @@ pub(super) struct Top {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "sites", example = "{command_name} --on pi@hub")]
 pub(super) struct Sites {
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
     /// print JSON
@@ -498,7 +504,8 @@ pub(super) struct Timers {
     /// the maximum number of messages (default: 20)
     #[argh(option, default = "20")]
     pub(super) max: u32,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
     /// print JSON
@@ -529,7 +536,8 @@ pub(super) struct Doctor {
     /// the status `degraded`
     #[argh(switch)]
     pub(super) accept: bool,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -556,7 +564,8 @@ pub(super) struct Passwd {
     /// generate a random password and show it once; logins with it take little CPU time
     #[argh(switch)]
     pub(super) random: bool,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }
@@ -582,7 +591,7 @@ pub(super) struct Install {
     pub(super) root: Option<PathBuf>,
 }
 
-/// Remove the systemd service and the installed folder. Keeps the data, /etc/fogfun and the user.
+/// Remove the systemd service and the installed folder. Keeps the data, /etc/fogfun and the system user.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "uninstall", example = "sudo {command_name} --dry-run")]
 pub(super) struct Uninstall {
@@ -606,7 +615,7 @@ pub(super) struct Sim {
     /// the number of seeds (default: 1000, or unlimited with --minutes)
     #[argh(option)]
     pub(super) seeds: Option<u64>,
-    /// the first seed; without --seeds or --minutes, the only one (default: 0)
+    /// the first seed (default: 0); if you give --seed without --seeds or --minutes, only this seed runs
     #[argh(option)]
     pub(super) seed: Option<u64>,
     /// stop after this many minutes

@@ -18,7 +18,10 @@ use crate::loading::review::{keep_declarations, kept_declarations};
 /// `check` stops warning of it. Call it once no state is left under the old name.
 pub(super) fn follow(data: &Path, migration: &Migration) {
     if let Err(error) = rewrite(data, migration) {
-        print_error(&format!("warning: `check` may still warn about the old name: {error}"));
+        print_error(&format!(
+            "warning: `check` may still warn about the old name of the function type or state, because the \
+             stored declarations cannot be updated: {error}"
+        ));
     }
 }
 

@@ -32,7 +32,10 @@ pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
     let excerpt = Excerpt::find(&arguments.data, since, until)?;
     let excerpt = excerpt.ok_or_else(|| nothing_recorded(&span::words(since, until)))?;
     if excerpt.is_at_beginning && since.is_some() {
-        print_error(&format!("This board's journal begins at {}.", span::time(*excerpt.span.start())));
+        print_error(&format!(
+            "This board's journal of function calls begins at {}.",
+            span::time(*excerpt.span.start())
+        ));
     }
     if excerpt.is_open_ended && !is_flushed {
         let wanted_end = until.unwrap_or(u64::MAX).min(wall_ms());
@@ -43,8 +46,8 @@ pub(super) fn excerpt(arguments: &Replay) -> Result<Excerpt, Failure> {
 
 pub(super) fn nothing_recorded(span: &str) -> Failure {
     let text = format!(
-        "this board's journal has no call to replay {span}; in a cluster each board has its own journal, and \
-         the node deletes the journal when the disk is nearly full"
+        "this board's journal has no function call to replay {span}; in a cluster each board has its own \
+         journal, and the node deletes the journal when the disk is nearly full"
     );
     Failure(Exit::NotFound, text)
 }

@@ -148,7 +148,8 @@ fn discard(FlinkMove { cancel, yes, data, .. }: &FlinkMove) -> Result<Exit, Fail
     }
     if !flink.has_moved() || flink.is_outdated {
         let text = "The move is not finished, or this node's data was rolled back, so the node needs some of \
-                    the held records. Continue with `fogfun flink move --yes`.";
+                    the records from Flink that it holds back, and cannot discard them. Continue with \
+                    `fogfun flink move --yes`.";
         return Err(text.to_owned().into());
     }
     give(data, order::DISCARD)?;

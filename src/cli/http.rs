@@ -24,7 +24,7 @@ pub(super) fn standby_rows(relay: &HttpRelayStatus) -> Vec<(&'static str, String
     let HttpRelayStatus { connections_open: open, connections_max: bound, .. } = relay;
     let passed = count(relay.passed, "connection");
     let mut rows =
-        vec![("HTTP", format!("{passed} forwarded to the active board; {open} of {bound} are open"))];
+        vec![("HTTP", format!("{passed} forwarded to the active board; {open} open, at most {bound}"))];
     rows.extend(relay.closed.iter().map(|text| ("", printable(text, &[]).to_string())));
     if relay.not_passed > 0 {
         let age = duration(relay.last_refusal_age_ms);

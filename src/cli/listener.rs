@@ -39,7 +39,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
         rows.push(("", format!("{results} kept for {clients} that may return within a minute")));
     }
     if listener.discarded > 0 {
-        let why = "expired, too large for a client, unsent at its disconnect, or a bridge's state";
+        let why = "expired, too large for a client, unsent at its disconnect, or a bridge's status notice";
         rows.push(("", format!("{} discarded: {why}", grouped(listener.discarded))));
     }
     if listener.forbidden > 0 {

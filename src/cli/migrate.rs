@@ -113,7 +113,7 @@ fn report_no_states(migration: &Migration, status: &MigrationStatus) -> Result<E
     if !status.has_freed_name {
         return Err(not_found(migration));
     }
-    print("freed: the old name had no states, and can be used again");
+    print("freed: the old name of an earlier rename had no states, and can be used again");
     Ok(Exit::Done)
 }
 

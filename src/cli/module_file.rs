@@ -68,6 +68,9 @@ pub(super) fn keep_declarations(data: &Path, review: &Review) {
     if let Some(declarations) = &review.declarations
         && let Err(error) = review::keep_declarations(data, declarations)
     {
-        print_error(&format!("warning: `check` will not see what the next edit changes: {error}"));
+        print_error(&format!(
+            "warning: cannot store the code's declarations, so `check` will not see what the next edit \
+             changes: {error}"
+        ));
     }
 }

@@ -175,7 +175,7 @@ impl Preview {
                 .map(|timer| format!("a timer of {}, which will call this object again", timer.caller)),
         );
         if own.iter().any(|timer| timer.token.as_ref().is_some_and(|token| token.starts_with(TOKEN_PREFIX))) {
-            staying.push("the requests of its open questions, which may still be sent".to_owned());
+            staying.push("its requests that still await an answer, which may still be sent".to_owned());
         }
         let (function_type, id) = (function_type.to_owned(), Some(id.to_owned()));
         let letters = DeadLetterFilter {

@@ -61,7 +61,7 @@ impl UserChange {
                 print_error(&format!("This is the password of {name}. It cannot be shown again."));
             }
             Self::Chosen => print(&format!(
-                "Set the password of {name}. A node that reads this file accepts it at once{others}."
+                "The password of {name} is set. A node that reads this file accepts it at once{others}."
             )),
         }
     }

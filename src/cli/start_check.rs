@@ -124,7 +124,7 @@ pub(crate) enum ProgramsError {
     Sockets(#[from] PathError),
     #[error(transparent)]
     NotStarted(#[from] NotStarted),
-    #[error("{}; use the same new name in both", .0.mismatch())]
+    #[error("{}; use the same new name in module.yaml and in the code", .0.mismatch())]
     NameMismatch(Rename),
     #[error(
         "{name} does not accept calls after {PATIENCE:?}; look for code that waits before the server starts, \

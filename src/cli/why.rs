@@ -27,7 +27,9 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
         )));
     }
     if erase && (is_search || function_type.is_some()) {
-        return Err(Failure::usage("--erase deletes the whole journal: name no function, time or text"));
+        return Err(Failure::usage(
+            "--erase deletes the whole journal of function calls: name no function, time or text",
+        ));
     }
     if erase {
         return erase_journal(&data);
@@ -57,12 +59,12 @@ pub(super) fn why(arguments: Why) -> Result<Exit, Failure> {
             is_full: full,
         };
         if is_search && history.has_more {
-            print("Earlier calls match too. To see them, give an earlier --until.");
+            print("Earlier function calls match too. To see them, give an earlier --until.");
         } else if let Some((wanted, begin)) = since_unix_ms.zip(history.since_unix_ms)
             && wanted < begin
             && !history.calls.is_empty()
         {
-            print(&format!("This board's journal begins at {}.", span::time(begin)));
+            print(&format!("This board's journal of function calls begins at {}.", span::time(begin)));
         }
         let is_empty = history.calls.is_empty() && history.expired.is_empty();
         put(&format!("{}\n", screen.lines(&history).join("\n")));
@@ -119,7 +121,10 @@ fn when_active(active: &[Period], since_unix_ms: Option<u64>) -> Option<String> 
     let others = if active.len() > periods.len() { ", and at other times" } else { "" };
     let periods = periods.join(", ");
     (!active.is_empty()).then(|| {
-        format!("This board was active {periods}{others}, as far as its journal shows. In a cluster, each board has only its own calls.")
+        format!(
+            "This board was active {periods}{others}, as far as its journal of function calls shows. \
+             In a cluster, each board records only the calls made while it was active."
+        )
     })
 }
 

@@ -76,7 +76,7 @@ impl Message {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = pack(vec![0], &(self.term, &self.rpc));
         let Ok(length) = u8::try_from(out.len() - 1) else {
-            unreachable!("an RPC has some numbers of ten bytes each")
+            unreachable!("an RPC fits into 255 bytes: it is a few numbers of at most ten bytes each")
         };
         out[0] = length;
         if let Rpc::AppendEntries { entries, .. } = &self.rpc {

@@ -213,9 +213,9 @@ pub enum GapCause {
 impl GapCause {
     pub fn text(self) -> &'static str {
         match self {
-            Self::Overload => "the node was too busy to record all calls",
-            Self::Interrupted => "the node crashed, was a standby, or could not store its calls",
-            Self::Lost => "this part of the journal could not be stored, or is damaged",
+            Self::Overload => "the node was too busy to record all function calls",
+            Self::Interrupted => "the node crashed, was a standby, or could not record its function calls",
+            Self::Lost => "this part of the journal of function calls could not be stored, or is damaged",
         }
     }
 }

@@ -443,7 +443,7 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
             {
                 let half = map_bytes / 2;
                 log::warn!(
-                    "{}: no address space for a base of {map_bytes} bytes; trying {half}",
+                    "{}: no address space for a base of {map_bytes} bytes; mapping the database with {half}",
                     path.display()
                 );
                 environment(path, half, flags)
@@ -603,7 +603,9 @@ impl LmdbReader {
         };
         match &*moment.transaction() {
             Some(transaction) => read(transaction),
-            None => Err(BaseError::Failed("the snapshot was cancelled because the base was full".to_owned())),
+            None => {
+                Err(BaseError::Failed("the snapshot was cancelled because the database was full".to_owned()))
+            }
         }
     }
 

@@ -191,7 +191,10 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
         }
         if !std::mem::replace(&mut is_logged, true) {
             let limit = wait_max.as_secs();
-            log::info!("{}: waiting for it, at most {limit} s if a node is using it", in_use(path, lock));
+            log::info!(
+                "{}: waiting for it, at most {limit} s if a node is using the directory",
+                in_use(path, lock)
+            );
         }
         std::thread::sleep(LOCK_POLL_INTERVAL);
         if is_held_by_command(lock) {

@@ -190,8 +190,8 @@ fn session(key: &[u8]) -> Option<String> {
 }
 
 const ANY_LOST: &str = "any entry may be lost";
-const ALL_DOUBTFUL: &str = "all key groups are doubtful: the base's sums are lost, or the base is older than the \
-    log's beginning, so any entry may be missing or outdated";
+const ALL_DOUBTFUL: &str = "all key groups are doubtful: the database's checksums are lost, or the database \
+    is older than the log's beginning, so any entry may be missing or outdated";
 
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,7 @@ pub(super) enum NotStored {
     Off,
     #[error("the disk is nearly full")]
     DiskFull,
-    #[error("calls for very many ids have used up the `journal_bytes` budget")]
+    #[error("function calls for very many ids have used up the `journal_bytes` budget")]
     OverBudget,
     #[error(transparent)]
     Io(#[from] io::Error),

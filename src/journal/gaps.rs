@@ -23,15 +23,17 @@ impl Gaps {
             return self.push(entry(from_unix_ms, gap.until_unix_ms, gap.cause.text(), newer_calls));
         };
         if busy.is_too_large.is_some() {
-            let cause = format!("{} had a call that is too large for the journal", busy.address);
+            let cause = format!("{} had a function call that is too large for the journal", busy.address);
             return self.push_or_extend(entry(from_unix_ms, gap.until_unix_ms, &cause, newer_calls));
         }
         let is_same = |last: &mut GapEntry| last.until_unix_ms.abs_diff(gap.until_unix_ms) <= SAME_END_MS_MAX;
         let others = if self.busy > 0 && self.found.pop_if(is_same).is_some() { self.busy } else { 0 };
         let address = &busy.address;
         let cause = match others {
-            0 => format!("{address} was so busy that the journal left its calls out"),
-            _ => format!("{address} and {others} more were so busy that the journal left their calls out"),
+            0 => format!("the function {address} was so busy that the journal left its calls out"),
+            _ => format!(
+                "{address} and {others} more functions were so busy that the journal left their calls out"
+            ),
         };
         self.push(entry(from_unix_ms, gap.until_unix_ms, &cause, newer_calls));
         self.busy = if self.found.len() < GAPS_MAX { others + 1 } else { 0 };

@@ -29,7 +29,10 @@ pub struct Recording {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecordingError {
-    #[error("this file is not a saved part of a journal; create one with `fogfun replay --save FILE`")]
+    #[error(
+        "this file is not a saved part of a journal of function calls; create one with \
+         `fogfun replay --save FILE`"
+    )]
     Foreign,
     #[error("the file has version {0}, and this FogFun reads version {VERSION}; use a newer FogFun")]
     Version(u8),

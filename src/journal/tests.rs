@@ -375,7 +375,7 @@ fn the_gaps_of_calls_that_are_too_large_are_shown_as_one_and_only_for_their_id()
     let small = search(&data, None, CallQuery::default());
     assert_eq!((seconds(&small), gaps(&small)), (vec![1], vec![]));
     let large = search_for("large", &data, None, CallQuery::default());
-    assert_eq!(gaps(&large), ["a/f/large had a call that is too large for the journal"]);
+    assert_eq!(gaps(&large), ["a/f/large had a function call that is too large for the journal"]);
     assert_eq!((large.gaps[0].from_unix_ms, large.gaps[0].until_unix_ms), (0, 3000));
 }
 

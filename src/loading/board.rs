@@ -46,7 +46,7 @@ pub(crate) fn with_pause_of(hardware: &Hardware, board: BoardProfile) -> BoardPr
 pub(crate) fn describe_auto(hardware: &Hardware) -> String {
     let choice = match hardware.epoch_pause_ms() {
         0 => "commits at once".to_owned(),
-        pause_ms => format!("commits at most every {pause_ms} ms and compresses its log"),
+        pause_ms => format!("commits to storage at most every {pause_ms} ms and compresses its log"),
     };
     format!("{AUTO_BOARD}: {}, so the node {choice}", hardware.describe())
 }

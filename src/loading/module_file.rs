@@ -37,7 +37,7 @@ impl ModuleFile {
     pub(crate) fn read(built_in: &BuiltIn, path: Option<&Path>) -> Result<Self, String> {
         let objects = built_in.objects.as_deref().map(Review::parse).transpose();
         let objects =
-            objects.map_err(|error| format!("the description of the objects is damaged: {error}"))?;
+            objects.map_err(|error| format!("the built-in list of Rust objects is damaged: {error}"))?;
         if let (None, Some(embedded)) = (path, built_in.specification) {
             return Ok(Self { objects, ..Self::new(Path::new(MODULE), embedded.to_owned()) });
         }

@@ -73,7 +73,7 @@ impl Review {
         self.changes.extend(compared.unwrap_or_else(|error| {
             let path = data.join(DECLARATIONS_NAME);
             let what = format!("cannot compare the code with {}", path.display());
-            vec![format!("{what}, so check your edits of stored fields yourself: {error}")]
+            vec![format!("{what}, so check yourself that stored fields still fit the code: {error}")]
         }));
     }
 }

@@ -302,7 +302,7 @@ impl BoardProfile {
             (
                 self.epoch_bytes.saturating_mul(FRAMES_AT_ONCE + 1) <= self.worker_memory_bytes(),
                 &["workers", "memory_bytes", "epoch_bytes"],
-                "a worker's share of the memory is too small for its epochs",
+                "a worker's share of the memory is too small for its epochs (uncommitted changes)",
                 "4 × `epoch_bytes` ≤ `memory_bytes` / `workers`",
             ),
             (
@@ -426,7 +426,7 @@ mod tests {
             ),
             (
                 "workers = 4\nreceive_maximum = 100\nepoch_bytes = 8_388_608\n",
-                "b.toml:3:1: a worker's share of the memory is too small for its epochs\n  3 | epoch_bytes = 8_388_608\n    | ^^^^^^^^^^^\n  help: 4 × `epoch_bytes` ≤ `memory_bytes` / `workers`",
+                "b.toml:3:1: a worker's share of the memory is too small for its epochs (uncommitted changes)\n  3 | epoch_bytes = 8_388_608\n    | ^^^^^^^^^^^\n  help: 4 × `epoch_bytes` ≤ `memory_bytes` / `workers`",
             ),
             (
                 "retry_max_ms = 50\n",

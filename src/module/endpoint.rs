@@ -43,7 +43,8 @@ pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile,
     config.transport.payload_bytes_max = usize::try_from(payload).unwrap_or(usize::MAX);
     config.transport.pool_size = u16::try_from(pool).unwrap_or(u16::MAX);
     config.sets_payload = asked_payload.is_some();
-    let help = format!("all calls share {calls_bytes} bytes, a quarter of the board's `memory_bytes`");
+    let help =
+        format!("all calls to endpoints share {calls_bytes} bytes, a quarter of the board's `memory_bytes`");
     warn_if_less("payload_max_bytes", asked_payload, payload, &help, report);
     warn_if_less("pool_size", asked_pool, pool, &help, report);
     // A batch of messages may use half of a request's body. The other half is for the function's states.

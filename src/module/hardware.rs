@@ -51,7 +51,7 @@ impl Hardware {
     /// Names the board and the disk, for the log and for `doctor`.
     pub fn describe(&self) -> String {
         let disk = match (self.card(), self.disks.first()) {
-            (Some(card), _) => format!("the data is on the card or stick {}", card.name),
+            (Some(card), _) => format!("the data is on the SD card or USB stick {}", card.name),
             (None, Some(disk)) => format!("the data is on the disk {}", disk.name),
             (None, None) if self.raspberry_family().is_some() => "the data is probably on a card".to_owned(),
             (None, None) => "the data is on an unknown disk".to_owned(),

@@ -177,7 +177,7 @@ fn ingress(&System { list, stream, .. }: &System, spec: &Yaml, egresses: &[&str]
     yaml.line(0, "spec:");
     let id = spec.find("id").and_then(Yaml::text).unwrap_or("example/in");
     if egresses.contains(&id) {
-        yaml.comment(2, &format!("An egress has the id `{id}`; ids must be unique."));
+        yaml.comment(2, &format!("Renamed, because an egress has the id `{id}`."));
         yaml.field(2, "id", &format!("{id}-in"));
     } else {
         yaml.field(2, "id", id);

@@ -115,8 +115,8 @@ impl KnownAddresses {
         let text = self.lock().text();
         if let Err(error) = std::fs::write(file, text) {
             log::warn!(
-                "{}: {error}; after a restart, this board cannot resolve host names while \
-                DNS is down",
+                "cannot save the DNS cache {}: {error}; after a restart, this board cannot resolve host \
+                 names while DNS is down",
                 file.display()
             );
         }

@@ -170,8 +170,9 @@ impl Schedules {
                 if !page.damaged.is_empty() {
                     let name = &schedule.name;
                     let groups = named(&page.damaged);
-                    let text =
-                        format!("`{name}` does not reach the ids in {groups}, whose storage is damaged");
+                    let text = format!(
+                        "the schedule `{name}` does not reach the ids in {groups}, whose storage is damaged"
+                    );
                     worker.event(AlarmKind::TickIncomplete, &text);
                 }
                 ticks.progress.sending = page.next.map(|after| TickInProgress { tick, after });

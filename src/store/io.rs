@@ -99,8 +99,8 @@ impl StoreLimits {
 
 /// The advice that error messages give for a data directory that has lost its log.
 pub const WITHOUT_LOG: &str = "if this board belongs to a cluster, start it while the other boards run, and \
-    it copies their data automatically; on a single board, restore a snapshot, or keep the data in the base \
-    with `fogfun doctor --accept`";
+    it copies their data automatically; on a single board, restore a snapshot, or keep the older data in \
+    the database with `fogfun doctor --accept`";
 
 /// Why a data directory cannot be opened. The directory is unchanged, or in a state that an interrupted start
 /// could leave.
@@ -108,7 +108,7 @@ pub const WITHOUT_LOG: &str = "if this board belongs to a cluster, start it whil
 #[non_exhaustive]
 pub enum OpenError {
     /// An I/O error; a retry may succeed.
-    #[error("the log cannot be read or written: {0}")]
+    #[error("the write-ahead log cannot be read or written: {0}")]
     Disk(#[from] std::io::Error),
     #[error(transparent)]
     Base(#[from] BaseError),
@@ -121,8 +121,9 @@ pub enum OpenError {
     #[error("a restore into the data directory was interrupted: restore the snapshot again")]
     RestoreUnfinished,
     #[error(
-        "the data directory has lost its base: the log begins after entry {log_follows}, but the base \
-         ends at {base_entry}; restore a snapshot, or keep what is left with `fogfun doctor --accept`"
+        "the data directory has lost its database (`base/`): the log begins after entry {log_follows}, but \
+         the database ends at entry {base_entry}; restore a snapshot, or keep what is left with \
+         `fogfun doctor --accept`"
     )]
     BaseLost { base_entry: u64, log_follows: u64 },
     #[error(

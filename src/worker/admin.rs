@@ -388,8 +388,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if before.is_empty() && !self.config.application.binds(function_type) {
             return Err(if self.lifecycle.is_at_rest() {
                 format!(
-                    "there is no `{name}`, and only a running node knows whether `{function_type}` would \
-                     read it: start the node first"
+                    "there is no state `{name}` yet, and only a running node knows whether the function \
+                     `{function_type}` would read it: start the node first"
                 )
             } else {
                 format!("no function is bound to the type `{function_type}`")

@@ -158,7 +158,8 @@ impl Downtime {
         let Pass { now, storage, instances, epochs, account, .. } = pass;
         let Some(written) = &self.written else {
             return Err(format!(
-                "functions wrote more than {WRITTEN_MAX} expiring states before the downtime was subtracted"
+                "functions wrote more than {WRITTEN_MAX} expiring states before the node could subtract \
+                 its downtime from the older ones"
             ));
         };
         let mut page = Vec::new();

@@ -198,7 +198,9 @@ impl Migrator {
         let plan = Plan::of(&migration)?;
         match self.running().map(|running| running.command) {
             Some(command) if command == migration.command() => {}
-            Some(command) => return Err(format!("a rename or delete is unfinished: run `{command}` first")),
+            Some(command) => {
+                return Err(format!("a rename or delete of states is unfinished: run `{command}` first"));
+            }
             None if self.awaits_boards && self.renames.is_pending(&migration) => {
                 return Err("this rename runs automatically once every board has the new module".to_owned());
             }

@@ -204,4 +204,4 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const UNANSWERED: &str = "the object did not answer within 5 s";
-const NOT_WITHDRAWN: &str = "the object did not answer, and the message to it was dropped or moved";
+const NOT_WITHDRAWN: &str = "the object did not answer, and your request was dropped or moved from its queue";

@@ -42,7 +42,7 @@ class Board {
         this.sent = [];
         /** Calls that replace those of the scenario, and the journal's gaps, both newest first. */
         this.journal = null;
-        this.gaps = day === "trouble" ? [{ from_ms: Date.now() - 9 * HOUR, to_ms: Date.now() - 8 * HOUR, cause: "the node crashed, was a standby, or could not store its calls" }] : [];
+        this.gaps = day === "trouble" ? [{ from_ms: Date.now() - 9 * HOUR, to_ms: Date.now() - 8 * HOUR, cause: "the node crashed, was a standby, or could not record its function calls" }] : [];
         /** The parameters of each request for calls. */
         this.searches = [];
         this.settle(day);

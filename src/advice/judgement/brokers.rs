@@ -116,9 +116,9 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
                      that matters, and then clear this alarm while the node runs."
                 }
                 AlarmKind::KafkaShrunk => {
-                    "Kafka has lost records that this node has counted. Increase the topic's replication \
-                     factor. If you recreated the topic, read it under a new id (docs/reference/kafka.md). \
-                     Then accept the loss while the node runs."
+                    "Kafka has lost records that this node has already read. Increase the topic's \
+                     replication factor. If you recreated the topic, give the ingress a new id \
+                     (docs/reference/kafka.md). Then accept the loss while the node runs."
                 }
                 AlarmKind::KafkaTransaction => {
                     "Later records wait until the producer finishes the transaction, or it times out. \

@@ -28,7 +28,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     }
     let results: u64 = stopped().map(|stopped| stopped.results).sum();
     if results > 0 {
-        text += &format!("; results that wait on storage: at least {results}");
+        text += &format!("; results stored for the blocked egresses: at least {results}");
     }
     let stops_all = groups.len() == usize::from(KEY_GROUPS);
     let halts = stops_all || stops_listener;

@@ -13,7 +13,9 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let is_starting = flink.step == FlinkStep::Check && flink.heard_ms.is_none();
     let patience_ms = if is_starting { START_MS } else { FlinkStatus::SILENT_MS };
     if flink.awaits_start {
-        let text = "The held results were discarded, and Flink's job has not answered since".to_owned();
+        let text = "The held results were discarded with `flink move --discard`, and Flink's job has not \
+            answered since"
+            .to_owned();
         problems.push(Problem::new(AlarmKind::FlinkSilent, text, AFTER_DISCARD));
     } else if let Some(since) = flink
         .silent_since_ms
@@ -21,16 +23,16 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     {
         let advice = match flink.step {
             FlinkStep::Check => {
-                "Check that Flink's job runs and reaches `serve`, as start.sh sets it up. If `serve` started \
-                 late, Flink may take minutes to retry; restarting the job is quicker."
+                "Check that Flink's job runs and reaches `fogfun serve`, as start.sh sets it up. If `serve` \
+                 started late, Flink may take minutes to retry; restarting the job is quicker."
             }
             FlinkStep::Rest | FlinkStep::States | FlinkStep::Timers => {
-                "Check Flink's job and `serve`. The node is not accepting messages until the move is \
+                "Check Flink's job and `fogfun serve`. The node is not accepting messages until the move is \
                  finished."
             }
             _ => {
-                "Check that Flink's job runs, completes checkpoints and reaches `serve`. Messages wait in \
-                 Kafka. After an outage of `serve`, Flink may take minutes to retry."
+                "Check that Flink's job runs, completes checkpoints and reaches `fogfun serve`. Messages \
+                 wait in Kafka. After an outage of `serve`, Flink may take minutes to retry."
             }
         };
         // Flink also answers the node's test record late while it works through a backlog. So if anything has
@@ -77,8 +79,9 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     if flink.has_missed_move {
         let text = "The application has moved to Flink, but this node runs it on data from before the move"
             .to_owned();
-        let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data instead, \
-                      stop Flink's job, and remove the document for Flink or change its `name`.";
+        let advice = "Results may repeat. Restore a snapshot from after the move. To stay on this data \
+            instead, stop Flink's job, and remove the document for Flink from module.yaml or change its \
+            `name`.";
         problems.push(Problem::new(AlarmKind::FlinkMovedOn, text, advice));
     }
     problems

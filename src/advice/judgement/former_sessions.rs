@@ -7,8 +7,8 @@ use super::{AlarmKind, Problem, Status, because};
 pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
     let problem = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
         let what = format!("The broker {broker} queues messages for {name}, which no longer uses it");
-        let advice = "The node deletes that session automatically once it can connect. If the broker is gone \
-            for good, ignore this.";
+        let advice = "The node deletes that ingress's or egress's old MQTT session automatically once it can \
+            connect. If the broker is gone for good, ignore this.";
         Problem::new(AlarmKind::FormerSession, because(what, last_error), advice)
     };
     node.former_sessions.iter().map(problem).collect()

@@ -11,8 +11,8 @@ pub(super) fn of_helpers(node: &HostStatus) -> Vec<Problem> {
     let problem = |(name, compute): (&str, &Option<ComputeStatus>)| {
         let why = compute.as_ref()?.failure.as_ref()?;
         let text = because(format!("Helper processes do not start on {name}"), why);
-        let advice = "See that board's log, or run with `--compute leader`. Messages wait until a board has working \
-             helpers.";
+        let advice = "See that board's log, or run with `--compute leader`. Messages wait until a board has \
+            working helpers, the processes that run Rust functions for `--compute`.";
         Some(Problem::new(AlarmKind::HelperFailed, text, advice))
     };
     [(THIS_BOARD, &node.compute)].into_iter().chain(others).filter_map(problem).collect()

@@ -113,7 +113,8 @@ fn advice_for(kind: AlarmKind) -> Option<&'static str> {
             "Check why the client is absent or slow. For a persistent session, `queueBytesMax` can be raised."
         }
         AlarmKind::SiteRemoved => {
-            "These records are lost. If the site still exists, add its user with `fogfun passwd`."
+            "The records that were queued for the site are lost. If the site still exists, add its user with \
+             `fogfun passwd`."
         }
         AlarmKind::ClientIdShared => "Give each device a unique client id.",
         AlarmKind::RetainedFull => {

@@ -143,7 +143,7 @@ mod tests {
         };
         assert_eq!(
             headline(json!([])),
-            "This board is a standby for attic, but the boards differ, as they do during an update"
+            "This board is a standby for attic, but the boards run different code, as they do during an update"
         );
         let no_broker = json!([{ "kind": "no-broker", "text": "No broker" }]);
         assert_eq!(headline(no_broker), "This board is a standby for attic, but 2 problems need attention");

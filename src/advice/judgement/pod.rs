@@ -8,7 +8,7 @@ pub(super) const REJOIN: &str =
 /// directory for it.
 pub(super) const SAVE_AND_REJOIN: &str = "To rejoin, delete the pod's volume claim, and then the pod. If you need its state, first save the output of `fogfun snapshot create -`.";
 /// Warns against deleting pods: a restarted pod gets the newest files, even if those broke the rollout.
-pub(super) const ROLLOUT: &str = "During a rollout this is expected. If the rollout has stopped, read the log of the pod that is not ready, and apply the corrected folder. Do not delete the pods that still serve.";
+pub(super) const ROLLOUT: &str = "During a rollout this is expected. If the rollout has stopped, read the log of the pod that is not ready, and apply the corrected folder with `kubectl`. Do not delete the pods that still serve.";
 
 #[cfg(test)]
 mod tests {

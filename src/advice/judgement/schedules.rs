@@ -14,8 +14,8 @@ pub(super) fn of_schedules(status: &Status) -> Vec<Problem> {
         let name = &schedule.name;
         let time = schedule.ahead_of_clock.as_ref()?;
         let text = format!("The clock was set back, so `{name}` does not fire before {time}");
-        let advice = "No tick is repeated. If that time was wrong, give the schedule a new `name` (in Python \
-            and Rust, rename its method).";
+        let advice = "No tick is repeated. If the clock was wrong before it was set back, give the schedule \
+            a new `name` (in Python and Rust, rename its method).";
         Some(Problem::new(AlarmKind::ClockSetBack, text, advice))
     });
     waiting.into_iter().chain(ahead).collect()

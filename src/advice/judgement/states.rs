@@ -114,7 +114,8 @@ fn of_migration(status: &Status) -> Option<Problem> {
     let migration = status.migration()?;
     let text = format!("`{}` is not finished", migration.command);
     if let Some(problem) = &migration.problem {
-        let advice = "Its functions are paused, and their messages wait. It goes on when the cause is fixed.";
+        let advice = "The functions whose states this command changes are paused, and their messages wait. \
+            The command continues when the cause is fixed.";
         return Some(
             Problem::new(AlarmKind::MigrationUnfinished, because(text, problem), advice)
                 .with_command("fogfun doctor"),

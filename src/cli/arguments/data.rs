@@ -28,7 +28,7 @@ pub(crate) enum StateCommand {
     Import(StateImport),
 }
 
-/// List states in key order.
+/// List states in storage order, which is not alphabetical.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "list", example = "{command_name} example/fridge --max 20")]
 pub(crate) struct StateList {
@@ -50,7 +50,8 @@ pub(crate) struct StateList {
     /// the maximum number of entries (default: 100)
     #[argh(option, default = "100")]
     pub(crate) max: u32,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
     /// print JSON
@@ -71,7 +72,8 @@ pub(crate) struct StateGet {
     /// name of the state (default: all)
     #[argh(positional)]
     pub(crate) name: Option<String>,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
     /// print JSON
@@ -79,7 +81,8 @@ pub(crate) struct StateGet {
     pub(crate) json: bool,
 }
 
-/// Set one state. If it is a field of a class, the object checks the value's type and publishes the value.
+/// Set one state. If the function is a class and the state is one of its fields, the object with this id
+/// checks the value's type and publishes the value.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "set", example = "{command_name} example/fridge kitchen alarms 42")]
 pub(crate) struct StateSet {
@@ -98,13 +101,13 @@ pub(crate) struct StateSet {
     /// bool, int, long, float, double, string, or namespace/name (default: the type of the current value)
     #[argh(option, long = "type")]
     pub(crate) value_type: Option<String>,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
 
-/// Remove an object with its states, timers and retained topics, or delete one of its states. With --all-ids,
-/// delete one state or all states of a function type.
+/// Remove an object (one id of a function type) with its states, timers and retained MQTT topics, or delete
+/// one of its states. With --all-ids, delete one state or all states of a function type.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
@@ -125,7 +128,7 @@ pub(crate) struct StateDelete {
     /// delete
     #[argh(switch)]
     pub(crate) yes: bool,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
@@ -147,7 +150,7 @@ pub(crate) struct StateRename {
     /// overwrite the states that exist under the new name already
     #[argh(switch)]
     pub(crate) replace: bool,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
@@ -160,7 +163,8 @@ pub(crate) struct StateExport {
     /// function type, namespace/name
     #[argh(positional)]
     pub(crate) function_type: String,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
     /// print JSON Lines
@@ -183,12 +187,12 @@ pub(crate) struct StateImport {
     /// a file of CSV or JSON Lines with a column `id`, or - for standard input
     #[argh(positional)]
     pub(crate) file: String,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
 
-/// Show, retry or drop dead letters: messages and records that could not be handled.
+/// Show, retry or drop dead letters: function, ingress and egress messages that could not be handled.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "dlq", example = "{command_name} list --data /var/lib/fogfun")]
 pub(crate) struct Dlq {
@@ -210,13 +214,14 @@ pub(crate) enum DlqCommand {
 #[derive(FromArgs)]
 #[argh(subcommand, name = "list", example = "{command_name} --id example/in --reason not-json --max 20")]
 pub(crate) struct DlqList {
-    /// only this function type (namespace/name); fogfun/session selects records of ingresses and egresses
+    /// only this function type (namespace/name); fogfun/session selects the messages that failed at an
+    /// ingress or egress
     #[argh(option, long = "type")]
     pub(crate) function_type: Option<String>,
-    /// only this id; for records, the name of the ingress or egress
+    /// only this function id, or the ingress or egress of this name
     #[argh(option)]
     pub(crate) id: Option<String>,
-    /// only this kind of reason, or reasons that contain this text
+    /// only this kind of failure reason (such as not-json), or reasons that contain this text
     #[argh(option)]
     pub(crate) reason: Option<String>,
     /// continue after this key, which the previous page printed
@@ -225,7 +230,8 @@ pub(crate) struct DlqList {
     /// the maximum number of dead letters (default: 100)
     #[argh(option, default = "100")]
     pub(crate) max: u32,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
     /// print JSON
@@ -240,7 +246,8 @@ pub(crate) struct DlqShow {
     /// the key from `dlq list`
     #[argh(positional)]
     pub(crate) key: String,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
     /// print JSON
@@ -259,19 +266,21 @@ pub(crate) struct DlqRetry {
     /// a key from `dlq list`, or an address (namespace/name/id) for all its dead letters
     #[argh(positional)]
     pub(crate) key: Option<String>,
-    /// only this function type (namespace/name); fogfun/session selects records of ingresses and egresses
+    /// only this function type (namespace/name); fogfun/session selects the messages that failed at an
+    /// ingress or egress
     #[argh(option, long = "type")]
     pub(crate) function_type: Option<String>,
-    /// only this id; for records, the name of the ingress or egress
+    /// only this function id, or the ingress or egress of this name
     #[argh(option)]
     pub(crate) id: Option<String>,
-    /// only this kind of reason, or reasons that contain this text
+    /// only this kind of failure reason (such as not-json), or reasons that contain this text
     #[argh(option)]
     pub(crate) reason: Option<String>,
     /// act on all dead letters that match the filters; without this switch the command only counts them
     #[argh(switch)]
     pub(crate) yes: bool,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
@@ -287,19 +296,20 @@ pub(crate) struct DlqDrop {
     /// a key from `dlq list`, or an address (namespace/name/id) for all its dead letters
     #[argh(positional)]
     pub(crate) key: Option<String>,
-    /// only this function type (namespace/name); fogfun/session selects records of ingresses and egresses
+    /// only this function type (namespace/name); fogfun/session selects the messages that failed at an
+    /// ingress or egress
     #[argh(option, long = "type")]
     pub(crate) function_type: Option<String>,
-    /// only this id; for records, the name of the ingress or egress
+    /// only this function id, or the ingress or egress of this name
     #[argh(option)]
     pub(crate) id: Option<String>,
-    /// only this kind of reason, or reasons that contain this text
+    /// only this kind of failure reason (such as not-json), or reasons that contain this text
     #[argh(option)]
     pub(crate) reason: Option<String>,
     /// act on all dead letters that match the filters; without this switch the command only counts them
     #[argh(switch)]
     pub(crate) yes: bool,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
@@ -318,7 +328,8 @@ pub(crate) struct DlqAdd {
     /// the function type, or the id of the egress
     #[argh(positional)]
     pub(crate) name: String,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
@@ -345,21 +356,24 @@ pub(crate) enum MessagesCommand {
     example = "{command_name} example/renamed --yes",
     note = "This includes the messages of a running call. States and timers are kept.\n\
             The function or egress may have been removed. For an egress the node must be\n\
-            running. If messages wait for a function of the same name, they are deleted instead.\n\
+            running. If a function and an egress share the name and messages wait for the\n\
+            function, only the function's messages are deleted.\n\
             A name without a slash means a removed site, or a disconnected client of the\n\
-            listener. Its session and queue are deleted, and the node must be running."
+            node's MQTT listener. Its session and queue are deleted, and the node must be\n\
+            running."
 )]
 pub(crate) struct MessagesDrop {
-    /// function type or egress, namespace/name; or a site or a client id
+    /// function type or egress, namespace/name; or a site (a node that connects to this one) or an MQTT
+    /// client id
     #[argh(positional)]
     pub(crate) function_type: String,
-    /// only this id
+    /// only the messages for this id of the function (not for an egress, site or client)
     #[argh(option)]
     pub(crate) id: Option<String>,
     /// delete them; without this switch the command only counts them
     #[argh(switch)]
     pub(crate) yes: bool,
-    /// the data directory (default: data)
+    /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }

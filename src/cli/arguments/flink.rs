@@ -41,7 +41,7 @@ pub(crate) enum FlinkCommand {
     Move(FlinkMove),
 }
 
-/// Create Flink's topics, and write its module, its settings and a script that starts it.
+/// Create Flink's Kafka topics, and write Flink's module, its settings and a script that starts it.
 #[derive(FromArgs)]
 #[argh(subcommand, name = "files", example = "{command_name} flink/ --data /var/lib/fogfun")]
 pub(crate) struct FlinkFiles {
@@ -52,13 +52,15 @@ pub(crate) struct FlinkFiles {
     /// or app.py)
     #[argh(positional)]
     pub(crate) module: Option<PathBuf>,
-    /// prepare another attempt to move, under a new `name`, and list the remaining steps
+    /// prepare another attempt to move to Flink, which needs a new `name` in module.yaml, and list the
+    /// remaining steps
     #[argh(switch)]
     pub(crate) again: bool,
     /// the URL at which Flink reaches `serve` (default: from the module, else http://functions:8000)
     #[argh(option)]
     pub(crate) functions: Option<String>,
-    /// the data directory of the running node (default: data, else the service's)
+    /// the data directory of the running node (default: ./data; if no node has run there, the
+    /// systemd service's /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
 }
@@ -74,8 +76,8 @@ pub(crate) struct FlinkMove {
     /// that job first
     #[argh(switch)]
     pub(crate) discard: bool,
-    /// leave behind the states that no function declares; or continue after a restore, or deliver the results
-    /// that are held back
+    /// confirm leaving behind the states that no function declares, resuming after the node was restored from
+    /// a snapshot, or delivering the results from Flink that the node holds back
     #[argh(switch)]
     pub(crate) yes: bool,
     /// the data directory of the running node (default: data; the service's directory must be given

@@ -34,7 +34,8 @@ pub(in crate::cli) struct Why {
     /// delete this board's journal of invocations
     #[argh(switch)]
     pub(in crate::cli) erase: bool,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the
+    /// systemd service's /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(in crate::cli) data: PathBuf,
     /// print JSON
@@ -42,7 +43,7 @@ pub(in crate::cli) struct Why {
     pub(in crate::cli) json: bool,
 }
 
-/// Run this folder's code on records from the journal, and show which results differ.
+/// Rerun recorded function calls with this folder's code, and show which results differ.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
@@ -61,7 +62,7 @@ pub(in crate::cli) struct Replay {
     /// the latest time, in the same forms
     #[argh(option)]
     pub(in crate::cli) until: Option<String>,
-    /// read the journal of this board, over SSH
+    /// read the journal of function calls from this board, over SSH
     #[argh(option)]
     pub(in crate::cli) on: Option<String>,
     /// write the calls to this new file, or with - to standard output, instead of running them
@@ -73,7 +74,8 @@ pub(in crate::cli) struct Replay {
     /// the module (default: module.yaml, else app.py)
     #[argh(option)]
     pub(in crate::cli) module: Option<PathBuf>,
-    /// the data directory (default: data, else the service's)
+    /// the data directory (default: ./data; if no node has run there, the
+    /// systemd service's /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(in crate::cli) data: PathBuf,
 }

@@ -371,7 +371,7 @@ impl<'a> Stage<'a> {
         let seconds = self.begin.elapsed().min(self.plan.time).as_secs_f64();
         let faults = totals.lost + totals.doubled + totals.out_of_order + totals.wrong;
         let sums = format!(
-            "{seconds:>5.1} s  sent {}, counted {}, in flight {}; {} kills, {faults} faults",
+            "{seconds:>5.1} s  sent {}, counted {}, in flight {}; {} kills, {faults} miscounts",
             grouped(totals.sent),
             grouped(totals.counted),
             grouped(totals.sent.saturating_sub(totals.counted)),
@@ -463,7 +463,8 @@ impl<'a> Stage<'a> {
         }
         words += &if is_balanced {
             format!(
-                "The counts match: {sent} events sent, {counted} counted, per fridge 1, 2, 3 …: none lost, none twice, all in order."
+                "The counts match: {sent} events sent, {counted} counted, each fridge's count went \
+                 1, 2, 3 …: none lost, none twice, all in order."
             )
         } else {
             format!(

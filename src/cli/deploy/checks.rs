@@ -46,7 +46,8 @@ pub(super) fn of_variables(
     for code in ["module.yaml", "app.py"].map(|name| settings.site.path(name)) {
         if settings.site.name.is_some() && code.exists() {
             return Err(format!(
-                "{}: all sites run the same application. Use variables for the differences between sites.",
+                "{}: a site cannot have its own code, because all sites run the same application. Use \
+                 variables for the differences between sites.",
                 code.display()
             ));
         }
@@ -198,7 +199,8 @@ impl<'c> Checks<'c> {
             if let Some(free_mib) = board.free_mib
                 && free_mib < mib_min
             {
-                let text = format!("has {free_mib} MiB free, and needs {mib_min}. This may free enough:");
+                let text =
+                    format!("has {free_mib} MiB free on disk, and needs {mib_min}. This may free enough:");
                 self.add(board, &text, "sudo apt clean && sudo journalctl --vacuum-size=20M");
             }
         }

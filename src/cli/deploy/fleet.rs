@@ -109,7 +109,7 @@ fn select(arguments: &Deploy) -> Result<Vec<Site>, String> {
     let boards =
         if arguments.boards.is_empty() { Settings::read(&folder)?.boards } else { arguments.boards.clone() };
     if boards.is_empty() && !all.is_empty() {
-        return Err(format!("name the sites, or add --all. There are {}", Site::names().join(", ")));
+        return Err(format!("name the sites, or add --all. The sites are {}", Site::names().join(", ")));
     }
     require_own_boards(&folder, &boards, &all)?;
     Ok(vec![folder])
@@ -268,7 +268,8 @@ impl State {
         let outcome = match self {
             Self::Ended(outcome) => outcome,
             Self::Spared => {
-                return "left alone, because no call failed there. To roll it back, name only this site";
+                return "left alone, because no function call failed there. To roll it back, name only this \
+                        site with --back";
             }
             Self::Waiting | Self::Started => return "not started, because another site failed",
         };
@@ -283,7 +284,7 @@ impl State {
             Ok(Outcome::Unchanged(_)) => "has this version already, but its status shows a problem",
             Ok(Outcome::Planned) => "would be updated",
             Ok(Outcome::NoAnswer(_)) => "skipped, because it does not answer",
-            Err(Exit::Degraded) => "failed: it has this version, which does not work",
+            Err(Exit::Degraded) => "failed: this version is installed, but does not work",
             Err(_) => "failed",
         }
     }

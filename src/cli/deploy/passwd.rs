@@ -116,7 +116,7 @@ fn find_list(name: &str, mode: Mode, survey: &Survey) -> Result<UserList, Failur
         true => "Give the listener a `usersFile` in the folder, and run `fogfun deploy`.".to_owned(),
         false => format!("Write --file {}.", names.join(" or --file ")),
     };
-    Err(Failure(Exit::NotFound, format!("The boards have no list of users with the name {name}. {remedy}")))
+    Err(Failure(Exit::NotFound, format!("The boards have no users file named {name}. {remedy}")))
 }
 
 fn deploy_again(

@@ -99,7 +99,8 @@ pub(super) fn require_own(description: &str, application: &Application) -> Resul
         return Ok(());
     }
     Err(format!(
-        "--restore: this is the snapshot of another application. It contains {}, and `{}` has none of them.\n\
+        "--restore: this is the snapshot of another application. It contains {}, and `{}` has none of \
+         these function types, ingresses or egresses.\n\
          Name a snapshot of `{1}`. If you have renamed its functions, declare that in module.yaml.",
         names.join(", "),
         application.name

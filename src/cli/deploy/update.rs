@@ -159,7 +159,7 @@ fn advice_for_misspelt_site(site: &Site, arguments: &Deploy, survey: &Survey) ->
     let names = Site::names();
     let may_be_site = site.name.is_none() && survey.dead.iter().any(|login| arguments.boards.contains(login));
     (may_be_site && !names.is_empty())
-        .then(|| format!("If you meant a site, there are {}.", names.join(", ")))
+        .then(|| format!("If you meant a site, this folder's sites are: {}.", names.join(", ")))
 }
 
 fn load(arguments: &Deploy, ssh: &Ssh, settings: &Settings, survey: &Survey) -> Result<Source, Failure> {

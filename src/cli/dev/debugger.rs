@@ -54,7 +54,7 @@ impl Debugger {
             Ok(line) => drop(writeln!(prompt, "{line}")),
             Err(RecvTimeoutError::Timeout) => self.prompt = Some(prompt),
             Err(RecvTimeoutError::Disconnected) => {
-                print("The call continues, because the standard input of `dev` is closed.")
+                print("The paused function continues, because the standard input of `dev` is closed.")
             }
         }
         true

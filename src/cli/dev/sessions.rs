@@ -30,7 +30,8 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
     let shown = data.display();
     if lock.is_err() || !dev_mark::is_set(data) {
         return print(&format!(
-            "The sessions at the broker are kept, because `run` may use `{shown}` too. {QUEUES}"
+            "The MQTT sessions at the broker are kept, because `fogfun run` may use the data directory \
+             `{shown}` too. {QUEUES}"
         ));
     }
     let mut unreachable = Vec::new();
@@ -46,7 +47,7 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
         {
             print_error(&format!(
                 "warning: cannot delete the sessions at {place}: {error}. {QUEUES} To avoid that, delete \
-                 `{shown}`."
+                 the data directory `{shown}`."
             ));
             unreachable.push(place);
         }

@@ -71,9 +71,12 @@ fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failu
 }
 
 fn show(RebuiltBase { kept, list }: &RebuiltBase) -> Result<(), Failure> {
-    print(&format!("the base was rebuilt; the damaged file is in {}: replace the storage", kept.display()));
+    print(&format!(
+        "the base (the node's database) was rebuilt; the damaged file is in {}: replace the storage",
+        kept.display()
+    ));
     let Some(list) = list else {
-        print("the new base has every entry: the sums of all key groups match");
+        print("the rebuilt database has every entry: all its checksums match");
         return Ok(());
     };
     let failed = |error: std::io::Error| format!("{}: {error}", list.display());
@@ -83,7 +86,7 @@ fn show(RebuiltBase { kept, list }: &RebuiltBase) -> Result<(), Failure> {
     }
     let whose = if lines.next().is_some() { "the list continues" } else { "this list is also" };
     print(&format!(
-        "{whose} in {}; it cannot name ids and MQTT sessions whose data was lost completely",
+        "{whose} in {}; this list of losses cannot name ids and MQTT sessions whose data was lost completely",
         list.display()
     ));
     Ok(())

@@ -18,10 +18,10 @@ pub(super) fn compute(status: &Status) -> Option<CheckResult> {
         Some((cost_us, cheap)) => CheckResult::warn(
             CHECK,
             format!(
-                "{}, which is less than a call to a helper costs; {pays}",
+                "{}, which is less than a call to a helper process costs; {pays}",
                 takes(&cheap.function_type, cost_us)
             ),
-            "`--compute auto` keeps such functions on the active board",
+            "`--compute auto` keeps such fast functions on the active board",
         ),
         None if status.node.compute.is_none() && cost_us >= LINE_US => {
             let advice = "`--compute auto` uses all cores and boards; it is safe if the functions keep no \

@@ -108,13 +108,14 @@ pub(super) fn free_space(free: u64, board: &BoardProfile) -> CheckResult {
     let least = 2 * board.log_bytes_max + 2 * board.segment_bytes;
     let text = format!("{} MiB", mib(free));
     if free < least {
-        let advice = format!("free some space: the log alone may take {} MiB", mib(board.log_bytes_max));
+        let advice =
+            format!("free some space: the write-ahead log alone may take {} MiB", mib(board.log_bytes_max));
         CheckResult::fail(name, text, advice)
     } else if free < 4 * least {
         CheckResult::warn(
             name,
             text,
-            format!("the state has little room to grow: {} MiB are recommended", mib(4 * least)),
+            format!("the state has little room to grow: {} MiB of free disk are recommended", mib(4 * least)),
         )
     } else {
         CheckResult::ok(name, text)
@@ -160,7 +161,7 @@ pub(super) fn page_size(bytes: Option<u64>) -> CheckResult {
         Some(4096) => CheckResult::ok("page-size", "4096 bytes"),
         Some(bytes) => CheckResult::warn(
             "page-size",
-            format!("{bytes} bytes: compaction writes more and needs more memory with large pages"),
+            format!("{bytes} bytes: compaction writes more and needs more memory with large kernel pages"),
             "on a Raspberry Pi 5, `kernel=kernel8.img` in /boot/firmware/config.txt gives pages of 4096 bytes; change it only before the node has data",
         ),
     }

@@ -311,7 +311,7 @@ fn offsets(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     if !of_module.offsets.is_empty() && status.is_standby() {
         report.push(CheckResult::ok(
             "offsets",
-            "not compared with the module: only the active board can do that",
+            "the stored Kafka offsets were not compared with the module: only the active board can do that",
         ));
     }
     report

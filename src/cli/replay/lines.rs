@@ -41,8 +41,8 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
     if let Some(first) = report.busy.first.first() {
         let others = if report.busy.count > 1 { " and other ids" } else { "" };
         let line = format!(
-            "Gap: the journal is missing calls of {first}{others}, because they were too many or too \
-                 large."
+            "Gap: the journal is missing function calls of {first}{others}, because they were too many \
+                 or too large to record."
         );
         lines.push(fit(&line, usize::MAX));
     }
@@ -52,7 +52,7 @@ pub(super) fn of_report(report: &Report) -> Vec<String> {
     if report.calls_left_out > 0 {
         let calls = count(report.calls_left_out, "call");
         lines.push(format!(
-            "Gap: {calls} left out, because their states are too large or no longer in the journal."
+            "Gap: {calls} left out, because their states are too large or no longer in the call journal."
         ));
     }
     list(&mut lines, &report.unknown, |address| {

@@ -24,8 +24,8 @@ pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
     let Some(class) = addresses::class_of(data, function_type) else {
         addresses::warn_of_unknown_type(data, function_type);
         let text = format!(
-            "an import needs a class to check the rows, and no class `{function_type}` has run in {} with \
-             this version",
+            "an import needs a class to check the rows, and no class `{function_type}` has run on the \
+             data directory {} with this version",
             data.display()
         );
         return Err(Failure(Exit::NotFound, text));

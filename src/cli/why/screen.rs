@@ -49,11 +49,12 @@ impl Screen {
         if history.calls.is_empty() && history.expired.is_empty() {
             lines.push(match history.since_ms {
                 Some(since) => format!(
-                    "No calls match. The journal begins at {}.",
+                    "No calls match. The journal of function calls begins at {}.",
                     self.time(history.since_unix_ms, since)
                 ),
                 None => {
-                    "No calls: this board has no journal. A node deletes it when its disk is nearly full."
+                    "No calls: this board has no journal of function calls. A node deletes it when its disk \
+                     is nearly full."
                         .to_owned()
                 }
             });

@@ -134,7 +134,7 @@ pub enum Restart {
     GivesUp { entries: u64 },
     /// This board was waiting because a peer had the same state, and no connected peer has it now. The next
     /// start checks again, and then uses the state.
-    #[error("no other board has this board's state any more")]
+    #[error("this board waited because another board had the same state, but no connected board has it now")]
     Recheck,
 }
 

@@ -106,9 +106,9 @@ impl FlinkStatus {
             }
             (_, Some(ms)) => format!("moved, round trip {}.{} s", ms / 1000, ms % 1000 / 100),
             (_, None) if *unanswered > 0 => {
-                format!("moved, no answer; messages waiting: at least {unanswered}")
+                format!("moved, no answer from Flink; messages waiting: at least {unanswered}")
             }
-            (_, None) => "moved, no answer".to_owned(),
+            (_, None) => "moved, no answer from Flink".to_owned(),
         }
     }
 }

@@ -22,8 +22,8 @@ impl Refusal<'_> {
 }
 
 pub(super) const BEGIN_ANEW: &str = "for another attempt run `fogfun flink files --again NEW-DIRECTORY`. It prepares new topics \
-                          and a new job, and lists what remains: change `name` in module.yaml, and restart the \
-                          node, Flink and `serve`";
+                          and a new job, and lists the remaining steps: change `name` in module.yaml, and \
+                          restart the node, Flink and `serve`";
 pub(super) const WENT_BACK: &str = "the move was aborted, because the node's data was rolled back";
 pub(super) const JOB_WENT_BACK: &str =
     "the move was aborted, because Flink's job restarted from an older checkpoint";

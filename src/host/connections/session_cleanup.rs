@@ -98,7 +98,7 @@ impl SessionCleanup {
                 match outcome {
                     Outcome::Ended => log::info!(
                         "`{name}` no longer uses the broker {broker}: deleted its MQTT session there, with \
-                         any queued records, unless a hub declares that session"
+                         any queued records, unless the broker is a FogFun hub that declares that session"
                     ),
                     Outcome::InUse => {
                         log::info!("keeping the MQTT session of `{name}` at {broker}: it is still in use")

@@ -89,7 +89,8 @@ pub(super) fn begin_anew(data: &Path) -> io::Result<()> {
         sync_directory(data)?;
     }
     log::warn!(
-        "this board has lost its log and its identity; it moved its base to {}, and joins as a new board",
+        "this board has lost its log and its identity; it moved its database to {}, and joins as a new \
+         board",
         aside.display()
     );
     Ok(())

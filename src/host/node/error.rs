@@ -63,7 +63,7 @@ pub enum RunError {
     // A board of a cluster.
     #[error(transparent)]
     NotTruncated(#[from] NotTruncated),
-    #[error("the base is damaged, and this board cannot get a copy yet: {0}")]
+    #[error("the database is damaged, and this board cannot get a copy from another board yet: {0}")]
     NoCopyForBase(#[source] Box<RunError>),
     #[error(
         "this board has lost its log, and cannot get a copy yet: {0}. Start it again while the \
@@ -76,7 +76,9 @@ pub enum RunError {
          empty data directory"
     )]
     MembershipUnknown(#[source] Box<RunError>),
-    #[error("the base is damaged: {damage}; run `fogfun doctor --accept` before this board starts a cluster")]
+    #[error(
+        "the database is damaged: {damage}; run `fogfun doctor --accept` before this board starts a cluster"
+    )]
     FounderDamaged { damage: String },
     #[error("{data}: {source}")]
     Share { data: PathBuf, source: BaseError },

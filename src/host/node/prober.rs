@@ -143,8 +143,8 @@ impl Login {
             self.replaces_id.store(true, Ordering::Relaxed);
             log::warn!(
                 "the broker {} replaces the client id of `{}` with the user name, so a test login \
-                 disconnects the active board. This board now checks only that the broker is reachable, not \
-                 that the password works",
+                 by this board disconnects the active board. This board now checks only that the broker is \
+                 reachable, not that the password works",
                 session.broker.place(),
                 session.name
             );

@@ -97,7 +97,10 @@ impl Comparison {
                 let _is_covered = woken.try_recv();
                 let Err(why) = self.run().await else { break };
                 if attempt == ATTEMPTS_MAX {
-                    log::warn!("cannot compare the fields with the broker's retained values: {why}");
+                    log::warn!(
+                        "cannot compare the fields that Home Assistant shows with the broker's retained \
+                         values, so they may be out of date: {why}"
+                    );
                 }
                 Timer::after(RETRY_PAUSE).await;
             }

@@ -313,7 +313,7 @@ pub enum ReadError {
     Format(u32),
     #[error("the snapshot is damaged")]
     Damaged,
-    #[error("it is damaged: a block claims to have {0} bytes")]
+    #[error("the snapshot is damaged: a block claims to have {0} bytes")]
     BlockTooLong(u64),
     #[error("entries are missing from the snapshot")]
     LacksEntries,

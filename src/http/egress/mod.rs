@@ -144,7 +144,7 @@ impl ConnectorConfig for EgressConfig {
         let request = match Record::new(self.format, value.envelope, value.message_id, |_| Some(0)) {
             Ok(record) => record.request(0),
             Err(SendError::Unfit(reason)) => return Err(reason),
-            Err(SendError::NoRoom { .. }) => unreachable!("only a point without a time finds no room"),
+            Err(SendError::NoRoom { .. }) => unreachable!("only a point without a time gets `NoRoom`"),
         };
         let files = vec![Secret("secret".to_owned()); self.secret_files.len()];
         request.fill(self, &files).map_err(|error| error.to_string())?;
@@ -162,7 +162,7 @@ impl EgressConfig {
             }
             Outcome::Taken => ("connected; path and login were not tested".to_owned(), Grade::Ok),
             Outcome::Failed(failure) if failure.cause.is_refusal() => {
-                let advice = "correct the egress's `url`, unless the server only rejects empty batches";
+                let advice = "correct the egress's `url`, unless the server rejects only the empty test";
                 (format!("for an empty test batch, {}", failure.text), Grade::Warn { advice })
             }
             Outcome::Failed(failure) => {

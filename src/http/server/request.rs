@@ -356,7 +356,7 @@ fn one<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Refusa
         (None, _) => Ok(None),
         (Some(Ok(text)), None) => Ok(Some(text)),
         (Some(_), _) => {
-            Err(Refusal::new(StatusCode::BAD_REQUEST, format!("`{name}` is not one line of plain text")))
+            Err(Refusal::new(StatusCode::BAD_REQUEST, format!("header `{name}` is repeated or not ASCII")))
         }
     }
 }

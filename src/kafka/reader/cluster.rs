@@ -71,7 +71,9 @@ pub fn read<'n>(
 /// Reads the name of a group or client.
 pub(super) fn name(node: &Yaml, report: &mut Report) -> Option<String> {
     match fields::text(node, report)? {
-        long if long.len() > 255 => report.reject(node.place, "this name may have at most 255 bytes", None),
+        long if long.len() > 255 => {
+            report.reject(node.place, "a consumer group id or client id may have at most 255 bytes", None)
+        }
         name => Some(name.to_owned()),
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Repor
             let name = other.name();
             if *name != kafka.name && !all.iter().any(|it| it.name == *name && may_share(it)) {
                 let message = format!("`{name}` stores its data under `{id}` too");
-                let help = "only Kafka ingresses with different topics can share that id".to_owned();
+                let help = "only Kafka ingresses with different topics can share a `storedAs` id".to_owned();
                 report.add(kafka.place(&["storedAs"]), message, help);
             }
         }
@@ -29,7 +29,7 @@ pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Repor
                 all.iter().filter(|it| topic.ignored.contains(it.stored_id()) && reads(it, &topic.name))
             {
                 let message = format!(
-                    "`ignoreOffsetsOf: [{}]` has no effect: `{}` uses those offsets of `{}`",
+                    "`ignoreOffsetsOf: [{}]` has no effect: `{}` uses those offsets of `{}` as its own",
                     user.stored_id(),
                     user.name,
                     topic.name

@@ -108,7 +108,7 @@ fn device(node: &Yaml, topic: &TopicTemplate, report: &mut Report) -> Option<Top
         return report.reject(
             node.place,
             message,
-            "put it into `topic`, too, or leave it out here".to_owned(),
+            "put the placeholder into `topic`, too, or leave it out here".to_owned(),
         );
     }
     Some(device)
@@ -152,7 +152,8 @@ fn check_placeholders(key: &str, text: &str, place: Span, topic: &TopicTemplate,
             report.add(place, message, "put the placeholder into a topic".to_owned());
         } else if topic.placeholders().all(|known| known.name() != name) {
             let message = format!("`{{{name}}}` is not in the topic `{}`", topic.text);
-            report.add(place, message, "put it into `topic`, too, or leave it out here".to_owned());
+            let help = "put the placeholder into `topic`, too, or leave it out here";
+            report.add(place, message, help.to_owned());
         }
     }
 }

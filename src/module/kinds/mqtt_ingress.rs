@@ -162,7 +162,7 @@ fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut
                 "for example `id: {capture: name}`, `id: {jsonPointer: /name}` or `id: {property: name}`";
             let all: Vec<String> = pattern.capture_names().map(|name| format!("{{{name}}}")).collect();
             let help = match first {
-                Some(_) => format!("for all of them together `id: \"{}\"`, or {help}", all.join("/")),
+                Some(_) => format!("to join all captures, write `id: \"{}\"`, or {help}", all.join("/")),
                 None => {
                     "for example a fixed `id: hall`, `id: {jsonPointer: /name}` or `id: {property: name}`"
                         .to_owned()

@@ -149,7 +149,10 @@ fn check_topics(party: &[Declared<SessionConfig>], report: &mut Report) {
                 other.subscriptions().iter().any(|theirs| theirs.pattern.overlaps(&topic.pattern))
             };
             if let Some(other) = party[..index].iter().find(overlaps) {
-                let message = format!("`{}` gets records of this topic too, in the same session", other.name);
+                let message = format!(
+                    "the ingress `{}` gets records of this topic too, in the same session",
+                    other.name
+                );
                 let help = "put both topics into one ingress".to_owned();
                 report.add(node.find("topic").unwrap_or(node).place, message, help);
             }

@@ -210,12 +210,12 @@ fn what_a_board_cannot_afford_is_capped_with_a_warning() {
         "module.yaml:5:26: warning: `pool_size` 1024 is too large for this board's memory; using 32
   5 |   transport: {pool_size: 1024, payload_max_bytes: 33554432}
     |                          ^^^^
-  help: all calls share 16777216 bytes, a quarter of the board's `memory_bytes`
+  help: all calls to endpoints share 16777216 bytes, a quarter of the board's `memory_bytes`
 
 module.yaml:5:51: warning: `payload_max_bytes` 33554432 is too large for this board's memory; using 16777216
   5 |   transport: {pool_size: 1024, payload_max_bytes: 33554432}
     |                                                   ^^^^^^^^
-  help: all calls share 16777216 bytes, a quarter of the board's `memory_bytes`"
+  help: all calls to endpoints share 16777216 bytes, a quarter of the board's `memory_bytes`"
     );
 }
 
@@ -417,7 +417,7 @@ spec:
 ---
 kind: fogfun.mqtt.v1/ingress
 spec:
-  # An egress has the id `example/records`; ids must be unique.
+  # Renamed, because an egress has the id `example/records`.
   id: example/records-in
   # Fill in, or set BROKER: where the MQTT broker is. It was `kafka:9092`.
   address: mqtt://${BROKER:-localhost}

@@ -281,7 +281,8 @@ impl Subscriptions {
         let Some(SubscriptionRequest::Subscribe(filters)) =
             self.take_request(|of| matches!(of, SubscriptionRequest::Subscribe(_)))
         else {
-            wire.event(AlarmKind::UnknownSuback, "ignored an answer to a request that the node did not send");
+            let text = "ignored a SUBACK for a SUBSCRIBE that the node did not send";
+            wire.event(AlarmKind::UnknownSuback, text);
             return false;
         };
         let before = self.held.clone();
@@ -352,7 +353,7 @@ impl Subscriptions {
         else {
             wire.event(
                 AlarmKind::UnknownUnsuback,
-                "ignored an answer to a request that the node did not send",
+                "ignored an UNSUBACK for an UNSUBSCRIBE that the node did not send",
             );
             return false;
         };

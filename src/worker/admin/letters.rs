@@ -180,7 +180,7 @@ fn split_address(text: &str) -> Result<(&str, &str), String> {
     let mut slashes = text.match_indices('/');
     match (slashes.next(), slashes.next()) {
         (Some(_), Some((end, _))) => Ok((&text[..end], &text[end + 1..])),
-        _ => Err(format!("`{text}` is neither a key nor an address `namespace/name/id`")),
+        _ => Err(format!("`{text}` is neither a dead letter's key nor an address `namespace/name/id`")),
     }
 }
 

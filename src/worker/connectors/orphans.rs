@@ -48,7 +48,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for orphan in unnamed {
             if let Some(feature) = orphan.retired.missing_feature {
                 let text = format!(
-                    "the stored data of `{}` is kept, but not used: {}",
+                    "the stored data of the ingress or egress `{}` is kept, but not used: {}",
                     orphan.name,
                     lacks_feature(feature)
                 );

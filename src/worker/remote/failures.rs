@@ -185,7 +185,8 @@ impl Remote {
         let envelopes = std::mem::take(&mut batch.envelopes);
         let fewer = size.now();
         let (_, failed) = self.record_failure(context, reason);
-        let consequence = format!("; {envelopes} messages were too many, now sending {fewer} at a time");
+        let consequence =
+            format!("; {envelopes} messages were too many for one request, now sending {fewer} at a time");
         let text = event_text(context, &failed, &consequence);
         context.outputs.event(AlarmKind::BatchFailed, text);
         context.requeue()

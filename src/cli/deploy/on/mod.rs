@@ -49,7 +49,8 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
     match target {
         Target::Named | Target::Files => run(&board),
         Target::Place => {
-            let missing = || format!("{} writes no periodic snapshots: name a directory", board.login);
+            let missing =
+                || format!("{} writes no periodic snapshots: name a directory to list", board.login);
             let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
             session.run(&board, &with(&words, &[place]), Input::None)
         }
@@ -256,7 +257,7 @@ impl Session {
         let others: Vec<&str> = members.filter(|name| *name != THIS_BOARD).collect();
         if !others.is_empty() {
             print_error(&format!(
-                "Each board has its own journal. Calls may also be on {}.",
+                "Each board records function calls in its own journal. More calls may be recorded on {}.",
                 others.join(", ")
             ));
         }

@@ -94,7 +94,8 @@ impl Rollout<'_> {
                  other boards are unchanged."
             }
             Ok(()) if !self.boards.iter().all(Facts::has_application) => {
-                "The new version failed. Only the boards that had an older version were rolled back to it."
+                "The new version failed. Only the boards that had an older version were rolled back to it; \
+                 the others have none to return to."
             }
             Ok(()) => "The new version failed, and the boards run the old application.",
             Err(Halt::Failed(why) | Halt::Paused(why)) => {

@@ -281,7 +281,9 @@ impl Action {
             Self::Replace => "replace the lost board",
             Self::Await => "wait until it is ready",
             Self::Finish => "clean up",
-            Self::Revert if !files.programs.is_empty() => "roll back, unless the new binary has already run",
+            Self::Revert if !files.programs.is_empty() => {
+                "roll back the failed update, unless the new binary has already run"
+            }
             Self::Revert => "return to the old application",
             Self::Swarm(action) => action.describe(),
         };

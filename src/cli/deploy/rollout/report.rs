@@ -155,7 +155,7 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
         Verdict::Works => "\nDeployed.",
         Verdict::Fails(_) => "\nThe boards run the new version, but its calls fail.",
         Verdict::Hangs(_) => "\nThe boards run the new version, but a call hangs.",
-        Verdict::Disconnected => "\nThe boards run the new version, but it has lost a connection.",
+        Verdict::Disconnected => "\nThe boards run the new version, but an ingress or egress is offline.",
         Verdict::Silent => "\nThe boards run the new version, but it gets no calls.",
         Verdict::Stopped => "\nThe boards have the new version, but its node has stopped.",
     });

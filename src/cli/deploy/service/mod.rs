@@ -46,7 +46,7 @@ impl Backend for Service {
         } else if settings.has_replicas {
             Some("--replicas needs --swarm. To use all cores of the active board, set `processes`")
         } else if arguments.print_stack {
-            Some("there is no stack, because this folder was not deployed with --swarm")
+            Some("there is no Docker stack to print, because this folder was not deployed with --swarm")
         } else {
             None
         }

@@ -41,8 +41,8 @@ fn installation(checks: &mut Checks<'_>, board: &Facts) {
         checks.add(board, text, &format!("sudo docker stack rm {name}"));
     }
     if board.has_other_mode {
-        let text = "has the state of a service, which a Swarm would not use. Leave out --swarm, or move the state \
-             aside:";
+        let text = "has the state of a systemd service, which a Swarm would not use. Leave out --swarm, or \
+             move the state aside:";
         checks.add(board, text, SET_ASIDE);
     }
 }

@@ -121,7 +121,10 @@ impl View<'_> {
             }
             Refusal::HasLeader => format!("no recovery is needed: {state}"),
             Refusal::MajorityMayRun => {
-                format!("the other boards may be running: {state}; try again in a few seconds")
+                format!(
+                    "cannot recover while the other boards may be running: {state}; try again in a few \
+                     seconds"
+                )
             }
             Refusal::SignOfLife { board } => {
                 let name = self.name_of(*board);

@@ -114,7 +114,7 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
         }
         if begin.elapsed() >= FOLD_TIME_MAX {
             return Err(
-                "the reachable boards' bases are too old to match this board's log: start all boards"
+                "the reachable boards' databases are too old to match this board's log: start all boards"
                     .to_owned(),
             );
         }

@@ -89,7 +89,10 @@ impl Server {
     fn dismiss(&mut self, arrival: Arrival, order: ConnectionOrder, context: &mut ListenerContext<'_>) {
         let id = quoted_excerpt(&arrival.connect.client_id);
         let address = arrival.peer.ip();
-        let text = format!("closed a delayed connection that the client {id} at {address} had abandoned");
+        let text = format!(
+            "closed a connection that the network had delayed, and that the client {id} at {address} had \
+             abandoned"
+        );
         context.event(AlarmKind::ConnectionOutdated, &text);
         context.state.wire.push(Output::Close { connection: arrival.connection });
         if let Some(unnamed) = only_qos_0(arrival, order) {

@@ -431,7 +431,7 @@ impl Session {
     /// Logs and counts QoS 0 records that were dropped while they waited in the connection.
     pub(super) fn note_unpassed(&self, count: u64, why: &str, context: &mut ListenerContext<'_>) {
         if count > 0 {
-            let text = format!("dropped waiting QoS 0 records from {}, because {why}", self.name());
+            let text = format!("dropped QoS 0 records that {} had published, because {why}", self.name());
             context.refuse(AlarmKind::Qos0Dropped, count, &text);
             context.state.status.dropped += count;
         }

@@ -32,7 +32,7 @@ def review(app: App) -> str:
     except Exception as error:
         # Code that defies the review must not keep the application from starting.
         what = "cannot compare the code with the code that last ran"
-        findings["changes"] = [f"{what}, so check your edits of stored fields yourself: {error!r}"]
+        findings["changes"] = [f"{what}, so check yourself that stored fields still fit the code: {error!r}"]
     return f"# review: {json.dumps(findings)}\n"
 
 
