@@ -68,7 +68,7 @@ impl Node {
 
     /// Commits, disconnects, and waits until the ports and the data directory are free again.
     ///
-    /// Operations in progress are not awaited. The next start reports their outcome as unknown.
+    /// Asynchronous operations in progress are not awaited. The next start reports their outcome as unknown.
     pub fn stop(mut self) -> Result<(), NodeError> {
         self.0.take().map_or(Ok(()), Embedded::stop).map_err(|error| NodeError(error.to_string()))
     }
@@ -88,8 +88,8 @@ impl NodeBuilder {
         Self { module_file: Some(path.into()), ..self }
     }
 
-    /// Sets the board profile: a name such as `rpi4`, or a TOML file. The default is `auto`, which spares an
-    /// SD card.
+    /// Sets the board profile: a name such as `rpi4`, or a TOML file. The default is `auto`, which limits the
+    /// wear of an SD card.
     pub fn board(self, profile: impl Into<String>) -> Self {
         Self { board: profile.into(), ..self }
     }
@@ -138,7 +138,7 @@ impl NodeBuilder {
         }
         let review = file.complete(Review::default(), &data);
         review.warnings().for_each(|warning| log::warn!("{warning}"));
-        // If the directory is locked, another node runs there, so leave that node's declarations alone.
+        // If the directory is locked, another node runs there, so do not overwrite its stored schema.
         if let Some(declarations) = review.declarations
             && !admin::is_locked(&data)
         {

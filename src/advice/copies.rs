@@ -14,15 +14,15 @@ pub struct BoardCopy {
     pub serves: bool,
     /// Committed log entries that the board has not stored; 0 if it is only slightly behind.
     pub lacks: u64,
-    /// Whether the board cannot write, so that its copy falls behind.
+    /// Whether the board cannot write to its storage, so that its copy falls behind.
     pub keeps_no_copy: bool,
     /// Whether the board cannot reach its brokers, cannot run its functions, or is damaged.
     pub cannot_serve: bool,
     /// Why the board's copy of the log is not up to date even if `lacks` is 0, such as "has a damaged log".
     pub flaw: Option<&'static str>,
-    /// How long the board that reported this status has been unable to reach this board, in milliseconds.
+    /// How long the board that reported the status has been unable to reach the described one.
     pub away_ms: Option<u64>,
-    /// The boards that still reach this board, if the board that reported this status cannot.
+    /// The boards that still reach the described board, if the board that reported the status cannot.
     pub heard_by: Vec<String>,
     /// The board's version of FogFun, if known.
     pub version: Option<String>,
@@ -64,7 +64,7 @@ fn flaw(cluster: &ClusterStatus, board: &BoardStatus) -> Option<&'static str> {
         (is_damaged(board), "is damaged"),
         (is_stuck(board), "has stopped following"),
         // An active board resends the lost entries at once, so report a damaged log only if none is active.
-        // The board may stay in `damaged_logs` for longer, because its vote is still restricted.
+        // The board may stay in `damaged_logs` for longer, because its vote in elections is still restricted.
         (cluster.serves.is_none() && cluster.damaged_logs.contains(&board.name), "has a damaged log"),
     ];
     flaws.into_iter().find_map(|(applies, words)| applies.then_some(words))

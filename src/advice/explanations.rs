@@ -1,4 +1,4 @@
-//! What each alarm, event, dead letter and counter means, under its remedy. These tables are the source of
+//! What each alarm, event, dead letter and counter means, grouped by remedy. These tables are the source of
 //! docs/reference/alarms.md, and only its test compiles them. With `BLESS=1`, that test rewrites the page.
 
 use std::fmt::Write as _;

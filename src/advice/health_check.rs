@@ -26,7 +26,7 @@ pub fn check(status: &Status, judgement: &Judgement) -> Result<(), FailedCheck> 
     let counts = |problem: &&Problem| match problem.kind {
         // These stalls do not fail the health check, because restarting the container fixes neither.
         AlarmKind::ListenerWaits | AlarmKind::FlinkRestarted => false,
-        // A failing function's messages eventually fill the node. A restart would keep them and only
+        // A failing function's messages eventually fill the node's queues. A restart would keep them and only
         // disconnect the listener's clients, so the health check passes.
         AlarmKind::NothingComesIn | AlarmKind::DeadLetter if is_broker => false,
         // The node restarts an unresponsive program itself, so that does not fail the health check.

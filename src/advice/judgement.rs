@@ -1,7 +1,7 @@
 //! Judges a [`Status`]: is all well, and if not, what is wrong and what should the operator do?
 //!
-//! The commands and the page share this, so they give the same answer. The texts say *message* where the code
-//! says record, and avoid the terms epoch and egress.
+//! The commands and the node's web page share this module, so they give the same answer. The texts say
+//! *message* where the code says record, and avoid the terms epoch and egress.
 //!
 //! Invariants:
 //! - Every problem comes with a next step.
@@ -342,7 +342,7 @@ fn of_snapshots(snapshots: Option<&SnapshotsStatus>, wall_ms: u64) -> Option<Pro
 fn of_dead_letters(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut groups = BTreeMap::<(&str, &str), DeadLetterSummary>::new();
     let newest_ms = |group: &DeadLetterSummary| group.newest.as_ref().map(|newest| newest.at_ms);
-    // Skipped records are not a problem here, because a site may send records that no method needs.
+    // Records that no method's parameters match (skipped) are no problem here: a site may send unneeded ones.
     // `of_sites` reports a site whose records are all skipped.
     for group in status.dead_letters().filter(|group| group.kind != DeadLetterKind::Skipped.as_str()) {
         let sum = groups.entry((&group.of, &group.kind)).or_default();
@@ -421,7 +421,7 @@ pub fn has_vote(cluster: &ClusterStatus) -> bool {
 struct Clock {
     runtime_ms: u64,
     wall_ms: u64,
-    /// Earlier times cannot be converted: runtime time does not include the time that the board was off.
+    /// Earlier runtime times cannot be converted, because they may not count the time that the board was off.
     known_from_ms: u64,
 }
 

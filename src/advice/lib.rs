@@ -1,4 +1,4 @@
-//! What an operator learns from a node's status: the judgement, the metrics and the probes.
+//! What an operator learns from a node's status: a diagnosis, the metrics and the health probes.
 //!
 //! [`judgement`] turns the status into one answer: is all well, and if not, what should the operator do?
 //! Everything here is a function of the status alone, so a command can judge a node of another version.

@@ -7,9 +7,9 @@ use fogfun_core::admin::{EndpointStatus, MethodStatus, Status};
 
 use crate::session_problems::{first_of, in_backticks};
 
-/// Describes each method that has skipped all its recent records, or all those of an id. This does not count
-/// as a problem: a button's method rightly skips all reports until the next press, and a lamp has no
-/// temperature.
+/// Describes each method that has skipped, for lack of a JSON key, all its recent records or all those of an
+/// id. This does not count as a problem: a button's method rightly skips all reports until the next press,
+/// and a lamp has no temperature.
 pub fn describe_skips(status: &Status) -> Vec<String> {
     let describe = |method: MethodStatus| {
         let recent = format!("the last {} records", MethodStatus::RECENT_RECORDS);
@@ -32,7 +32,7 @@ pub fn describe_skips(status: &Status) -> Vec<String> {
     of(status).into_iter().filter_map(describe).collect()
 }
 
-/// Names a method that has skipped all its records, or all the recent ones.
+/// Names a method that has skipped all its records, or all the recent ones, because they lack a JSON key.
 pub fn only_skipping(status: &Status) -> Option<String> {
     of(status).iter().find(|method| skips_all(method)).map(title)
 }

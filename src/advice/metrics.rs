@@ -8,8 +8,8 @@
 //! Invariants:
 //! - A family's samples follow its HELP and TYPE lines. A family without samples is omitted.
 //! - Counters start at zero with the process. Times are in seconds, sizes in bytes.
-//! - Both forms have the same samples under the same names, except that topics omit buckets and sum over
-//!   workers. With many sites, topics also omit the samples of each.
+//! - Prometheus and MQTT get the same samples under the same names, except that topics omit buckets and sum
+//!   over workers. With many sites, topics also omit the samples of each.
 
 mod sites;
 

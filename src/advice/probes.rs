@@ -1,14 +1,14 @@
 //! The liveness and readiness probes: would a restart help, and is this board ready?
 //!
-//! `/healthz`, `/readyz` and `fogfun status --ready` share these answers. Each is one line of text, and an
-//! error means that the probe fails.
+//! `/healthz`, `/readyz` and `fogfun status --ready` share the probes' answers. Each is one line of text, and
+//! an error means that the probe fails.
 //!
 //! Invariants:
 //! - A node is unhealthy only if it has stopped answering. A node that reports a problem, such as a missing
 //!   majority, a full disk or a wrong key, would report it again after a restart.
 //! - A ready board counts for the majority. So a rollout or a drain may stop the next board at once.
 //!
-//! Both answers describe one moment. The orchestrator decides how many failures in a row it tolerates.
+//! Both probes describe one moment. The orchestrator decides how many failures in a row it tolerates.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub enum Observation {
     Stopping,
 }
 
-/// How long a node may not answer, in addition to the time allowed for invocations. A takeover on a slow card
-/// takes seconds (chosen).
+/// How long a node may not answer, in addition to the time allowed for invocations. A takeover on a slow SD
+/// card takes seconds (chosen).
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";
@@ -51,7 +51,7 @@ pub fn health(observation: &Observation, invocation_max: Duration) -> Result<Str
 }
 
 /// Fails unless the node runs alone, or is a member that has caught up and reaches the active board. A
-/// changed program must have served once.
+/// member's programs must have served once since its start, unless they fail on the active board too.
 pub fn readiness(observation: &Observation) -> Result<String, NotReady> {
     let status = match observation {
         Observation::Starting => return Err(NotReady::Starting),

@@ -1,4 +1,4 @@
-//! Sends the operator from a standby to the active board, for a command or for the live page.
+//! The messages with which a standby refers the operator to the active board, for a command or the web page.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -31,8 +31,8 @@ pub fn for_page(platform: &Platform, active: Option<&str>, port: u16) -> String 
     format!("this board is a standby: open the page of the active board, {name}{}", how.unwrap_or_default())
 }
 
-/// The pod of a board. Its name in `--peers` may be followed by the Service and a port. Returns `None` for an
-/// IP address.
+/// Extracts the pod from a board's name in `--peers`, which may add a Kubernetes Service and a port. Returns
+/// `None` for an IP address.
 fn pod_of<'a>(platform: &Platform, name: &'a str) -> Option<&'a str> {
     let is_address = name.parse::<SocketAddr>().is_ok() || name.parse::<IpAddr>().is_ok();
     let is_pod = matches!(platform, Platform::Pod) && !is_address && !name.contains(' ');

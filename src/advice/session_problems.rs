@@ -1,4 +1,4 @@
-//! The problems of a site or of a declared session, each with its remedy.
+//! The problems of a site or of an MQTT session that module.yaml declares, each with its remedy.
 
 use fogfun_core::admin::wording::{count, duration, grouped};
 use fogfun_core::admin::{AlarmKind, ClientStatus, DeclaredStatus, ReportedAlarm};
@@ -6,7 +6,7 @@ use fogfun_core::admin::{AlarmKind, ClientStatus, DeclaredStatus, ReportedAlarm}
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionProblem {
     pub cause: Cause,
-    /// Follows the name of the site or client, as in "has never connected". It may quote a site.
+    /// Follows the name of the site or client, as in "has never connected". It may quote a site's report.
     pub text: String,
 }
 
@@ -30,7 +30,7 @@ pub enum Cause {
 }
 
 impl SessionProblem {
-    /// The problems that the listener sees in one session. `now_ms` is the runtime time.
+    /// The problems that the built-in broker sees in one MQTT session. `now_ms` is the node's runtime clock.
     pub(crate) fn of_session(session: &DeclaredStatus, now_ms: u64) -> Vec<Self> {
         let mut problems = Vec::new();
         let mut add = |cause, text| problems.push(Self { cause, text });
@@ -194,7 +194,6 @@ pub(crate) fn first_of(items: &[String], max: usize, separator: &str) -> String 
     }
 }
 
-/// A session's queue is reported from this fill level on. It then lasts about as long again as it took to get
-/// there.
+/// An MQTT session's queue is reported from this fill level on. Filling the rest takes about as long again.
 const FILLING_PERCENT: u64 = 50;
 const QUOTED_CHARS_MAX: usize = 160;

@@ -21,12 +21,12 @@ pub struct Site<'s> {
     /// For how long the site has not been connected; `None` also if it has no session.
     pub away_ms: Option<u64>,
     pub has_connected: bool,
-    /// The records that wait for the site.
+    /// The records that the hub has queued for the site.
     pub queued: u64,
-    /// The newest report, with its age in milliseconds.
+    /// The site's newest health report, with its age in milliseconds.
     pub report: Option<(&'s SiteReport, u64)>,
     pub has_invalid_report: bool,
-    /// Says which method, at the site or at the hub, has skipped all its recent records.
+    /// Says which method, at the site or at the hub, has skipped all recent records for a missing JSON key.
     pub skipping: Option<String>,
     /// Whether other methods of the hub handle the skipped records, as on a topic with several kinds of
     /// records.
@@ -182,7 +182,7 @@ impl<'s> Site<'s> {
             expires_in_ms: expires_ms.map(|ms| ms.saturating_sub(now_ms)),
         };
         for problem in sessions.iter().flat_map(|session| SessionProblem::of_session(session, now_ms)) {
-            // All sessions have one login, so a refused login matters only if none of them is connected.
+            // A site's sessions share one login, so its refusal matters only if none of them is connected.
             if problem.cause != Cause::LoginRefused || !is_connected {
                 site.add(problem);
             }

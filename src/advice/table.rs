@@ -26,7 +26,7 @@ pub struct Row {
     pub cells: BTreeMap<String, Cell>,
 }
 
-/// Reads the rows page by page. A row that fits into a page shows its object at one moment.
+/// Reads the rows page by page. A row that fits into a page is a consistent view of its object.
 pub struct RowReader<'a> {
     function_type: &'a str,
     class: Option<&'a Class>,
@@ -43,7 +43,7 @@ impl<'a> RowReader<'a> {
         Self { function_type, class, after: None, is_done: false, unfinished: Vec::new() }
     }
 
-    /// Returns `None` after the last page.
+    /// Returns the request for the next page of state entries; `None` after the last page.
     pub fn next_request(&self) -> Option<AdminRequest> {
         let states =
             StateFilter { function_type: Some(self.function_type.to_owned()), ..StateFilter::default() };
@@ -60,7 +60,7 @@ impl<'a> RowReader<'a> {
         let before_last = entries.iter().rposition(|entry| Some(&entry.id) != last_id.as_ref());
         match before_last {
             _ if self.is_done => {}
-            // The next page reads the last id again, from its beginning.
+            // The last id's entries may be incomplete, so the next page reads them all again.
             Some(position) => {
                 entries.truncate(position + 1);
                 self.after = Some(entries[position].key.clone());

@@ -66,8 +66,8 @@ fn text(value: &AdminValue, bytes: &[u8]) -> Option<(String, bool)> {
     }
 }
 
-/// Formats a table key or a list index. The type is not stored, so 4 or 8 binary bytes are taken for an
-/// integer in its order-preserving encoding.
+/// Formats a key of a table state or an index of a list state. The type is not stored, so 4 or 8 binary bytes
+/// are taken for an integer in its order-preserving encoding.
 pub fn key(subkey: &str) -> Value {
     let bytes = BASE64_STANDARD.decode(subkey).unwrap_or_default();
     if let Some(text) = printable(&bytes) {

@@ -148,7 +148,7 @@ fn refusal(question: &AdminRequest, text: String) -> Failure {
     Failure(Exit::Failed, text)
 }
 
-/// Sends a request about the journal's files. Returns whether an active node has carried it out.
+/// Sends a request about the call journal's files. Returns whether an active node has carried it out.
 pub(super) fn journal_job(data: &Path, question: &AdminRequest) -> Result<bool, Failure> {
     let line = running(data, question)?.unwrap_or_default();
     match AdminReply::decode(line.as_bytes()) {

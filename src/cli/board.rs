@@ -12,7 +12,7 @@ use super::check_result::CheckResult;
 use super::launch::Launch;
 use crate::loading::board::describe_auto;
 
-/// Checks the running node's board profile, or else the one that `doctor` was given.
+/// Checks the running node's hardware profile (`--board`), or else the one that `doctor` was given.
 pub(super) fn check(arguments: &Doctor) -> CheckResult {
     let of_node = board_of_node(&arguments.data);
     judge(of_node.as_deref().unwrap_or(&arguments.board), &hardware::read(&arguments.data))

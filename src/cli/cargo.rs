@@ -1,6 +1,6 @@
 //! Lets the plain `fogfun` binary delegate to a Rust project's own binary, through `cargo run`.
 //!
-//! It forwards `check`, `run` and `replay`, and asks that binary which objects the project defines.
+//! `fogfun` forwards `check`, `run` and `replay` to that binary, and asks it for its stateful objects.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
@@ -46,10 +46,10 @@ struct Binary {
 }
 
 /// Replaces this process by `cargo run` with the same arguments, if the command needs the project's Rust
-/// code. Returns if it does not, or if cargo is missing.
+/// code. Otherwise it returns.
 ///
-/// If cargo is missing and the project has objects, this fails: a node without those objects would delete
-/// their MQTT sessions.
+/// If cargo is missing, it returns too, but with an error if the project has stateful objects: a node without
+/// those objects would delete their MQTT sessions.
 pub(super) fn pass_on(command: &Command, words: &[&str]) -> Result<(), String> {
     let module = match command {
         Command::Check(check) if !check.translate => &check.module,
@@ -75,8 +75,8 @@ pub(super) fn pass_on(command: &Command, words: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
-/// Builds the project in `directory` for this computer, and asks it for its objects. A binary for a board
-/// could not run here.
+/// Builds the project in `directory` for this computer, and asks it for the stateful objects that it defines.
+/// A binary for a board could not run here.
 pub(super) fn built_in(directory: &Path) -> Result<BuiltIn, String> {
     let manifest = directory.join("Cargo.toml");
     if !manifest.exists() || has_application(directory) && !names_objects(&directory.join("src")) {

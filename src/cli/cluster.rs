@@ -187,7 +187,7 @@ const STARTS_MS_MAX: u64 = 300_000;
 /// survive another failure, but it still needs a reachable majority.
 fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Option<String> {
     let left: Vec<_> = copies.iter().filter(|copy| !names.contains(&copy.name)).collect();
-    // The node itself refuses an unknown name, and a removal that leaves an even number of boards.
+    // The node itself refuses an unknown board name, and a removal that leaves an even number of boards.
     let is_known = |name: &String| copies.iter().any(|copy| copy.name == *name);
     if left.len().is_multiple_of(2) || !names.iter().all(is_known) {
         return None;

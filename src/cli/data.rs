@@ -1,8 +1,8 @@
 //! Chooses the data directory of a command that has no `--data`.
 //!
-//! That is `data`, unless the current folder has no node's data and this machine has a service. In that case,
-//! commands that destroy nothing use the service's directory and print a note, and destructive commands ask
-//! for `--data`. Commands that create a node's data always use `data`.
+//! The default is `./data`, unless that has no node's data and this machine has FogFun's systemd service. In
+//! that case, commands that destroy nothing use the service's directory and print a note, and destructive
+//! commands ask for `--data`. Commands that create a node's data always use `data`.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use super::arguments::{
 };
 use super::{Exit, Failure};
 
-/// The data directory of the service and of the image.
+/// The data directory of the systemd service and of the Docker image.
 pub(super) const OF_SERVICE: &str = "/var/lib/fogfun";
 /// The environment variable in which `--on` passes the board's SSH login to the remote command, so that this
 /// can add `--on LOGIN` to the commands that it suggests.

@@ -1,4 +1,4 @@
-//! Updates the stored declarations of an application after `state rename` and `state delete --all-ids`.
+//! Updates an application's stored class declarations after `state rename` and `state delete --all-ids`.
 //!
 //! `check` warns of a class or a field that is in the stored declarations but not in the code. After one of
 //! these commands, no state is left under that name, so the warning must stop. The declarations are keyed by
@@ -26,7 +26,7 @@ pub(super) fn follow(data: &Path, migration: &Migration) {
 }
 
 fn rewrite(data: &Path, migration: &Migration) -> Result<(), Box<dyn Error>> {
-    // Only classes and objects have declarations.
+    // Only applications of Python classes or Rust objects have stored declarations.
     let Ok(text) = kept_declarations(data) else { return Ok(()) };
     let mut declarations = serde_json::from_str(&text)?;
     apply(migration, &mut declarations);

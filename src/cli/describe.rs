@@ -148,5 +148,6 @@ fn topic_out(egress: &TypeName, topic: Option<&str>, format: Format) -> Value {
     json!({"id": egress.as_str(), "topic": topic, "format": format.name()})
 }
 
-/// The ticks of one schedule in one answer; the harness asks again for more. Chosen: about 200 KB of JSON.
+/// The most ticks of one schedule in one answer; the harness asks again for more. Chosen: about 200 KB of
+/// JSON.
 const TICKS_MAX: usize = 5_000;

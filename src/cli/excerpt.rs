@@ -1,4 +1,4 @@
-//! The board's part of `replay`: finds the calls in its journal.
+//! The board's part of `replay`: finds the recorded function calls in its journal.
 
 use fogfun_core::admin::AdminRequest;
 use fogfun_core::journal::GapCause;

@@ -1,4 +1,5 @@
-//! Decodes records and judges results for Python's test harness, with the code that a node uses.
+//! Decodes ingress records and validates egress results for Python's test harness, with the code that a node
+//! uses.
 //!
 //! With the variable `FOGFUN_HARNESS`, `check --describe` goes on after the description. Each line of its
 //! input is then a [`Request`] in JSON, and gets one line as its answer. Bytes are base64. An answer with

@@ -47,7 +47,8 @@ const USER: &str = "fogfun";
 const HARDWARE_GROUPS: [&str; 4] = ["gpio", "i2c", "spi", "dialout"];
 const ADD_USER: &str = "useradd --system --user-group --home-dir /var/lib/fogfun --no-create-home --shell /usr/sbin/nologin fogfun";
 
-/// Chosen: a little more than the 5 s after which `status` says why a session has no connection.
+/// How long `install` waits for the node to connect. Chosen: a little more than the 5 s after which `status`
+/// says why a session has no connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(7);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -143,7 +144,8 @@ fn report(data: &Path) -> Result<Exit, Failure> {
     Ok(if is_connected && !is_stalled { Exit::Done } else { Exit::Degraded })
 }
 
-/// Whether it is too early to judge the node. A new board reports missing boards only after some seconds.
+/// Whether it is too early to judge the node. A board that is new to its cluster reports missing peers only
+/// after some seconds.
 fn is_still_looking(status: &Status) -> bool {
     let is_starting = status.node.cluster.as_ref().is_some_and(|cluster| cluster.starting);
     status.node.is_surveying_states || is_starting && is_new_board(status)

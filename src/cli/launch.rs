@@ -1,6 +1,6 @@
 //! Finds out from `/proc` how the node on a data directory was started.
 //!
-//! The node does not report this itself, because its variables may hold passwords.
+//! The node does not report its command line and environment itself, because they may hold passwords.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! What `status` and `doctor` say about the listener.
+//! What `status` and `doctor` say about the listener, the node's built-in MQTT broker.
 
 use std::cmp::Reverse;
 
@@ -77,7 +77,7 @@ pub(super) fn rows(status: &Status) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// One row for each listed session: first those with the fullest queues, then those that are away.
+/// One row for each listed MQTT session: first those with the fullest queues, then those that are away.
 fn declared_rows(sessions: &[DeclaredStatus], runtime_ms: u64) -> Vec<String> {
     let row = |session: &&DeclaredStatus| {
         let away = session.away_since_ms.map(|since_ms| duration(runtime_ms.saturating_sub(since_ms)));
@@ -101,7 +101,7 @@ fn declared_rows(sessions: &[DeclaredStatus], runtime_ms: u64) -> Vec<String> {
     rows
 }
 
-/// The row of a standby, which passes its clients on to the active board.
+/// The `status` row of a standby, which forwards its MQTT clients to the active board.
 pub(super) fn standby_row(status: &Status) -> Option<(&'static str, String)> {
     let cluster = status.node.cluster.as_ref()?;
     let passed = count(cluster.passed?, "client");
@@ -109,7 +109,7 @@ pub(super) fn standby_row(status: &Status) -> Option<(&'static str, String)> {
     Some(("Forwards", format!("{passed} to the active board; {failed} could not be forwarded")))
 }
 
-/// The checks of `doctor` on a running node.
+/// The checks of `doctor` on a running node's built-in MQTT broker.
 pub(super) fn check(status: &Status) -> Vec<CheckResult> {
     let Some(listener) = status.listener() else { return Vec::new() };
     let mut report = Vec::new();
@@ -155,7 +155,8 @@ fn letters_dropped(status: &Status) -> Option<String> {
     Some(format!("{} × {kind}: {why}", grouped(*status.node.events.get(kind)?)))
 }
 
-/// The most declared sessions that `status` lists. Chosen: they fit on a screen beside the other rows.
+/// The most declared MQTT sessions (those of sites and of module.yaml) that `status` lists. Chosen: they fit
+/// on a screen beside the other rows.
 const DECLARED_ROWS_MAX: usize = 20;
 const CHECK: &str = "listener";
 /// `doctor` warns of a function whose invocations take longer, because MQTT clients wait during that time.

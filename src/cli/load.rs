@@ -1,4 +1,4 @@
-//! The commands `run` and `check`, which start from a module, a board and a data directory.
+//! The commands `run` and `check`, which start from a module, a board profile and a data directory.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -78,8 +78,9 @@ pub(super) fn run(module: Module, arguments: &Run) -> Result<Exit, Failure> {
              application fails at a later start: {error}"
         );
     }
-    // Logs the warnings about the code, and stores its declarations. `dev` does that itself, at each reload.
-    // If the directory is locked, another node runs there, whose declarations must not be replaced.
+    // Logs the warnings about the code, and stores its declarations (classes, fields and methods). `dev` does
+    // that itself, at each reload. If the directory is locked, another node runs there, whose declarations
+    // must not be replaced.
     if !is_under_dev() && !admin::is_locked(&data) {
         review.unserved.iter().chain(review.warnings()).for_each(|finding| log::warn!("{finding}"));
         keep_declarations(&data, &review);
@@ -260,7 +261,7 @@ pub(super) fn check(module: Module, arguments: &Check) -> Result<Exit, Failure> 
 }
 
 /// Prints the warnings about the code, such as the effect of edits on stored data. Fails if a method is
-/// marked for an input but can never be called.
+/// marked to receive an input but can never be called.
 fn accept(review: Review) -> Result<Review, Failure> {
     review.warnings().for_each(|warning| print_error(&format!("warning: {warning}")));
     if review.unserved.is_empty() { Ok(review) } else { Err(review.unserved.join("\n").into()) }
@@ -369,7 +370,8 @@ pub(super) fn run_of_node(data: &Path) -> Option<(Launch, Run)> {
     }
 }
 
-/// Returns the name and text of the whole module, for which it imports a Python application.
+/// Returns the name and text of the module, with the ingresses and egresses of its Python application, which
+/// it imports.
 pub(super) fn module_text(built_in: &BuiltIn, path: Option<&Path>) -> Result<(String, String), Failure> {
     let file = ModuleFile::read(built_in, path)?;
     Ok(file.with(&file.ask()?))

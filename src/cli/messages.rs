@@ -63,7 +63,7 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Ends the listener's sessions of a site or a client id, with their queues.
+/// Deletes the MQTT sessions of a site or a client id at the built-in broker, with their queues.
 fn drop_client_queue(arguments: MessagesDrop) -> Result<Exit, Failure> {
     let MessagesDrop { function_type: name, id, yes, data } = arguments;
     if id.is_some() {

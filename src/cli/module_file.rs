@@ -1,4 +1,4 @@
-//! Completes a module with the wiring of its Python application, for which it runs that application.
+//! Completes a module with the ingresses and egresses of its Python application, which is imported for that.
 
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! Sets a field of an object, or removes an object with its states, timers and retained topics.
 //!
-//! The object of a class does the work itself. If it does not answer, its message is withdrawn, and the
-//! command edits its states directly.
+//! The command asks the object to make the change itself. If the object does not answer, the request is
+//! withdrawn, and the command edits the stored states directly.
 
 use std::path::Path;
 

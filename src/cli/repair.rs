@@ -1,12 +1,12 @@
-//! `fogfun doctor --accept` on a data directory without a running node: rebuilds a damaged base, gives up a
-//! lost log, and ends the degraded state.
+//! `fogfun doctor --accept` on a data directory without a running node: rebuilds a damaged database, gives up
+//! a lost write-ahead log, and ends the degraded state.
 //!
 //! ```text
 //! base/data.mdb ─ salvage ─▶ base.rebuilt/data.mdb ─ rename ─▶ base/data.mdb
 //!       └─ link ─▶ damaged-TIME/data.mdb, beside damaged-TIME/lost.txt
 //! ```
-//! The rename comes last, so a power cut leaves the damaged base or the new one, and the command can be
-//! repeated. A board of a cluster is never rebuilt: its base would differ from those of the other boards.
+//! The rename comes last, so a power cut leaves the damaged database or the new one, and the command can be
+//! repeated. A board of a cluster is never rebuilt: its database would differ from those of the other boards.
 
 use std::error::Error;
 use std::fs;
@@ -28,18 +28,18 @@ use fogfun_module::renew;
 use fogfun_process::clock::{utc, wall_ms};
 use fogfun_store::{Base, Store, give_up_log};
 
-/// What `doctor` finds in the base of a stopped node.
+/// What `doctor` finds in the database of a stopped node.
 pub(crate) enum Condition {
     Sound,
     /// The LMDB base is damaged, and [`accept`] can rebuild it. Holds the descriptions of what would be lost.
     Repairable(Vec<String>),
-    /// The base is damaged, and the board needs a copy from the other boards.
+    /// The database is damaged, and the board needs a copy from the other boards.
     NeedsCopy,
     /// No segment of the log is left.
     LogLost,
 }
 
-/// What the operator has accepted.
+/// The data loss that the operator has accepted with `doctor --accept`.
 pub(crate) struct AcceptedDamage {
     /// The description of the losses that the store itself had recorded.
     pub(crate) lost: Option<String>,
@@ -47,13 +47,13 @@ pub(crate) struct AcceptedDamage {
 }
 
 pub(crate) struct RebuiltBase {
-    /// The directory with the damaged file.
+    /// The directory in which the damaged database file is kept.
     pub(crate) kept: PathBuf,
     /// The file that lists the losses; `None` if nothing is lost.
     pub(crate) list: Option<PathBuf>,
 }
 
-/// Reads the whole base and changes nothing. Damaged data cannot crash the process.
+/// Reads the whole database and changes nothing. Damaged data cannot crash the process.
 pub(crate) fn examine(data: &Path) -> Result<Condition, ExamineError> {
     if !data.join("log").exists() && data.join("base").is_dir() {
         return Ok(Condition::LogLost);
@@ -67,17 +67,18 @@ pub(crate) fn examine(data: &Path) -> Result<Condition, ExamineError> {
     })
 }
 
-/// Whether the base is damaged, or the log is lost.
+/// Whether the database is damaged, or the log is lost.
 pub(crate) fn is_damaged(data: &Path) -> bool {
     examine(data).is_ok_and(|condition| !matches!(condition, Condition::Sound))
 }
 
-/// Whether the base is damaged, and other boards have the state.
+/// Whether the database is damaged, and other boards have the state.
 pub(crate) fn needs_copy(data: &Path) -> bool {
     matches!(examine(data), Ok(Condition::NeedsCopy))
 }
 
-/// Rebuilds the base if it is damaged, and accepts all losses. Waits up to `wait_max` for a node to stop.
+/// Rebuilds the database if it is damaged, and accepts all data loss. Waits up to `wait_max` for a node to
+/// stop.
 pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, AcceptError> {
     if !data.join("base").is_dir() {
         start::require_data(data)?;
@@ -136,7 +137,7 @@ pub(crate) fn accept(data: &Path, wait_max: Duration) -> Result<AcceptedDamage, 
     Ok(AcceptedDamage { lost, rebuilt })
 }
 
-/// What to do about a damaged base or log on a board of a cluster.
+/// What to do about a damaged database or log on a board of a cluster.
 pub(crate) fn advice_for_member(data: &Path) -> String {
     let data = data.display();
     format!(
@@ -198,11 +199,11 @@ fn create_numbered(parent: &Path, name: &str) -> io::Result<PathBuf> {
 }
 
 const LIST: &str = "lost.txt";
-/// The directory of a base that is being rebuilt.
+/// The directory of a database that is being rebuilt.
 const REBUILT: &str = "base.rebuilt";
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
-/// Why a base cannot be examined.
+/// Why a database cannot be examined.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExamineError {
     #[error(transparent)]
@@ -211,7 +212,7 @@ pub(crate) enum ExamineError {
     Survey(#[from] SalvageError),
 }
 
-/// Why the losses of a data directory cannot be accepted.
+/// Why `doctor --accept` fails on a data directory.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AcceptError {
     #[error(transparent)]

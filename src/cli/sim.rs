@@ -72,7 +72,8 @@ pub(super) fn sim(arguments: &Sim) -> Result<Exit, Failure> {
             print(&report(failure));
         }
     }
-    // A seed in a bug report is useful only if it gives the same run on every machine.
+    // Fails if the reference seeds gave other traces than the recorded ones. A seed in a bug report is useful
+    // only if it gives the same run on every machine.
     golden?;
     Ok(if found.is_some() { Exit::Failed } else { Exit::Done })
 }

@@ -1,4 +1,4 @@
-//! The command `sites`: lists a hub's sites, the worst first.
+//! The command `sites`: lists the sites that connect to this node (their hub), the worst first.
 
 use fogfun_advice::sites::{self, Site};
 use fogfun_core::admin::Status;

@@ -12,7 +12,7 @@ use fogfun_schedule::zone::Zone;
 use super::Failure;
 use super::words::clock_with_seconds;
 
-/// Reads both options as Unix milliseconds, in this machine's time zone.
+/// Reads `--since` and `--until` as Unix milliseconds, in this machine's time zone.
 pub(super) fn parse(since: Option<&str>, until: Option<&str>) -> Result<[Option<u64>; 2], Failure> {
     Calendar { zone: zone().rules(), now_ms: wall_ms() }.span(since, until).map_err(Failure::usage)
 }

@@ -1,4 +1,5 @@
-//! Starts the programs of a module once, without a node, to see whether they serve the module's targets.
+//! Starts the programs of a module once, without a node, to see whether they serve the functions that the
+//! module sends records to.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -29,7 +30,8 @@ use smol::LocalExecutor;
 /// the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Starts all programs, probes their targets and renames, and stops them again. No function runs.
+/// Starts all programs, checks that they know the module's target functions and the new names in its renames,
+/// and stops them again. No function runs.
 pub(crate) fn try_programs(application: &Application) -> Result<(), ProgramsError> {
     with_programs(application, role_of(application), &Arc::default(), |executor, programs| {
         let check = async {
@@ -117,7 +119,7 @@ async fn probe_targets(application: &Application, programs: &Programs) -> Result
     Ok(())
 }
 
-/// Why the programs of a module do not serve its targets.
+/// Why the programs of a module do not serve the functions that it sends records to.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProgramsError {
     #[error(transparent)]

@@ -260,7 +260,7 @@ fn lower_limits(status: &Status) -> Option<String> {
     (!boards.is_empty()).then(|| format!("limited by less memory or an older FogFun on {boards}"))
 }
 
-/// Summarises how current the boards' copies are; `None` outside a cluster.
+/// Summarises how current the boards' copies of the state are; `None` outside a cluster.
 fn boards(status: &Status) -> Option<(&'static str, String)> {
     let copies = copies(&status.node);
     let (away, here): (Vec<_>, Vec<_>) = copies.iter().partition(|copy| copy.away_ms.is_some());
@@ -276,7 +276,7 @@ fn boards(status: &Status) -> Option<(&'static str, String)> {
     (!copies.is_empty()).then(|| ("Boards", words.join("; ")))
 }
 
-/// The result of the last comparison of the boards' copies.
+/// The result of the last comparison of the boards' copies of the state.
 pub(super) fn compared(status: &Status) -> Option<String> {
     let cluster = status.node.cluster.as_ref().filter(|cluster| cluster.outside.is_none())?;
     let compared = cluster.compared.as_ref()?;

@@ -30,7 +30,7 @@ pub(super) fn can_draw() -> bool {
     !is_dumb && io::stdout().is_terminal()
 }
 
-/// Returns columns and rows, or [`NO_TERMINAL`].
+/// Returns the terminal's columns and rows, or [`NO_TERMINAL`].
 pub(super) fn size() -> (usize, usize) {
     match rustix::termios::tcgetwinsize(io::stdout()) {
         Ok(size) if size.ws_col > 0 && size.ws_row > 0 => (size.ws_col.into(), size.ws_row.into()),

@@ -146,8 +146,8 @@ fn print_recent_addresses(data: &Path) {
 
 fn erase_journal(data: &Path) -> Result<Exit, Failure> {
     require_data(data)?;
-    // If no active node erases the journal, this command deletes the files itself. That is safe on a standby,
-    // which records no calls.
+    // If no active node erases the journal of calls, this command deletes the files itself. That is safe on a
+    // standby, which records no calls.
     if !ask::journal_job(data, &AdminRequest::JournalErase)? {
         fogfun_journal::erase(data)?;
     }

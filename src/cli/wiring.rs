@@ -1,9 +1,11 @@
 //! Asks a Python application for its wiring (its ingresses and egresses), and stores the last answer.
 //!
-//! With the variable `FOGFUN_REVIEW`, the application also reviews itself, and prints the findings as a last
-//! line of JSON. An older Python module ignores the variable, and an older node does not set it.
+//! With the variable `FOGFUN_REVIEW`, the application also checks its own code, and prints the findings as a
+//! last line of JSON. An older `fogfun` Python module ignores the variable, and an older node does not set
+//! it.
 //!
-//! The application runs under a shim, as a program does, so nothing that its import starts is left behind.
+//! The application runs under a supervising shim process, as the node's programs do, so nothing that its
+//! import starts is left behind.
 
 use std::io::{self, PipeWriter, Read};
 use std::os::fd::OwnedFd;
@@ -28,7 +30,7 @@ const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 /// Names the file in which a program reports the files that it opens, so that `dev` reloads when they change.
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
 /// The value of `FOGFUN_REVIEW`, which asks the Python application to check itself. `before` is null, because
-/// an older Python module would otherwise compare its code with the declarations at that path.
+/// an older `fogfun` Python module reads it as the path of earlier declarations to compare the code with.
 const QUESTION: &str = r#"{"before": null, "renames": []}"#;
 /// How long the Python application may take to import. Chosen: ample for large imports on a small board, and
 /// half of the service's `TimeoutStartSec`.
@@ -95,8 +97,8 @@ pub(crate) fn kept(data: &Path) -> Result<String, PathError> {
     Ok(whole.split(OBJECTS_MARK).next().unwrap_or_default().to_owned())
 }
 
-/// Stores `wiring` durably, so that a later start never falls back to a wiring that is older than the node's
-/// subscriptions.
+/// Stores `wiring` durably, so that a later start never falls back to ingresses and egresses that are older
+/// than the node's subscriptions.
 pub(crate) fn keep(data: &Path, wiring: &str) -> Result<(), PathError> {
     keep_file(data, KEPT_NAME, wiring)
 }
@@ -122,7 +124,8 @@ impl Output {
     }
 }
 
-/// Why an application did not report its wiring. Each message is printed after the name of the file.
+/// Why an application did not report its ingresses and egresses. Each message is printed after the name of
+/// the file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WiringError {
     #[error("would run as root: repeat this command without sudo")]

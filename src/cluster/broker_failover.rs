@@ -4,19 +4,19 @@
 //!  leader: a session has had no broker for 5 s ── question, by gossip ──▶ all boards probe the brokers once
 //!  leader: hands over if a follower reaches more ◀── number of sessions, by gossip ──┘
 //! ```
-//! A question is identified by the runtime time at which it was asked, so answers to older questions are
-//! ignored. Followers probe only when asked. The leader probes too, because its sessions may merely be
-//! waiting to reconnect, for example after a broker restart.
+//! A question (the leader's request to probe) is identified by the runtime time at which it was asked, so
+//! answers to older questions are ignored. Followers probe only when asked. The leader probes too, because
+//! its sessions may merely be waiting to reconnect, for example after a broker restart.
 //!
 //! Invariants:
 //! - Leadership moves only to a board that has caught up and reaches the brokers of strictly more sessions
 //!   than the leader.
-//! - All boards know when leadership last moved for this reason. It does not move again during a pause, which
-//!   doubles when moves follow each other closely. So boards with misleading probes cannot pass leadership
-//!   back and forth.
+//! - All boards know when leadership last moved because of unreachable brokers. It does not move again during
+//!   a pause, which doubles when moves follow each other closely. So boards with misleading probes cannot
+//!   pass leadership back and forth.
 //!
 //! Left to other modules: probing a broker, gossip, and the transfer itself.
-//! docs/internals/protocols/replica.md has the schedules.
+//! docs/internals/protocols/replica.md has the failure scenarios.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
@@ -178,7 +178,7 @@ impl BrokerFailover {
             let info = view.table.of(board)?.reach.filter(|info| info.asked_ms == self.info.asked_ms)?;
             Some((info.sessions? as usize, Reverse(board)))
         };
-        // A board with an obstacle is chosen only if every successor has one.
+        // A board with a fault that keeps it from serving is chosen only if every successor has one.
         let is_sound = |board: &&BoardId| {
             view.table.of(**board).is_none_or(|row| row.obstacles.as_ref().is_none_or(Vec::is_empty))
         };

@@ -4,8 +4,8 @@
 //!  leader:  … 204 │ 205 checkpoint │ 206 …          every 10 minutes in which something was committed
 //!  boards:  each in turn ends a fold exactly at 205, and reports the digest of its base
 //! ```
-//! All boards apply the same entries, so their bases are equal unless a disk has corrupted one or FogFun has
-//! a bug. A checkpoint is *whole* when a majority of the voters reports the same digest. There is no
+//! All boards apply the same entries, so their databases are equal unless a disk has corrupted one or FogFun
+//! has a bug. A checkpoint is *whole* when a majority of the voters reports the same digest. There is no
 //! coordinator: each board receives all reports by [gossip](super::peer_info) and evaluates them itself.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,8 +1,8 @@
 //! Finds out from a log alone which of its entries are committed. Raft does not store its commit index.
 //!
 //! A node starts only once its leader's first entry is committed. It has one append in flight at a time, and
-//! a frame is the last entry of its append. So when a node appends an entry, the preceding frame (or the
-//! leader's first entry) is already committed, and so are all entries before that.
+//! a frame (one epoch's changes) is the last entry of its append. So when a node appends an entry, the
+//! preceding frame (or the leader's first entry) is already committed, and so are all entries before that.
 
 use fogfun_store::Entry;
 

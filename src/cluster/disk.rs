@@ -43,7 +43,7 @@ impl DiskState {
     }
 
     /// The state of a disk that is only known to have the entries up to `folded`. The write of the rest, up
-    /// to `last`, and of the ballot is in flight.
+    /// to `last`, and of the ballot (term and vote) is in flight.
     pub(super) fn unwritten(now: Instant, folded: u64, last: u64, ballot: Ballot) -> Self {
         let write = Some(InFlight { last, ballot, began: now });
         Self { synced: folded, ballot: Ballot::default(), given: last, write, slowest: Duration::MIN }

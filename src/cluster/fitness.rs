@@ -19,8 +19,8 @@
 //! - An outage shorter than [`OUTAGE_MIN`] is no obstacle.
 //!
 //! Left to other modules: the probes, gossip, the transfer, and the handover of a leader that lacks only its
-//! brokers ([`broker_failover`](super::broker_failover)). docs/internals/protocols/replica.md has the
-//! schedules.
+//! brokers ([`broker_failover`](super::broker_failover)). docs/internals/protocols/replica.md has the failure
+//! scenarios.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
@@ -42,8 +42,8 @@ pub struct Fitness {
     /// a second fault. It stays set while calls fail, since they may do so until their next retry.
     is_failure_explained: bool,
     failed: Option<FunctionsFailure>,
-    /// Whether, at the last round of gossip, the leader reported an obstacle or this board led with a session
-    /// disconnected. Each change triggers a probe.
+    /// Whether, at the last round of gossip, the leader reported a fault that keeps it from serving, or this
+    /// board led with a session disconnected. Each change triggers a probe.
     is_alarmed: bool,
     /// Whether this board's node runs, with all its sessions connected.
     is_connected: bool,
@@ -109,8 +109,8 @@ impl Fitness {
         }
     }
 
-    /// Forgets that the functions failed when this board last led. Call it when the node has been built,
-    /// whose calls will show again whether they work.
+    /// Forgets that the functions failed when this board last led. Call it when this board, as the new
+    /// leader, has built its node, whose calls will show again whether the functions work.
     pub fn handle_built(&mut self) {
         self.failed = None;
     }
@@ -149,7 +149,7 @@ impl Fitness {
         let has_trouble = view.leader.is_some_and(|leader| !obstacles_of(view.table, leader).is_empty());
         self.probe(now, has_trouble || is_leader && !self.is_connected);
         // Prefer the board with the longest log. A board that is only a few entries behind may still need a
-        // copy of the base, and would then never catch up with this one.
+        // copy of the database, and would then never catch up with this one.
         let furthest = |board: &BoardId| Reverse(view.table.of(*board).map(|row| row.synced));
         let fitter = fitter(view.own, view.table, &view.successors).into_iter().min_by_key(furthest);
         match fitter {
@@ -169,7 +169,8 @@ impl Fitness {
         damage.into_iter().chain(failure).chain(programs.chain(probed).cloned()).take(OBSTACLES_MAX).collect()
     }
 
-    /// How the functions fail on this board, or failed when it last led. Pass it to the next process.
+    /// The error with which the functions fail on this board, or failed when it last led. Pass it to the
+    /// process that replaces this one.
     pub fn failure(&self) -> Option<&str> {
         let failing =
             self.seen.iter().find(|it| it.kind == FaultKind::FunctionsFail && !self.is_failure_explained);
@@ -211,8 +212,8 @@ impl Fitness {
         }
         let is_due = match self.departure {
             Departure::Leaves { again_at } => again_at <= now,
-            // Hand over at once. Damage is specific to this board and survives a restart, so leadership
-            // cannot bounce back.
+            // Hand over at once. A damaged database is specific to this board and survives a restart, so
+            // leadership cannot bounce back.
             _ if other.damage < own.damage => true,
             Departure::Waits { since } => {
                 now >= since + PATIENCE && broker_failover.begin_move(view.runtime_ms)

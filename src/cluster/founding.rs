@@ -37,11 +37,11 @@ pub struct MemberList {
     /// [`Members::began_at_seconds`] is.
     #[n(2)]
     pub began_ago_ms: Option<u64>,
-    /// The periods in which this branch had a leader, as start and end in milliseconds ago.
+    /// The periods in which this branch of the log had a leader, as start and end in milliseconds ago.
     #[n(3)]
     pub served: Option<Vec<(u64, u64)>>,
-    /// The generation of another branch that started while this one had a leader. This branch's leader must
-    /// raise its generation above it.
+    /// The generation (branch number) of another branch of the log that started while this one had a leader.
+    /// This branch's leader must raise its generation above it.
     #[n(4)]
     pub refused: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! The periods in which a branch had a leader, as far as any member's process remembers.
+//! The periods in which a branch of the log had a leader, as far as any member's process remembers.
 //!
 //! The operator may recover one board when the others are lost for good. If the others had a leader at that
 //! moment, they were only cut off, and their branch must win. No log shows the difference, so boards compare
@@ -74,14 +74,15 @@ fn millis(at: Instant) -> u64 {
     EPOCH_MS + at.as_millis()
 }
 
-/// The number of recent periods that are kept. A period ends only when the majority is lost for a while.
+/// The number of recent periods with a leader that are kept. A period ends only when the majority is lost for
+/// a while.
 pub const SPANS_MAX: usize = 16;
 /// Two periods with a leader count as one if at most this time lies between them. An election takes less,
 /// unless disks hang.
 const GAP_MAX: Duration = Duration::from_secs(2);
 /// If one board is recovered alone, the other boards win only if they had a leader within this time both
 /// before and after the recovery (chosen: longer than a reboot). After a longer outage the recovered board
-/// wins, since it has done the work.
+/// wins, since it has served meanwhile.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// To win against a board that was recovered alone, the other boards must have had a leader for this long
 /// after the recovery. A stalled board may believe in a lost leader for some seconds, but not for this long

@@ -1,7 +1,7 @@
 //! Replicates the epoch log across boards with Raft.
 //!
-//! **The epoch log is a Raft log, and its leader is the active board.** Followers keep a copy and are ready
-//! to take over.
+//! **The log of committed work (epochs) is a Raft log, and its leader is the active board.** Followers keep a
+//! copy and are ready to take over.
 //!
 //! - [`member`] is the machine that a shell drives. It wires all others together; [`frame`] is its protocol.
 //! - [`membership`] founds a cluster, admits boards, and notices when this board was left behind.
@@ -13,9 +13,9 @@
 //! - [`repair`] decides when a damaged board copies another's base.
 //! - [`twins`] shuts out one of two processes that run with copies of one data directory.
 //!
-//! A single board uses none of this. The shell owns sockets and threads, and the node interprets entries.
-//! Assertions carry the names of the Raft paper's invariants. docs/internals/protocols/replica.md describes
-//! the protocol.
+//! A single board uses none of this. This crate does no I/O, has no threads, and does not interpret the
+//! application's entries. Assertions carry the names of the Raft paper's invariants.
+//! docs/internals/protocols/replica.md describes the protocol.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 

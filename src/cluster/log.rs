@@ -1,5 +1,5 @@
-//! The log in memory: all unfolded entries, a bounded amount of folded ones for lagging members, and the
-//! members at each entry.
+//! The log in memory: all entries not yet compacted into the database, a bounded amount of compacted ones for
+//! lagging members, and the members at each entry.
 
 use std::collections::VecDeque;
 
@@ -45,7 +45,7 @@ pub(super) struct Log {
     members_before: (u64, Members),
     /// Membership changes after `before`, ascending.
     changes: Vec<(u64, Members)>,
-    /// Indexes of the checkpoint entries after `before`, ascending.
+    /// Indexes of the checkpoint entries, at which boards compare their databases, after `before`, ascending.
     checkpoints: Vec<u64>,
 }
 
@@ -99,8 +99,8 @@ impl Log {
         self.changes.last().unwrap_or(&self.members_before).0
     }
 
-    /// Whether a recovery or restore started the current branch within this log, and no epoch's frame has
-    /// been appended since.
+    /// Whether a recovery or restore started the current branch within this log, and no entry with
+    /// application data (a frame) has been appended since.
     pub(super) fn is_new_branch(&self) -> bool {
         let branch = self.members().branch();
         let begins = self.changes.iter().find(|(_, members)| members.branch() == branch);
@@ -109,7 +109,7 @@ impl Log {
         branch != self.members_before.1.branch() && begins.is_some_and(|(index, _)| !has_frame(*index))
     }
 
-    /// The first checkpoint after this index.
+    /// The index of the first checkpoint entry after `index`.
     pub(super) fn checkpoint_after(&self, index: u64) -> Option<u64> {
         self.checkpoints.get(self.checkpoints.partition_point(|checkpoint| *checkpoint <= index)).copied()
     }
@@ -188,7 +188,7 @@ impl Log {
     }
 }
 
-/// Approximate overhead of an entry besides its payload, in memory and in a segment.
+/// Approximate overhead of an entry besides its payload, in memory and in a log file.
 const ENTRY_BYTES: u64 = 40;
 
 #[cfg(test)]

@@ -7,14 +7,15 @@
 //!  probes ─▶ │ BrokerFailover, Fitness, Repair, Leaving ◀── gossip  │ ─▶ leads · restart · may stop
 //!            └──────────────────────────────────────────────────────┘
 //! ```
-//! Once a second it runs a round of gossip, and then decides from the table whether to hand over or to
-//! repair. It also decides when a board may stop, and whether the operator may change the members.
+//! Once a second `Member` runs a round of gossip, and then decides from the gossip whether to hand over the
+//! leadership or to repair its database. It also decides when a board may stop, and whether the operator may
+//! change the members.
 //!
 //! A message that crashes the process would crash each board in turn. So a new leader learns how often other
 //! boards have crashed on it. Once a leader has served for [`SUSPECTS_LAST`], all boards clear those
 //! suspects, so that an identical later message is not blamed.
 //!
-//! It does not know sockets, files, the boards' names, or what a probe does.
+//! This state machine does not know sockets, files, the boards' names, or what a probe does.
 
 mod faults;
 mod io;
@@ -56,7 +57,7 @@ pub struct MemberSettings {
     pub takeovers: u64,
     /// The part of this board's gossip that is known at startup.
     pub about: PeerInfo,
-    /// The number of sessions in the module that need a broker.
+    /// The number of MQTT sessions in the module that need a broker.
     pub sessions: usize,
     /// The Unix time.
     pub wall_ms: u64,
@@ -249,7 +250,7 @@ impl Member {
         &self.table
     }
 
-    /// The part of this board's gossip that the shell has supplied.
+    /// The part of this board's gossip that the caller has supplied through settings and inputs.
     pub fn about(&self) -> &PeerInfo {
         &self.about
     }
@@ -406,8 +407,8 @@ impl Member {
     fn report_committed(&mut self) {
         let Some(status) = self.membership.status() else { return };
         let index = status.committed.min(status.synced.get(&self.own).copied().unwrap_or(0));
-        // Report only an index above the folded one. Folded entries are known to be committed anyway, and
-        // reporting their index could lower the index that an earlier process stored.
+        // Report only an index above the log's compacted prefix. Compacted entries are known to be committed
+        // anyway, and reporting their index could lower the index that an earlier process stored.
         if index > self.committed.max(status.folded) {
             self.committed = index;
             self.emit(MemberOutput::Committed { index });

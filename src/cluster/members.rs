@@ -27,15 +27,16 @@ pub struct Members {
     /// The cluster's id, fixed at its founding. Every leader uses it as its identity at the brokers.
     #[n(2)]
     pub cluster: u64,
-    /// Decides between two branches of a cluster: the greater generation wins. A branch starts when the
-    /// operator [recovers one board](Self::recovered) or [restores a snapshot](Self::founder). Boards of
-    /// different branches never replicate to each other.
+    /// Decides between two diverged branches of a cluster's log: the greater generation wins. A branch starts
+    /// when the operator [recovers one board](Self::recovered) or [restores a snapshot](Self::founder).
+    /// Boards of different branches never replicate to each other.
     #[n(3)]
     pub generation: u64,
     /// The log index after which a recovery or restore started this branch.
     #[n(4)]
     pub behind: u64,
-    /// The branch's original generation, if it has been [raised](Self::raised_above) since.
+    /// The original generation (rank) of this branch of the log, if it has been [raised](Self::raised_above)
+    /// since.
     #[n(5)]
     pub branch_began: Option<u64>,
 }
@@ -43,7 +44,7 @@ pub struct Members {
 /// How this board relates to the members that a peer reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Relation {
-    /// Both belong to one branch, and this board is a member.
+    /// This board and the peer are on the same branch of the log, and this board is a member.
     Same,
     /// The cluster has replaced or removed this board.
     Replaced,
@@ -113,13 +114,13 @@ impl Members {
         Some(self.generation >> 32).filter(|seconds| *seconds > 0 && self.branch_began.is_none())
     }
 
-    /// Whether this branch began with a [recovery](Self::recovered) and has a single voter.
+    /// Whether this branch of the log began with a [recovery](Self::recovered) and has a single voter.
     pub fn is_alone(&self) -> bool {
         self.voters.len() == 1 && self.branch() & u64::from(u32::MAX) != 0
     }
 
-    /// A number that makes record ids differ between terms and between branches. The term alone is not
-    /// enough, because a recovered board may have entries that another leader has since replaced.
+    /// A number that makes record ids differ between terms and between branches of the log. The term alone is
+    /// not enough, because a recovered board may have entries that another leader has since replaced.
     pub fn ids(&self, term: u64) -> u64 {
         term << 32 | self.generation & u64::from(u32::MAX)
     }

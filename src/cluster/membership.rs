@@ -91,8 +91,8 @@ pub struct Settings {
     pub served: Vec<(u64, u64)>,
 }
 
-/// Founds or joins a cluster, admits new boards, and notices when this board was left behind. Each process
-/// has one.
+/// Founds or joins a cluster, admits new boards, and notices when the others were recovered or restored
+/// without this board. Each process has one.
 pub struct Membership {
     own: BoardId,
     stage: Stage,
@@ -147,7 +147,7 @@ pub enum Stage {
 struct Doubt {
     /// The members of the other branch.
     members: Members,
-    /// An instant, and the other branch's age in milliseconds at that instant.
+    /// An instant, and the age in milliseconds that the rival branch of the log had then.
     began_ago: (Instant, u64),
     until: Instant,
 }
@@ -303,7 +303,7 @@ impl Membership {
         self.served.periods(now)
     }
 
-    /// Whether this branch had a leader `ago_ms` milliseconds ago, as far as this board knows.
+    /// Whether this branch of the log had a leader `ago_ms` milliseconds ago, as far as this board knows.
     pub fn had_leader(&self, now: Instant, ago_ms: u64) -> bool {
         self.served.had_leader(now, ago_ms)
     }
@@ -327,7 +327,7 @@ impl Membership {
         !self.foreign_peers.contains(&board)
     }
 
-    /// Connected boards that belong to another cluster or branch.
+    /// Connected boards that belong to another cluster, or to a diverged branch of this cluster's log.
     pub fn foreign_peers(&self) -> &BTreeSet<BoardId> {
         &self.foreign_peers
     }
@@ -582,7 +582,7 @@ impl Membership {
                 Exclusion::MayHaveOwnData(format!("{what}, which has {entries} epochs that they lack"))
             }
         };
-        // This branch's periods with a leader must not count for another branch.
+        // The periods in which this branch of the log had a leader must not count for another branch.
         self.served = LeaderPeriods::default();
         let why = exclusion.to_string();
         self.stage = Stage::LeftBehind { why: exclusion };

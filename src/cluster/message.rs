@@ -43,7 +43,7 @@ pub enum Rpc {
         committed: u64,
         /// Increases with each heartbeat. A response echoes it, which proves how recent the contact is.
         round: u64,
-        /// The leader's runtime time.
+        /// The time on the leader's runtime clock, which functions and timers use.
         runtime_ms: u64,
         /// One member, and a committed index that its disk is known to have reached. Followers use it to
         /// notice if that member loses data.

@@ -9,10 +9,10 @@
 //! whichever way it arrives. So a board with a broken link learns about a peer through a third board, and an
 //! idle cluster is quiet.
 //!
-//! The numbers start at the wall clock's milliseconds and grow by one, more slowly than time. If the clock
-//! was set back, the board receives its previous process's row and counts on from there.
+//! A row's version numbers start at the wall clock's milliseconds and grow by one, more slowly than time. If
+//! the clock was set back, the board receives its previous process's row and counts on from there.
 //!
-//! The shell supplies this board's own row, and the links.
+//! The caller supplies this board's own row of the table, and the links to other boards.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -80,18 +80,18 @@ pub struct PeerInfo {
     /// Set while the board's log may lack entries that it has acknowledged, which restricts its vote.
     #[n(15)]
     pub is_log_damaged: Option<bool>,
-    /// The port of the module's listener, or 0 if it has none. `None` if the board cannot read the listener's
-    /// keys.
+    /// The port of the module's MQTT listener, or 0 if it has none. `None` if the board's version is too old
+    /// to read the listener's stored data.
     #[n(16)]
     pub listener_port: Option<u16>,
     /// The listener's address, if it is bound to one specific address of the board and not to all interfaces.
     #[n(17)]
     pub listener_address: Option<IpAddr>,
-    /// A fingerprint of the listener's file of users and its access list.
+    /// A fingerprint of the MQTT listener's password file and access list.
     #[n(18)]
     pub users: Option<u64>,
-    /// The term in which the board leads; set only if it has listener or HTTP ports. A spare board gets no
-    /// Raft messages, so it learns from this field where to pass its clients.
+    /// The term in which the board leads; set only if it has listener or HTTP ports. A spare board, which is
+    /// not a member, gets no Raft messages, so it learns from this field where to pass its clients.
     #[n(19)]
     pub leads_in: Option<u64>,
     /// Why the board cannot pass clients on to the leader's listener.
@@ -129,7 +129,7 @@ pub struct PeerInfo {
     /// has only the default limits.
     #[n(29)]
     pub worker_memory_bytes: Option<u64>,
-    /// Set if the board's version can answer the questions that are stored for an HTTP egress.
+    /// Set if the board's version can handle the stored requests to an HTTP egress that expect an answer.
     #[n(30)]
     pub answers_questions: Option<bool>,
     /// Set if the board's version can fill the named placeholders of an HTTP egress.
@@ -167,7 +167,7 @@ impl PeerInfo {
         Support { features, sizes: SizeLimits::of_memory(self.worker_memory_bytes.unwrap_or(0)) }
     }
 
-    /// Whether the board has ports to which followers pass their clients on.
+    /// Whether the board has MQTT or HTTP ports, to which followers relay their clients' connections.
     pub fn has_ports(&self) -> bool {
         self.listener_port.is_some_and(|port| port > 0) || self.http_ports.is_some()
     }
@@ -222,7 +222,7 @@ pub struct SnapshotsInfo {
     pub newest: Option<StoredSnapshot>,
 }
 
-/// A snapshot at a board's destination, as a CBOR array in a [`SnapshotsInfo`].
+/// A snapshot in a board's `--snapshots` destination, as a CBOR array in a [`SnapshotsInfo`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct StoredSnapshot {
     #[n(0)]
@@ -265,8 +265,8 @@ pub struct ReachInfo {
     /// follower repeats it in its answer. 0 if there is no request.
     #[n(0)]
     pub asked_ms: u64,
-    /// A follower's answer: the number of sessions whose broker it reaches. `None` in the leader's request,
-    /// and while the follower is probing.
+    /// A follower's answer: the number of MQTT sessions whose broker it reaches. `None` in the leader's
+    /// request, and while the follower is probing.
     #[n(1)]
     pub sessions: Option<u32>,
     /// The runtime time at which leadership last moved to a board that can serve; 0 if it never did.
@@ -277,7 +277,7 @@ pub struct ReachInfo {
     pub pause_ms: u64,
 }
 
-/// A fault or an obstacle of a board, as a CBOR array.
+/// A board's storage fault, or an obstacle that keeps it from serving, as a CBOR array.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Fault {
     /// The fault's name in `status`. A board that does not know the kind shows `text`.
@@ -465,7 +465,8 @@ fn encode<'s>(rows: impl Iterator<Item = &'s Row>) -> Vec<u8> {
 /// Interval between rounds, which is enough for the operator; urgent information goes with the whole table
 /// when a link opens. Under load each board sends each peer about 150 bytes per round.
 const TURN_EVERY: Duration = Duration::from_secs(1);
-/// Rounds between whole tables. A lost row is repaired within 10 s times the number of connected boards.
+/// Rounds of gossip between two sends of the whole table. A lost row is repaired within 10 s times the number
+/// of connected boards.
 const TURNS_PER_TABLE: usize = 10;
 /// Rows in the table: the members, as many joining boards, and some spares.
 const BOARDS_MAX: usize = 3 * MEMBERS_MAX;

@@ -54,10 +54,10 @@ pub struct RaftStart {
     /// The prefix of the log that has been applied to the database. Empty for a board that has never been a
     /// member.
     pub folded: Folded,
-    /// The log entries after the `folded` prefix.
+    /// The log entries after the compacted prefix, `folded`.
     pub entries: Vec<Entry>,
     /// If damage has shortened the log: the last position that it may have had. [`Position::ANY`] if the
-    /// whole log is lost, and the ballot with it.
+    /// whole log is lost, and the term and vote with it.
     pub lost_end: Option<Position>,
     /// Seeds the randomised election timeouts.
     pub seed: u64,
@@ -130,7 +130,7 @@ pub enum RaftOutput {
     },
 }
 
-/// The outputs that the layers around [`Raft`] pass on to the shell.
+/// The outputs that the layers around [`Raft`] pass on to the code that does the I/O.
 #[derive(Clone, Debug)]
 pub enum RaftEvent {
     Send {
@@ -188,7 +188,8 @@ pub struct Raft {
     folded: u64,
     open: BTreeSet<BoardId>,
     wanted: Option<BTreeSet<BoardId>>,
-    /// The generation of a rival branch, which the leader must raise its own above; 0 if there is none.
+    /// The generation of a rival branch of the log, which the leader must raise its own above; 0 if there is
+    /// none.
     raises_above: u64,
     /// When the election timeout expires.
     election_at: Instant,
@@ -368,8 +369,8 @@ impl Raft {
         self.lost_end.is_some()
     }
 
-    /// Whether a recovery has begun a new branch of the log, and no epoch's frame has been appended to it
-    /// yet.
+    /// Whether a recovery has begun a new branch of the log, and no entry with application data (a frame) has
+    /// been appended to it yet.
     pub fn is_new_branch(&self) -> bool {
         self.log.is_new_branch()
     }
@@ -383,7 +384,8 @@ impl Raft {
         self.log.members_index()
     }
 
-    /// The last durable index of each member, as far as known. For other boards only committed entries count.
+    /// The last durable index of each member, as far as known. For other boards it is capped at the commit
+    /// index.
     pub fn copies(&self) -> BTreeMap<BoardId, u64> {
         let mut copies = self.had.clone();
         copies.insert(self.id, self.disk.synced);
@@ -411,7 +413,7 @@ impl Raft {
         self.next_checkpoint().map_or(end, |checkpoint| checkpoint.min(end))
     }
 
-    /// The index of the first checkpoint that has not been folded, committed or not.
+    /// The index of the first checkpoint entry that has not been applied to the database, committed or not.
     pub fn next_checkpoint(&self) -> Option<u64> {
         self.log.checkpoint_after(self.folded)
     }
@@ -427,7 +429,7 @@ impl Raft {
         self.runtime
     }
 
-    /// The leader's approximate runtime time.
+    /// The approximate time on the leader's runtime clock, which functions and timers use.
     pub fn runtime_ms(&self, now: Instant) -> u64 {
         self.runtime.approximate_ms(now)
     }

@@ -5,10 +5,11 @@
 //! leads. As a follower it copies the base of a sound board.
 //!
 //! Invariants:
-//! - The source is connected, and knows of no damage. If that changes, the copy restarts from another board.
-//! - The source has folded at least as far as this board, whose log reaches back no further. Sound boards
-//!   fold to make that true, because an idle cluster would never do so.
-//! - A sound board that is too far behind a damaged leader copies the base of a sound board too.
+//! - The board that is copied from is connected, and knows of no damage. If that changes, the copy restarts
+//!   from another board.
+//! - The source has compacted its log at least as far as this board, whose log reaches back no further.
+//!   Undamaged boards compact theirs to make that true, because an idle cluster would never do so.
+//! - An undamaged board that is too far behind a damaged leader copies an undamaged board's database too.
 //! - Repairs never cease, but the pause between them doubles: a failing disk must not keep the others busy.
 //!
 //! Left to other modules: finding damage, gossip, and the copy itself.
@@ -57,7 +58,7 @@ pub enum RepairOutput {
     /// This board is too far behind, and the board that Raft wants to copy from is damaged. Copy the database
     /// of `from` instead.
     CatchUp { from: BoardId },
-    /// Fold all committed entries into this board's database, so that it is recent enough for a damaged board
+    /// Apply all committed entries to this board's database, so that it is recent enough for a damaged board
     /// to copy.
     Fold,
 }
@@ -78,8 +79,8 @@ impl Repair {
         self.catches_up_from.is_some()
     }
 
-    /// Decides whether this board starts a copy of another's database, or folds so that a damaged board can
-    /// copy from it. Call it after each round of gossip.
+    /// Decides whether this board starts a copy of another's database, or compacts its log so that a damaged
+    /// board can copy from it. Call it after each round of gossip.
     pub fn handle_turn(&mut self, view: &RepairView<'_>) -> Option<RepairOutput> {
         if !view.is_damaged(view.own) {
             if let Some(damaged) = self.catches_up_from.filter(|board| view.is_damaged(*board))
@@ -90,9 +91,9 @@ impl Repair {
                 return Some(RepairOutput::CatchUp { from });
             }
             let is_ahead = |board| view.is_damaged(board) && view.folded(view.own) < view.folded(board);
-            // Fold if a damaged board has folded further than this one, since it could not use this board's
-            // database. Check all connected boards, not only voters: one whose database does not open
-            // connects under a random id.
+            // Compact the log if a damaged board has compacted further than this one, since that board could
+            // not use this board's database. Check all connected boards, not only voters: one whose database
+            // does not open connects under a random id.
             return view.heard().any(is_ahead).then_some(RepairOutput::Fold);
         }
         let sources = view.sources();

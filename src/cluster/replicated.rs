@@ -5,11 +5,12 @@
 //!    ◀── what is committed ─────────── │  ◀────────────── what is synced ───────┘
 //!                                      └── messages ⇄ links ⇄ other boards
 //! ```
-//! The node gets the same events whether one disk or a majority commits. A follower has no node and no
-//! workers: it writes the leader's entries and has its store fold them.
+//! The node gets the same events whether one disk or a majority commits. A follower runs no node and no
+//! workers: it writes the leader's entries, and its store applies them to the database.
 //!
-//! The shell creates this machine from the log after the base's mark. After each input and timeout it drains
-//! [`poll_output`](ReplicatedStore::poll_output). `now` must come from a monotonic clock.
+//! The caller creates this state machine from the log entries that are not in the database yet. After each
+//! input and timeout it drains [`poll_output`](ReplicatedStore::poll_output). `now` must come from a
+//! monotonic clock.
 //!
 //! ```text
 //!  Leads{up_to} ─▶ the shell builds node and workers from base and log ─▶ Built ─▶ the node's commands come
@@ -23,7 +24,8 @@
 //!   over.
 //! - A board that is elected while a [fitter](super::fitness) one is connected passes the leadership on, and
 //!   builds no node. If that takes too long, it serves after all.
-//! - Boards fold in turn, to keep a majority of the disks fast. A full log or a request overrides that.
+//! - Boards take turns compacting their logs, to keep a majority of the disks fast. A full log or a request
+//!   overrides that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -48,10 +50,10 @@ pub enum ReplicatedInput {
     /// The node's [`StoreCommand::Append`] or [`StoreCommand::Fold`], one at a time. Each is answered by one
     /// [`ReplicatedOutput::Coordinator`], unless the leadership ends first.
     Coordinator(StoreCommand),
-    /// The store's answer to the last write, rewrite or fold.
+    /// The store's answer to the last write, rewrite or compaction of the log.
     Store(StoreEvent),
     Raft(RaftInput),
-    /// The shell has built node and workers, as [`ReplicatedOutput::Leads`] asked.
+    /// The caller has built the node and workers, as [`ReplicatedOutput::Leads`] asked.
     Built,
     /// Makes a follower fold all committed entries into its database, even if it is not its turn for disk
     /// work. On a leader, the node requests folds instead.
@@ -73,20 +75,21 @@ impl From<RaftInput> for ReplicatedInput {
 
 #[derive(Debug)]
 pub enum ReplicatedOutput {
-    /// The answer to the node's last command: an append is committed, or a step of a fold is done.
+    /// The answer to the node's last command: an append is committed, or a step of log compaction is done.
     Coordinator(StoreEvent),
-    /// A write, a rewrite or a fold step for the local store. One is in flight at a time.
+    /// A write, a rewrite or a compaction step of the log, for the local store. One is in flight at a time.
     Store(StoreCommand),
     Raft(RaftEvent),
-    /// Asks the node to fold although its log has room, because a checkpoint is due.
+    /// Asks the node to compact its log although it has room, because the boards are due to compare their
+    /// databases.
     FoldWanted,
     /// This board leads. Build the node from exactly the entries through `up_to`, which are committed.
     Leads {
         up_to: u64,
         handoff: Handoff,
     },
-    /// The leadership that began with [`Leads`](Self::Leads) is over. Restart the process to silence its
-    /// node.
+    /// The leadership that began with [`Leads`](Self::Leads) is over. Restart the process so that its
+    /// functions and connectors send nothing more.
     Deposed,
 }
 
@@ -150,7 +153,8 @@ pub struct Handoff {
 }
 
 impl Handoff {
-    /// Applies the cluster's identity and health to the state that was read from the local store.
+    /// Sets the cluster's id, and whether entries may have been lost, in the state that was read from the
+    /// local store.
     pub fn adopt(&self, recovered: &mut Recovered) {
         recovered.identity = self.members.cluster;
         recovered.ids = self.members.ids(self.term);
@@ -217,7 +221,7 @@ pub struct ReplicatedStore {
     is_fold_wanted: bool,
     /// Set while this board's damaged database is being replaced by a copy of another board's.
     repairs: Option<RepairSource>,
-    /// When to retry a failed fold.
+    /// When to retry a failed log compaction.
     fold_retry: Option<Instant>,
     write_blocked: Option<String>,
     /// When this board last handed over the leadership because its disk hung.
@@ -247,18 +251,18 @@ struct Lead {
     /// Entries from the node that Raft has not accepted yet, for example during a leadership transfer.
     waiting: Option<Vec<Entry>>,
     wants_fold: bool,
-    /// When to append the next checkpoint.
+    /// When to append the next checkpoint entry, at which the boards compare their databases.
     checkpoint_at: Instant,
     /// The index of the last checkpoint that this leader appended.
     checkpoint: u64,
-    /// The last checkpoint for which the node was asked to fold.
+    /// The index of the last checkpoint entry up to which the node was asked to compact the log.
     fold_requested: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LeadPhase {
-    /// This board was elected, but has not output `Leads` yet: the node cannot be built while a fold step is
-    /// changing the database.
+    /// This board was elected, but has not output `Leads` yet: the node cannot be built while a step of log
+    /// compaction is changing the database.
     New {
         is_degraded: bool,
         since: Instant,
@@ -314,8 +318,8 @@ impl ReplicatedStore {
             ReplicatedInput::Built => {
                 if let Some(lead) = &mut self.lead {
                     lead.phase = LeadPhase::Built;
-                    // Schedule the first checkpoint early, or a series of short-lived leaders would never
-                    // compare the boards' databases.
+                    // Schedule the first checkpoint entry early, or a series of short-lived leaders would
+                    // never compare the boards' databases.
                     lead.checkpoint_at = now + self.checkpoint_every / 10;
                 }
             }
@@ -356,7 +360,7 @@ impl ReplicatedStore {
         self.raft.runtime()
     }
 
-    /// The leader's approximate runtime time.
+    /// The approximate time on the leader's runtime clock, which functions and timers use.
     pub fn runtime_ms(&self, now: Instant) -> u64 {
         self.raft.runtime_ms(now)
     }
@@ -417,8 +421,8 @@ impl ReplicatedStore {
         }
     }
 
-    /// Whether this newly elected board passes the leadership to a fitter board instead of serving. A
-    /// degraded leader serves anyway, because its successor would not know that entries were lost.
+    /// Whether this newly elected board passes the leadership to a fitter board instead of serving. A leader
+    /// that may lack committed entries serves anyway, because its successor would not know of the loss.
     fn passes_on(&self, now: Instant) -> bool {
         let Some(Lead { phase: LeadPhase::New { is_degraded: false, since }, .. }) = self.lead else {
             return false;
@@ -461,7 +465,8 @@ impl ReplicatedStore {
         }
     }
 
-    /// Appends a checkpoint periodically if the log has grown, and asks the node to fold up to it.
+    /// Appends a checkpoint entry periodically if the log has grown, and asks the node to compact the log up
+    /// to it, so that the boards can compare their databases.
     fn compare(&mut self, now: Instant) {
         let Some(lead) = &mut self.lead else { return };
         if lead.phase != LeadPhase::Built {
@@ -543,7 +548,8 @@ impl ReplicatedStore {
         }
     }
 
-    /// Reports commits to the node. Withholds them while the local disk lags too far, which stalls the node.
+    /// Reports commits to the local node, which runs the functions. Withholds them while the local disk lags
+    /// too far, which stalls the node.
     fn answer_node(&mut self, now: Instant) {
         let log = self.log_for_node(now);
         let Some(lead) = &mut self.lead else { return };
@@ -595,8 +601,9 @@ impl ReplicatedStore {
                     }
                     self.raft.handle_folded(now, index);
                 }
-                // Report the fold as complete only if it reaches `up_to`, the index from which the node was
-                // built. Otherwise workers would drop values from memory that the database does not have yet.
+                // Report the log compaction as complete only if it reaches `up_to`, the index from which the
+                // node was built. Otherwise workers would drop values from memory that the database does not
+                // have yet.
                 let log = self.log_for_node(now);
                 self.answer_fold(|lead| {
                     let complete = end.is_some_and(|end| lead.up_to <= end);
@@ -615,7 +622,7 @@ impl ReplicatedStore {
         self.advance(now);
     }
 
-    /// Passes the result of a fold step to the node, if the node requested it.
+    /// Passes the result of a step of log compaction to the node, if the node requested it.
     fn answer_fold(&mut self, event: impl FnOnce(&Lead) -> StoreEvent) {
         if let Some(lead) = &mut self.lead
             && std::mem::take(&mut lead.wants_fold)
@@ -657,7 +664,8 @@ impl ReplicatedStore {
         self.raft.follows() && self.log == LogFill::Full && cannot_fold
     }
 
-    /// A leader folds when its node asks. A follower folds in its turn, or when its log is full.
+    /// A leader compacts its log when its node asks. A follower does so in its turn for disk work, or when
+    /// its log is full.
     fn is_fold_due(&self, now: Instant) -> bool {
         match &self.lead {
             Some(lead) => lead.phase == LeadPhase::Built && lead.wants_fold,
@@ -667,8 +675,8 @@ impl ReplicatedStore {
                 let is_due = self.is_fold_wanted
                     || match self.log {
                         LogFill::Full => true,
-                        // Start no fold during a repair: this board could fold further than the database that
-                        // it is copying, which would make the copy useless.
+                        // Start no log compaction during a repair: this board could get further than the
+                        // database that it is copying, which would make the copy useless.
                         _ if self.repairs.is_some() && self.fold.is_none() => false,
                         LogFill::FoldDue => self.raft.has_turn(now),
                         LogFill::Room => (self.fold.is_some() || is_compared) && self.raft.has_turn(now),
@@ -680,7 +688,8 @@ impl ReplicatedStore {
 }
 
 /// The interval between checkpoints, at which the boards compare their databases: short enough to find a
-/// divergence before it spreads far. Each needs a fold, so more of them would wear SD cards (chosen).
+/// divergence before it spreads far. Each needs a log compaction, so more of them would wear SD cards
+/// (chosen).
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(600);
 /// A leader hands over if one write takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -693,8 +702,8 @@ const HAND_OVER_EVERY: Duration = Duration::from_secs(60);
 /// How many bytes of entries the leader's own disk may lag before its node is stalled. These entries are in
 /// memory twice, and more would slow a restart.
 const DISK_LAG_BYTES_MAX: Limit<u64> = Limit { real: 8 * 1024 * 1024, tiny: 4 * 1024 };
-/// The growing waits before a failed write is retried. A failed fold is always retried after the maximum
-/// wait.
+/// The growing waits before a failed write is retried. A failed log compaction is always retried after the
+/// maximum wait.
 const RETRY: Backoff = Backoff::millis(100, 5_000);
 
 #[cfg(test)]

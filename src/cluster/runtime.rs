@@ -1,10 +1,12 @@
-//! A member's copy of the leader's runtime time, from which the next leader continues.
+//! A member's copy of the leader's runtime clock, which functions and timers use, and from which the next
+//! leader continues.
 //!
-//! A follower adopts the time of each heartbeat, even an earlier one. So it is never ahead of the leader,
-//! whatever the speed of its own clock, and no timer fires early after a failover.
+//! A follower sets its runtime clock to the time in each heartbeat, even an earlier one. So it is never ahead
+//! of the leader, whatever the speed of its own clock, and no timer fires early after a failover.
 //!
-//! A leader that starts without the time continues from the log, and so behind all earlier leaders. Times are
-//! therefore comparable only within a term, and the time of a later term replaces that of an earlier one.
+//! A leader that starts without a copy of the runtime clock continues from the last time in the log, and so
+//! behind all earlier leaders. Times are therefore comparable only within a term, and the time of a later
+//! term replaces that of an earlier one.
 
 use embassy_time::{Duration, Instant};
 

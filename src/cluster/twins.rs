@@ -15,9 +15,9 @@
 //! Invariants:
 //! - Silence proves nothing. A verdict needs answers which show that both processes ran at the same time, so
 //!   a restart is never mistaken for a twin, however late an introduction arrives.
-//! - Boards agree on the verdict, because they decide only if the two ages differ by more than network delays
-//!   can explain. Twins that started within a round trip of each other are the exception: at worst both are
-//!   shut out.
+//! - Boards agree on which twin is shut out, because they decide only if the processes' ages differ by more
+//!   than network delays can explain. Twins that started within a round trip of each other are the exception:
+//!   at worst both are shut out.
 //!
 //! The shell carries the introductions, and closes the links of processes that are shut out.
 

@@ -37,7 +37,8 @@ impl Backoff {
     }
 }
 
-/// Converts a configured wait to the state machines' type. It is capped at a year, so no instant overflows.
+/// Converts a configured wait to the `Duration` type of the state machines. It is capped at a year, so no
+/// instant overflows.
 pub fn ticks(wait: std::time::Duration) -> Duration {
     Duration::try_from(wait).map_or(YEAR, |wait| wait.min(YEAR))
 }

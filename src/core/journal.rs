@@ -1,4 +1,5 @@
-//! The entries of the journal, which workers write, and `why` and `replay` read.
+//! The entries of the journal of function calls. Workers write them; `fogfun why` and `fogfun replay` read
+//! them.
 //!
 //! Entries are CBOR with numbered fields, one after the other. docs/internals/formats/journal.md describes
 //! the files that hold them.
@@ -11,15 +12,16 @@ use minicbor::{Decode, Encode};
 use crate::state::value::{Envelope, StateValue, cbor};
 use crate::value::{Address, TypedValue};
 
-/// The duration of a journal segment. Before an address's first call in each segment, the journal records its
-/// states and timers as a [`Baseline`]. A longer segment saves bytes, but makes a replay read further back.
+/// The duration of a segment of the call journal. Before an address's first call in each segment, the journal
+/// records its states and timers as a [`Baseline`]. A longer segment saves bytes, but makes a replay read
+/// further back.
 pub const SEGMENT_MS: u64 = 15 * 60 * 1000;
 
-/// For how many of a call's changes the journal records the previous value. Each may cost a read from
-/// storage.
+/// For how many of a call's state changes the call journal records the previous value. Each may cost a read
+/// from storage.
 pub const EARLIER_VALUES_MAX: usize = 32;
 
-/// The end of the year 9999. No entry has a later time, by either clock.
+/// The end of the year 9999. No entry of the call journal has a later Unix time or runtime time.
 pub const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 #[derive(Encode, Decode, Clone)]
@@ -67,11 +69,12 @@ pub struct Call {
     #[n(7)]
     pub skipped: Option<String>,
     /// Set if the ingress did not pass the record to the address. The outcome is then a failure with the
-    /// reason, the message is undecoded unless it is a repeat, and no baseline precedes the entry.
+    /// reason, the message is left undecoded unless it is a duplicate, and no state snapshot (`Baseline`)
+    /// precedes the entry.
     #[n(8)]
     pub refusal: Option<Refusal>,
-    /// Why the function could not decode an answer to one of its questions, if the call delivered such an
-    /// answer.
+    /// Why the function could not decode the answer to a request that it had sent, if this call delivered
+    /// one.
     #[n(9)]
     pub unread: Option<String>,
 }
@@ -79,7 +82,7 @@ pub struct Call {
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
 pub enum Refusal {
-    /// The record does not fit the ingress's settings, and is a dead letter.
+    /// The record cannot be decoded as the ingress's settings demand, and is a dead letter.
     #[n(0)]
     Undecodable,
     /// The record is a dead letter for another reason, such as the failure of a router.
@@ -133,7 +136,7 @@ pub struct SentMessage {
     pub target: Address,
     #[cbor(n(1), with = "cbor::value")]
     pub value: TypedValue,
-    /// The delay of a timer, counted from the time of the journal entry.
+    /// The delay of a timer, counted from the time of the call that set it.
     #[n(2)]
     pub delay_us: Option<u64>,
     #[n(3)]
@@ -175,14 +178,14 @@ pub struct StoredState {
     pub value: StateValue,
 }
 
-/// Marks that the journal may be missing calls, from the time of this entry on.
+/// Marks that the journal may be missing function calls, from the time of this entry on.
 #[derive(Encode, Decode, Clone, Debug)]
 pub struct Gap {
     #[n(0)]
     pub until_unix_ms: u64,
     #[n(1)]
     pub cause: GapCause,
-    /// Set if the gap concerns only one address.
+    /// Set if the gap in the call journal concerns only one address.
     #[n(2)]
     pub busy: Option<Busy>,
 }
@@ -200,8 +203,8 @@ pub struct Busy {
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
 pub enum GapCause {
-    /// The node was too busy to record the calls of one worker or one address. Their states are recorded
-    /// again before the next recorded call.
+    /// The node was too busy to record the calls of one worker or one address. The states of the affected
+    /// addresses are recorded again before the next recorded call.
     #[n(0)]
     Overload,
     #[n(1)]
@@ -221,8 +224,8 @@ impl GapCause {
 }
 
 impl Entry {
-    /// Makes the entry for a period that is missing from the journal, but that no worker has recorded. It has
-    /// only Unix times, and no runtime time.
+    /// Makes a gap entry for a period that is missing from the call journal and that no worker has marked as
+    /// a gap. It has only Unix times, and no runtime time.
     pub fn gap(unix_ms: u64, until_unix_ms: u64, cause: GapCause) -> Self {
         Self { runtime_us: 0, unix_ms, event: Event::Gap(Gap { until_unix_ms, cause, busy: None }) }
     }
@@ -266,8 +269,8 @@ impl Entry {
             && !matches!(&self.event, Event::Call(call) if call.messages.is_empty())
     }
 
-    /// Inserts the entry by its time. Each worker passes on a whole epoch at once, so the journal of several
-    /// workers is only roughly in order.
+    /// Inserts the entry by its time. Each worker hands over the entries of a whole epoch at once, so the
+    /// call journal is only roughly in order.
     pub fn sort_into(self, entries: &mut VecDeque<Self>) {
         let position = entries.partition_point(|other| other.runtime_us <= self.runtime_us);
         entries.insert(position, self);
@@ -279,7 +282,7 @@ impl Entry {
 }
 
 impl Call {
-    /// The entry for a record that the ingress did not pass to any function.
+    /// The call journal's entry for a record that the ingress did not pass to any function.
     pub fn refused(address: Address, record: Envelope, unix_us: u64, refusal: Refusal, reason: &str) -> Self {
         Self {
             address,

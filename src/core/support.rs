@@ -31,7 +31,7 @@ pub enum Feature {
     Migrations,
     /// A rename of a state that holds windows, which must also rewrite the windows' pending messages.
     WindowRenames,
-    /// Questions to web services.
+    /// HTTP requests whose response goes back to the function that sent them.
     Questions,
     /// Values that fill the named placeholders of an HTTP egress.
     Parameters,
@@ -43,7 +43,7 @@ pub enum Feature {
     End,
 }
 
-/// A set of features: the first n variants of [`Feature`].
+/// The kinds of stored data that a board understands: the first n variants of [`Feature`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Features(pub u8);
 

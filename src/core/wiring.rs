@@ -23,7 +23,7 @@ pub trait Wiring: Provider + Send + Sync {
         TypeName::parse(function_type).is_ok_and(|name| self.binding(&name).is_some())
     }
 
-    /// Returns whether a program that the node starts serves this function type.
+    /// Returns whether this function type runs in a child process that the node starts (a `program`).
     fn is_in_program(&self, function_type: &TypeName) -> bool;
 
     /// Returns whether this function type may be a Python class, or is bound as an object type in Rust.
@@ -40,14 +40,15 @@ pub trait Wiring: Provider + Send + Sync {
     /// The index of an egress; `None` if there is no such egress.
     fn egress(&self, egress: &TypeName) -> Option<usize>;
 
-    /// The topic and the payload with which an MQTT egress publishes a value, for the journal.
+    /// The topic and the payload with which an MQTT egress publishes a value, for the journal of past calls
+    /// that `fogfun why` shows.
     fn published(&self, egress: &TypeName, sender: &Address, value: &TypedValue)
     -> Option<(String, Vec<u8>)>;
 
     /// The indices of all connectors with a session at the same peer as `connector`, including itself.
     fn connectors_beside(&self, connector: usize) -> Vec<usize>;
 
-    /// Whether the node is the broker of its clients.
+    /// Whether the node runs its built-in MQTT broker (the listener).
     fn has_listener(&self) -> bool;
 
     /// Decides what happens to the stored keys under `name` that no connector uses any more. Each kind of
@@ -64,8 +65,8 @@ pub trait Wiring: Provider + Send + Sync {
     /// The time zone that the module sets, if any. It is passed to functions in other processes.
     fn named_zone(&self) -> Option<NamedZone>;
 
-    /// How long after a start due timers and schedule ticks may be held back, so that the records which
-    /// queued up during the downtime are handled first.
+    /// How long a node that has just started may hold back overdue timers and schedule ticks, so that the
+    /// records which queued up during the downtime are handled first.
     fn catch_up_max(&self) -> Duration;
 
     /// The renames of states and function types that the module declares.
@@ -82,10 +83,12 @@ pub enum Binding {
     Remote(EndpointIndex),
 }
 
-/// What happens to a new dead letter when its group is full.
+/// What happens to a new dead letter when its group (the dead letters of one function type, or of one ingress
+/// or egress with one kind of reason) has reached its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum WhenFull {
-    /// The oldest and the newest are kept, and the others are dropped and counted. Processing continues.
+    /// The oldest and the newest dead letters are kept; those between are dropped and counted. Processing
+    /// continues.
     #[default]
     Drop,
     /// The ingresses close and failing invocations keep retrying, until the operator retries or drops dead

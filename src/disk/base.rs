@@ -258,8 +258,8 @@ impl LmdbBase {
         let mut changes = changes.inspect(|(_, value)| has_puts |= value.is_some());
         self.write(&mut transaction, &mut audit, &mut changes, mark).map_err(|error| {
             if is_damage(&error) {
-                // Record the damage, so that the next fold writes beside the damaged tree instead of into it,
-                // and start a search for the damaged key groups.
+                // Record the damage, so that the next compaction writes to `meta` instead of the damaged
+                // `values` tree, and start a search for the damaged key groups.
                 shared.checks.note_structure(format!("a compaction found a damaged page: {error}"));
                 shared.passes.push(());
             }
@@ -354,7 +354,7 @@ fn checked_pages(env: &Env<WithoutTls>) -> Result<Pages, BaseError> {
     checked.map(|()| pages).map_err(|why| BaseError::Failed(format!("{why}; {}", guard::ADVICE)))
 }
 
-/// Reads the sums; `None` in a base of format 1.
+/// Reads each key group's sum of entry hashes; `None` in a database of format 1, which stores none.
 fn stored_sums(shared: &Shared, transaction: &RoTxn<'_>) -> Result<Option<Audit>, BaseError> {
     match shared.meta.get(transaction, SUMS).map_err(base_error)? {
         Some(stored) => Audit::decode(unseal(SUMS, stored)?).ok_or_else(|| damaged(SUMS)).map(Some),

@@ -1,8 +1,8 @@
 //! The file `dev-only`, which marks a data directory that only `fogfun dev` has used.
 //!
-//! When `dev` exits, it deletes the broker sessions of such a directory. Any other node relies on its
-//! sessions, so it removes the mark before it connects. If a crash loses a new mark, the sessions are merely
-//! kept.
+//! When `fogfun dev` exits, it deletes the broker sessions of a marked directory. Any other node relies on
+//! its sessions, so it removes the mark before it connects. If a crash loses a new mark, the sessions are
+//! merely kept.
 
 use std::fs::{self, File};
 use std::io;

@@ -15,11 +15,11 @@ use fogfun_store::Disk;
 use rustix::fs::{CWD, Gid, RenameFlags, Uid, renameat_with};
 
 /// How long a starting node waits for a directory that another node has locked. An exiting process releases
-/// the lock much sooner, and a longer wait delays the error for a node that was started twice. If a command
-/// holds the lock, the node waits without limit.
+/// the lock much sooner, and a longer wait delays the error for a node that was started twice. If a CLI
+/// command holds the lock, the node waits without limit.
 pub const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 pub const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How often a starting node asks the service manager for more time while a command holds the lock.
+/// How often a starting node asks the service manager for more time while a CLI command holds the lock.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The files of one directory. Holds the directory's lock until dropped; read-only processes share the lock.
@@ -211,8 +211,8 @@ fn in_use(path: &Path, lock: &mut File) -> DirectoryError {
     DirectoryError::InUse { path: path.to_owned(), pid: read_process(lock).map(|(pid, _)| pid) }
 }
 
-/// Whether a command, not a node, holds the directory. A read-only command holds the lock shared; any other
-/// command marks itself in the lock file.
+/// Whether a CLI command, not a node, holds the directory's lock. A read-only command holds the lock shared;
+/// any other command marks itself in the lock file.
 fn is_held_by_command(lock: &mut File) -> bool {
     if lock.try_lock_shared().is_ok() {
         return lock.unlock().is_ok();
@@ -220,7 +220,7 @@ fn is_held_by_command(lock: &mut File) -> bool {
     read_process(lock).is_some_and(|(_, is_command)| is_command)
 }
 
-/// The process id in the lock file, and whether that process is a command.
+/// The process id in the lock file, and whether that process is a CLI command, not a node.
 fn read_process(lock: &mut File) -> Option<(u32, bool)> {
     let mut text = String::new();
     lock.seek(SeekFrom::Start(0)).and_then(|_| lock.read_to_string(&mut text)).ok()?;

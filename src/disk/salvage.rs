@@ -3,8 +3,8 @@
 //! `pages` reads the file, `tree` walks its commits, and `plan` proves which pages are the committed
 //! ones. This file copies the entries, and says what is lost.
 //!
-//! - A key group that is not listed has exactly its committed entries, once the log is replayed.
-//! - A listed group keeps its readable entries. They are *doubtful*: any of them may be outdated.
+//! - A key group that is not reported as damaged has exactly its committed entries, once the log is replayed.
+//! - A reported group keeps its readable entries. They are *doubtful*: any of them may be outdated.
 //! - A page that is known to be outdated supplies only the names of lost ids. A page of unknown age supplies
 //!   state, but never a message, which may have been handled long ago.
 //!
@@ -36,8 +36,8 @@ mod tree;
 pub struct Salvage {
     pages: Pages,
     plan: Plan,
-    /// The broker sessions that appear in the log, with their key groups. They are reported as doubtful with
-    /// their group, even if the database has lost all their keys.
+    /// The broker sessions that appear in the log, with their key groups. They are reported as possibly
+    /// outdated if their group is damaged, even if the database has lost all their keys.
     sessions: BTreeSet<(u16, String)>,
 }
 

@@ -300,7 +300,7 @@ fn without_secrets(line: &str) -> String {
         let key = key.rsplit(|character| !is_part(character)).next().unwrap_or_default().to_lowercase();
         let is_like =
             ["passwor", "secret", "token", "authorization", "apikey"].iter().any(|word| key.contains(word));
-        // A header's secret is under the key `value`.
+        // An HTTP header's secret is under the key `value`.
         key == "value" || is_like && !key.ends_with("file")
     };
     // Kafka's `sasl.jaas.config` has `password=…`.

@@ -2,7 +2,8 @@
 //!
 //! YAML treats them as ordinary letters. They cause only a warning, because they may be intended.
 
-/// Returns the warning and its help for a value that was written without YAML's quotes.
+/// Returns a warning and its help if an unquoted YAML value begins with a typographic quote, or has an
+/// invisible character.
 pub(crate) fn of_plain_value(text: &str) -> Option<(String, String)> {
     let Some(quote) = text.chars().next().filter(|first| QUOTES.contains(first)) else {
         return of_value(text);
@@ -20,7 +21,7 @@ pub(crate) fn of_value(text: &str) -> Option<(String, String)> {
     Some((message, "type the value again".to_owned()))
 }
 
-/// Returns a likely cause of an error in this line.
+/// Returns help for an error in this line, if the line has typographic quotes or an invisible character.
 pub(crate) fn help_for_line(line: &str) -> Option<String> {
     let code = line.split(" #").next().unwrap_or(line);
     if code.contains(QUOTES) {

@@ -1,7 +1,7 @@
-//! The stub that replaces a protocol in a program that was built without the protocol's feature.
+//! The stub that replaces a protocol in a program that was built without the protocol's Cargo feature.
 //!
-//! It refuses the protocol's documents, so a board whose module needs the protocol neither starts nor leads.
-//! It changes none of the protocol's stored keys, which a program with the feature can use again.
+//! The stub refuses the protocol's YAML documents, so a board whose module needs the protocol neither starts
+//! nor leads. It changes none of the protocol's stored keys, which a program with the feature can use again.
 
 use fogfun_core::admin::wording::lacks_feature;
 use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
@@ -13,7 +13,7 @@ use crate::settings::Declared;
 use crate::yaml::Yaml;
 
 pub struct Missing {
-    /// The feature of the crate `fogfun`.
+    /// The Cargo feature of the crate `fogfun`.
     pub feature: &'static str,
     pub kinds: &'static [&'static str],
     pub owns: fn(&Key<'_>) -> bool,
@@ -33,16 +33,16 @@ impl Protocol for Missing {
         (self.owns)(key)
     }
 
-    /// Handles the protocol's leftover stored keys, and reports the missing feature if there are any outside
-    /// an outbox. Records left in an outbox raise a separate alarm.
+    /// Handles the protocol's leftover stored keys, and reports the missing Cargo feature if some still
+    /// matter, as Kafka's offsets do. Records left in an outbox raise a separate alarm.
     fn retire(&self, leftover: Leftover<'_>) -> Retired {
         let mut keys = leftover.stored.iter().filter_map(|(key, _)| Key::decode(key));
         let missing_feature = keys.any(|key| key.outlasts_connector()).then_some(self.feature);
         Retired { missing_feature, ..Retired::of_outbox(leftover) }
     }
 
-    /// Fails, because this stub cannot mark a move to Flink as outdated. A later program with the feature
-    /// would then continue the move from outdated data.
+    /// Fails, because this stub cannot mark a transfer of the state to Flink as outdated. A later build with
+    /// the Cargo feature would then continue the transfer from outdated data.
     fn outdated(&self, _: &[u8]) -> Result<Option<Vec<u8>>, String> {
         Err(format!("the stored data shows a move to Flink, but {}", lacks_feature(self.feature)))
     }

@@ -10,7 +10,7 @@ pub fn separator_line(text: &str) -> Option<usize> {
     text.lines().position(|line| line == SEPARATOR).map(|index| index + 1)
 }
 
-/// Returns the source file and line from which the wiring's line `number` was generated.
+/// Returns the source file and line from which line `number` of the YAML `text` was generated.
 pub fn find(text: &str, number: usize) -> Option<(&str, usize)> {
     let wiring = text.lines().take(number).skip(separator_line(text)?);
     wiring.filter_map(split).last().map(|(_, file, line)| (file, line))

@@ -25,14 +25,14 @@ pub trait Protocol {
     /// Checks the protocol's documents against all ingresses and egresses.
     fn check(&self, module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {}
 
-    /// Returns the reasons why `module` must not start with the stored `offsets`, each given as an id and a
-    /// topic number.
+    /// Returns the reasons why `module` must not start with the stored Kafka `offsets`, each given as the id
+    /// under which it is stored and the hash of its topic's name.
     fn refusals(&self, module: &[Arc<dyn ConnectorConfig>], offsets: &[(String, u64)]) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether this stored key belongs to the protocol, and so is passed to `retire` or `outdated`. The keys
-    /// of an outbox need no owner.
+    /// Whether this stored key belongs to the protocol, and so is passed to `retire` or `outdated`. No
+    /// protocol needs to claim the keys of an outbox (an egress's unsent records).
     fn owns(&self, key: &Key<'_>) -> bool {
         false
     }
@@ -43,8 +43,8 @@ pub trait Protocol {
         Retired::of_outbox(leftover)
     }
 
-    /// Returns the value that marks a stored move to Flink (`phase`) as outdated after the node's data was
-    /// rolled back, as in a restore. `None` leaves the stored value unchanged.
+    /// Returns the value that marks the stored `phase` of a transfer of the state to Flink as outdated after
+    /// the node's data was rolled back, as in a restore. `None` leaves the stored value unchanged.
     fn outdated(&self, phase: &[u8]) -> Result<Option<Vec<u8>>, String> {
         Ok(None)
     }

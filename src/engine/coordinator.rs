@@ -1,19 +1,20 @@
-//! The control plane of one board: it cuts epochs and reports their commit.
+//! The control plane of one board: it cuts (ends) epochs, the batches of work that commit together, and
+//! reports their commit.
 //!
-//! The coordinator is a pure state machine. It tracks the workers' activity, decides when to cut, gathers
-//! their sections into a frame, passes frames and session entries to the store, and tells the workers what is
-//! durable.
+//! The coordinator is a pure state machine. It tracks the workers' activity, decides when to end an epoch,
+//! gathers the workers' changes into one log entry (a frame), passes frames and session entries to the store,
+//! and tells the workers what is durable.
 //!
-//! **The cut rule.** The coordinator cuts when there is something to commit, no epoch is in flight, the pause
-//! (`pace.rs`) since the last cut has passed, and either the workers are at rest (nothing runnable, no
-//! message between workers) or the epoch has reached its maximum age. So a chain of local messages is one
-//! epoch, a single event costs one sync, and batches grow with load. A premature cut costs an extra epoch but
-//! never correctness.
+//! **The cut rule.** The coordinator cuts (ends) an epoch when there is something to commit, no epoch is in
+//! flight, the pause (`pace.rs`) since the last cut has passed, and either the workers are at rest (nothing
+//! runnable, no message between workers) or the epoch has reached its maximum age. So a chain of local
+//! messages is one epoch, a single event costs one sync, and batches grow with load. A premature cut costs an
+//! extra epoch but never correctness.
 //!
-//! Three kinds of epochs are cut later. An epoch without a result waits for the replies of quick calls, so
-//! that it need not store their messages. An epoch in which a remote function works through a backlog waits
-//! to collect more replies. An epoch that is deferrable on all workers waits for a token from the budget of
-//! late cuts.
+//! Three kinds of epochs are cut later. An epoch that holds back no function's output waits for the replies
+//! of quick remote calls, so that it need not store their messages. An epoch in which a remote function works
+//! through a backlog waits to collect more replies. An epoch that is deferrable on all workers waits for a
+//! token from the budget of late cuts.
 //!
 //! Invariants:
 //!
@@ -44,11 +45,11 @@ use super::time::downtime_ms;
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
     pub workers: usize,
-    /// The minimum time between two cuts; zero where storage wear is no concern.
+    /// The minimum time between the ends of two epochs; zero where storage wear is no concern.
     pub pause: Duration,
     pub pacing: Pacing,
-    /// The longest time after the last frame that the cut of a deferrable epoch (one that nothing waits for)
-    /// is delayed, to spare the storage. Zero disables the delay.
+    /// How long after the last written epoch the commit of a deferrable epoch (one that nothing waits for)
+    /// may be delayed, to spare the storage. Zero disables the delay.
     pub late: Duration,
     /// The maximum duration of an epoch under load.
     pub epoch_age: Duration,
@@ -56,12 +57,12 @@ pub struct CoordinatorConfig {
     pub entry: u64,
     pub epoch: Epoch,
     pub view: u64,
-    /// The last frame's time stamp. It keeps its pair of runtime time and synchronised Unix time only while
-    /// the downtime [is unknown](super::time).
+    /// The time stamp of the last epoch in the log. It keeps its pair of runtime time and synchronised Unix
+    /// time only while the downtime [is unknown](super::time).
     pub time: TimeStamp,
     pub log: LogFill,
-    /// The store cannot fold. No fold may be reported, because the workers would then drop data that is only
-    /// in the log.
+    /// The store cannot fold (compact) the log into the database. No fold may be reported, because the
+    /// workers would then drop data that is only in the log.
     pub is_read_only: bool,
 }
 
@@ -77,7 +78,7 @@ pub struct EpochCoordinator {
     entry: u64,
     /// The log appends that were passed to the store and are not committed yet, oldest first.
     proposed: VecDeque<Proposal>,
-    /// The newest unwritten session entry of each key.
+    /// The changes of connectors' sessions that are not in the log yet: the newest one for each key.
     records: BTreeMap<Vec<u8>, PendingRecord>,
     pace: Pace,
     late_cuts: LateCuts,
@@ -87,28 +88,28 @@ pub struct EpochCoordinator {
     working: Epoch,
     committed: Epoch,
     is_fold_wanted: bool,
-    /// After a failed fold: the time of the retry, and the current backoff.
+    /// After a failed log compaction: the time of the retry, and the current backoff.
     fold_retry: Option<(Instant, Duration)>,
     /// The latest pair of runtime time and synchronised Unix time since the start.
     proven: Option<(u64, u64)>,
-    /// Whether to write a frame even without changes, in order to store the clock reading in `proven`. After
-    /// a power cut, the next start needs that reading to compute the downtime.
+    /// Whether to write an epoch to the log even without changes, in order to store the clock reading in
+    /// `proven`. After a power cut, the next start needs that reading to compute the downtime.
     is_stamp_wanted: bool,
     /// After [`CoordinatorInput::Stop`]: which workers have finished.
     stopped: Option<Vec<bool>>,
     status: NodeStatus,
 }
 
-/// How far the most recently cut epoch is on its way to being committed.
+/// How far the epoch that ended last is on its way to being committed.
 #[derive(Debug)]
 enum Phase {
     /// No epoch is in flight: the last one is committed.
     None,
-    /// The epoch was cut, and the coordinator is collecting each worker's section of the frame.
+    /// The epoch has ended, and the coordinator is collecting each worker's section of its log entry.
     Gathering { must_stamp: bool, sections: Vec<Option<Vec<u8>>> },
-    /// The epoch's frame is complete, and waits until the store is free to append it.
+    /// The epoch's log entry is complete, and waits until the store is free to append it.
     Gathered(LogEntry),
-    /// The epoch's frame was passed to the store, and is not committed yet.
+    /// The epoch's log entry was passed to the store, and is not committed yet.
     Storing,
 }
 
@@ -270,7 +271,7 @@ impl EpochCoordinator {
         self.feed_store(now);
     }
 
-    /// When to cut the working epoch; `None` if there is nothing to commit.
+    /// When to end the current epoch; `None` if there is nothing to commit.
     fn cut_due(&self) -> Option<Instant> {
         let first_effect = self.activities.iter().filter_map(|activity| activity.first_effect).min();
         let Some(first_effect) = first_effect else {
@@ -293,14 +294,14 @@ impl EpochCoordinator {
         Some(rested.max(due))
     }
 
-    /// The earliest time to cut an epoch with this first effect. The cut waits for busy workers and for quick
-    /// remote calls, so that the work caused by an effect joins the same epoch.
+    /// The earliest time to end an epoch whose first change happened at `first_effect`. It stays open for
+    /// busy workers and for quick remote calls, so that the work caused by a change joins the same epoch.
     fn ripe_at(&self, first_effect: Instant) -> Instant {
         let ripe = if self.is_at_rest() { first_effect } else { first_effect + self.config.epoch_age };
         let waits_for_reply = self.activities.iter().any(|activity| activity.expects_reply)
             && !self.activities.iter().any(|activity| activity.has_result);
         // While a remote function works through queued messages, the workers are idle between its replies.
-        // Delay the cut, or every few replies would cost a commit.
+        // Keep the epoch open, or every few replies would cost a commit.
         let has_backlog = self.activities.iter().any(|activity| activity.has_backlog);
         if waits_for_reply || has_backlog { ripe.max(first_effect + QUICK_CALL) } else { ripe }
     }
@@ -347,8 +348,8 @@ impl EpochCoordinator {
         }
         self.status.frames += 1;
         self.late_cuts.on_frame(now);
-        // Stamp the frame with the current time, not the time of the cut. A function may have seen a later
-        // time meanwhile, and the stored time must not be earlier than that.
+        // Stamp the log entry with the current time, not the time at which the epoch ended. A function may
+        // have seen a later time meanwhile, and the stored time must not be earlier than that.
         let time = TimeStamp { runtime_ms: now.as_millis(), proven: self.proven };
         self.phase = Phase::Gathered(LogEntry::Frame { view: self.config.view, epoch, time, sections });
     }
@@ -365,10 +366,11 @@ impl EpochCoordinator {
         }
     }
 
-    /// When pending session entries must be written, unless they are written earlier with a frame.
+    /// When the pending changes of connectors' sessions must be written, unless an epoch's write includes
+    /// them earlier.
     fn record_due(&self) -> Option<Instant> {
         let deadline = self.records.values().map(|record| record.deadline).min()?;
-        // A stopping node writes them at once, because it may exit before the deadline.
+        // A stopping node writes session changes at once, because it may exit before the deadline.
         if self.stopped.is_some() {
             return Some(Instant::MIN);
         }
@@ -378,7 +380,7 @@ impl EpochCoordinator {
 
     /// When to start or continue a fold (a compaction of the log into the base), if no write is pending.
     fn fold_due(&self) -> Option<Instant> {
-        // Do not fold once the workers have stopped. The next start finishes an interrupted fold.
+        // Do not compact once the workers have stopped. The next start finishes an interrupted compaction.
         let is_due = self.is_fold_wanted && !self.config.is_read_only && !self.have_workers_stopped();
         is_due.then(|| self.fold_retry.map_or(Instant::MIN, |(at, _)| at))
     }
@@ -534,12 +536,13 @@ impl EpochCoordinator {
     }
 }
 
-/// How often the time is persisted while a delayed message waits, so that a crash loses little of it.
+/// How often the node's clock is persisted while a delayed message waits, so that a crash loses little of the
+/// time already waited.
 const STAMP_EVERY: Duration = Duration::from_secs(600);
-/// On storage that does not wear, the longest time that a session entry waits to share a write with other
-/// entries before it is written alone (chosen).
+/// On storage that does not wear, the longest time that a change of a connector's session waits to share a
+/// write with other log entries before it is written alone (chosen).
 const ENTRY_WAIT_WITHOUT_WEAR: Duration = Duration::from_millis(500);
-/// The waits before a failed write or fold is retried.
+/// The waits before a failed write or log compaction is retried.
 const RETRY: Backoff = Backoff::millis(100, 5_000);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Routes each output to its receiver: a state machine of this node, the store, or the shell.
+//! Routes each output to its receiver: a state machine of this node, the store, or the I/O shell.
 
 use fogfun_core::value::key_group::WorkerIndex;
 use fogfun_store::StoreCommand;
@@ -13,7 +13,7 @@ pub enum Delivery {
     Coordinator(CoordinatorInput),
     /// To the store, which handles one command at a time and answers with [`CoordinatorInput::Store`].
     Store(StoreCommand),
-    /// From a worker to the shell.
+    /// From a worker to the shell, the code that does the I/O for the state machines.
     ShellRequest(WorkerIndex, ShellRequest),
 }
 
@@ -52,7 +52,7 @@ impl Delivery {
                 Self::Worker(worker, WorkerInput::Synced { connector, record })
             }
             CoordinatorOutput::Store(command) => Self::Store(command),
-            // The coordinator shares a thread with worker 0, and the shell ignores the source of an event.
+            // The coordinator shares a thread with worker 0, and the I/O shell ignores an event's source.
             CoordinatorOutput::Event { kind, text } => {
                 Self::ShellRequest(WorkerIndex(0), ShellRequest::Event { kind, text: text.into() })
             }

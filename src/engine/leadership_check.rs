@@ -6,7 +6,7 @@
 //! - A read-only admin request waits, so that its answer is not stale.
 //! - An async operation waits, because a newer leader may already have reported its outcome as unknown.
 //!
-//! The shell passes the number that [`hold`](LeadershipCheck::hold) returns to the
+//! The engine's caller passes the number that [`hold`](LeadershipCheck::hold) returns to the
 //! `ReplicatedStore` for confirmation. A single board needs no check.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput};
 use fogfun_worker::io::ConnectorIndex;
 
-/// The queue of held actions. `T` is an action that the shell runs once leadership is confirmed.
+/// The queue of held actions. `T` is an action that the caller runs once leadership is confirmed.
 pub struct LeadershipCheck<T> {
     questions: u64,
     held: VecDeque<HeldAction<T>>,

@@ -1,7 +1,7 @@
 //! The engine: the workers and the coordinator of one board, joined into one state machine.
 //!
 //! Each state machine emits outputs, and [`Delivery`] names their receiver. The engine delivers outputs for
-//! its own thread directly and returns the others to the shell:
+//! its own thread directly and returns the others to the shell (the I/O code around the engine):
 //!
 //! ```text
 //!  bytes, replies, requests ─▶ worker 0 ◀──▶ coordinator ─▶ Store  (answers with CoordinatorInput::Store)
@@ -39,7 +39,7 @@ use crate::coordinator::EpochCoordinator;
 /// Each of these calls may change what the others return.
 pub struct Engine<B, N> {
     pub coordinator: EpochCoordinator,
-    /// The first workers of the board, in order.
+    /// The workers that run on this thread, by index from worker 0 on.
     pub workers: Vec<Worker<B, N>>,
 }
 

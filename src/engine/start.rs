@@ -6,7 +6,8 @@
 //!                    └──▶ Blueprint::workers ────────────────────────┘    on the worker's thread
 //! ```
 //! The number of workers may change between starts: each entry goes to the current owner of its key group.
-//! Only the phase of a move, the stage of a migration and the former names go to all of them.
+//! Only three keys go to all workers: the phase of a transfer to Flink, the stage of a migration, and the old
+//! names of renamed states.
 
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ pub struct Blueprint {
     pub seed: u64,
     pub suspects: Vec<Suspect>,
     pub compute: Mode,
-    /// False for a command on a stopped node's directory: the engine then only answers admin requests.
+    /// False for a CLI command on a stopped node's directory: the engine then only answers admin requests.
     pub is_served: bool,
 }
 
@@ -92,7 +93,7 @@ impl Blueprint {
             epoch: recovered.epoch,
             view: recovered.view.max(1),
             time: recovered.time,
-            // A command on a stopped node must not trigger a fold.
+            // A CLI command on a stopped node must not trigger a log compaction.
             log: if self.is_served { recovered.log } else { LogFill::Room },
             is_read_only: recovered.is_read_only,
         };

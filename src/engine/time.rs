@@ -1,8 +1,8 @@
-//! Decides from which value runtime time continues when a node starts.
+//! Decides from which value runtime time, the node's own monotonic clock, continues when a node starts.
 //!
 //! Runtime time is set once, before the node runs, and then follows the kernel's boot clock. So a duration
-//! that begins while the node runs is independent of the wall clock. The best source that a start has
-//! decides how much of the time since the last frame counts:
+//! that begins while the node runs is independent of the wall clock. The best clock that is available at
+//! startup decides how much of the time since the log's last frame counts:
 //!
 //! | the start knows | runtime time continues |
 //! |---|---|
@@ -10,11 +10,12 @@
 //! | a synchronised wall clock, and the last frame has a proven pair | by the wall clock |
 //! | neither | where it stopped |
 //!
-//! In the last case the wall clock may be synchronised later. The node then tells the workers the
-//! [downtime](downtime_ms), and they subtract it from the durations that began before the start.
+//! If the node starts without either clock, the wall clock may be synchronised later. The node then tells the
+//! workers the [downtime](downtime_ms), and they subtract it from the durations that began before the start.
 //!
-//! **Invariant.** A frame has a proven pair only if the process that wrote the frame read that pair. With an
-//! older pair, a later start would subtract a downtime from durations that began after that downtime.
+//! **Invariant.** A frame has a proven pair (runtime time and synchronised Unix time, read together) only if
+//! the process that wrote the frame read that pair. With an older pair, a later start would subtract a
+//! downtime from durations that began after that downtime.
 
 use embassy_time::Instant;
 use fogfun_core::state::epoch::TimeStamp;
@@ -24,7 +25,8 @@ use fogfun_core::state::epoch::TimeStamp;
 pub struct Readings {
     /// The current runtime time, according to a clock that kept running while the node was down.
     pub continued: Option<Instant>,
-    /// A runtime time that the node had reached before a reboot, in milliseconds; 0 if none is known.
+    /// A value that the node's own clock (runtime time) had reached before a reboot, in milliseconds; 0 if
+    /// none is known.
     pub reached_ms: u64,
     /// The Unix time in milliseconds, if the kernel reports its clock as synchronised.
     pub wall_ms: Option<u64>,
@@ -56,8 +58,8 @@ pub fn downtime_ms(earlier: (u64, u64), later: (u64, u64)) -> u64 {
     passed_ms.saturating_sub(counted_ms + ROUNDING_MS)
 }
 
-/// The most that rounding the four readings to milliseconds adds. It is subtracted so that no timer fires
-/// early.
+/// The most that rounding the clock readings to milliseconds adds to a computed downtime. It is subtracted so
+/// that no timer fires early.
 const ROUNDING_MS: u64 = 2;
 
 #[cfg(test)]

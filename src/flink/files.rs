@@ -19,13 +19,13 @@ pub const MODULE: &str = "flink-module.yaml";
 /// The prefix of the URL path segment that lists the [tags](tag_of) of all namespaces for which Flink has an
 /// endpoint.
 pub const NAMESPACES: &str = "namespaces";
-/// The prefix of the URL path segment with the job's name. `serve` reads the name from there, so its own
-/// module.yaml may have another.
+/// The prefix of the URL path segment with the job's name. `fogfun serve` reads the name from there, so its
+/// own module.yaml may name the job differently.
 pub(super) const JOB: &str = "fogfun-job.";
 /// The largest reply that Flink accepts.
 pub const PAYLOAD_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// How Flink reaches `serve`, and how the start script runs it.
+/// How Flink reaches `fogfun serve`, and how the start script runs it.
 pub struct Serving<'a> {
     pub url: &'a str,
     pub program: &'a Path,
@@ -65,8 +65,8 @@ pub fn files(
     ])
 }
 
-/// Generates start.sh. `serve` has no login, so the script makes it listen on all interfaces only if its URL
-/// is not a loopback address.
+/// Generates start.sh. `fogfun serve` has no authentication, so the script makes it listen on all interfaces
+/// only if its URL is not a loopback address.
 fn start_script(serving: &Serving<'_>, host: &str, port: u16) -> String {
     let listen = match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() => SocketAddr::new(address, port).to_string(),

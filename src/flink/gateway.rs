@@ -1,8 +1,8 @@
 //! The node's connector to Flink: it runs the [move](steps) there, then relays messages via two Kafka topics.
 //!
-//! Until a move begins it writes and stores nothing. It only *looks* once through Flink's topic: a result
-//! there shows that the node's data is older than a move. An aborted move deletes its outbox and offsets, so
-//! that none of its parcels can reach the topics of a later move.
+//! Until a move begins it writes and stores nothing. It only *looks* once through Flink's output topic: a
+//! result there shows that the node's data dates from before a move to Flink. An aborted move deletes its
+//! outbox and offsets, so that none of its parcels can reach the topics of a later move.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -49,9 +49,9 @@ pub(super) struct Gateway {
     look: Look,
     /// Whether the other connectors were last told that Flink does not answer.
     is_flink_away: bool,
-    /// Whether the shell was told that the functions have moved to Flink.
+    /// Whether the host was told that the functions have moved to Flink, so that it stops their programs.
     has_told_shell: bool,
-    /// The storage keys of the Kafka producer and consumer of an aborted move, which the next epoch deletes.
+    /// The storage keys of the Kafka producer and consumer of an aborted move, which the next commit deletes.
     discarded: Vec<Vec<u8>>,
     /// Set while the operator's order to discard Flink's held-back results is pending: when that order
     /// expires.
@@ -63,7 +63,7 @@ pub(super) struct Gateway {
     seed: u64,
 }
 
-/// The state of the one-time scan of Flink's topic for results, which runs at a start and after an aborted
+/// The state of the one-time scan of Flink's topic for results, which runs at startup and after an aborted
 /// move.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Look {
@@ -151,7 +151,7 @@ impl Gateway {
     }
 
     /// Carries out a pending order to discard Flink's held-back results, once the topic's end offsets are
-    /// known. One epoch stores both the new offsets and the end of the hold.
+    /// known. One commit stores both the new offsets and the end of the hold.
     fn skip_held_results(&mut self, now: Instant) {
         self.skip_until.take_if(|until| *until <= now || !self.steps.may_discard());
         if self.skip_until.is_some() && self.kafka.as_mut().is_some_and(Pair::skip_to_ends) {
@@ -350,6 +350,6 @@ impl Connector for Gateway {
 
 const MOVED_ON: &str =
     "this node's data is older than a move to Flink, and Flink already has results, so results may repeat";
-/// A move to Flink reads further state only while the outbox has fewer bytes than this (chosen: a thousand
-/// small states).
+/// A move to Flink reads further state only while the Kafka outbox has fewer bytes than this (chosen: a
+/// thousand small states).
 const OUTBOX_BYTES_MAX: usize = 256 * 1024;

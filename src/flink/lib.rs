@@ -55,7 +55,8 @@ pub struct FlinkConfig {
     pub outline: Outline,
 }
 
-/// What Flink and the gateway must know of the application. It is empty until the module is linked.
+/// What Flink and the gateway must know of the application. It is empty until the module's functions are
+/// bound.
 #[derive(Clone, Debug, Default)]
 pub struct Outline {
     /// A hash of the names of all functions, egresses and operations.
@@ -198,8 +199,8 @@ impl ConnectorConfig for FlinkConfig {
         self.cluster.bootstrap.clone()
     }
 
-    /// The probes with which `fogfun doctor` checks the two topics, each as if it were an egress's. Once a
-    /// move has begun, they are the topics of the name that the module had then.
+    /// The probes with which `fogfun doctor` checks the two Kafka topics, each as if it were an egress's.
+    /// Once a move to Flink has begun, the topics keep the job name that the module had then.
     fn probes(self: Arc<Self>, purpose: Purpose<'_>, seed: u64) -> Vec<Box<dyn PeerProbe>> {
         let Purpose::Doctor(status) = purpose else { return Vec::new() };
         let kept = status.flink().filter(|flink| !flink.is_here()).map(|flink| flink.name.as_str());
@@ -209,7 +210,8 @@ impl ConnectorConfig for FlinkConfig {
     }
 }
 
-/// The commands that `fogfun flink move` sends to the node's gateway, as the names of triggers.
+/// The commands that `fogfun flink move` sends to the node's gateway, each as the `name` of an
+/// `AdminRequest::Trigger`.
 pub mod order {
     pub const MOVE: &str = "move";
     /// Moves the application to Flink, and leaves on the node the states that no function there accepts.

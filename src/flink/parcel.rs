@@ -1,7 +1,7 @@
 //! The records of the two topics between the gateway and `serve`: a byte with the version, then CBOR.
 //!
-//! Messages, timers and values inside are encoded as on storage. docs/internals/formats/parcels.md has the
-//! table.
+//! Messages, timers and values inside are encoded as in the node's store. docs/internals/formats/parcels.md
+//! has the format.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 
@@ -22,7 +22,7 @@ pub enum Parcel {
     Welcome(#[n(0)] Welcome),
     #[n(3)]
     States(#[n(0)] States),
-    /// A timer that moves to Flink: the number of the move, the due time, and the delayed message.
+    /// A timer that moves to Flink: the move's id, the due time, and the delayed message.
     #[n(4)]
     Timer(#[n(0)] u64, #[n(1)] u64, #[n(2)] ByteVec),
     #[n(5)]
@@ -48,7 +48,7 @@ pub struct Hello {
 pub struct Welcome {
     #[n(0)]
     pub hello: Hello,
-    /// The number of the move that has claimed Flink's job as its own; `None` if no move has.
+    /// The id of the move that has claimed Flink's job as its own; `None` if no move has.
     #[n(1)]
     pub owner: Option<u64>,
     #[n(2)]
@@ -66,7 +66,7 @@ pub struct Welcome {
 pub struct States {
     #[n(0)]
     pub number: u64,
-    /// If set, this is only a test, and nothing is stored. The receipt repeats this number, and says whether
+    /// If set, this is a dry run, and Flink stores nothing. Its receipt repeats this number, and says whether
     /// such entries could be stored.
     #[n(1)]
     pub trial: Option<u64>,
@@ -74,7 +74,7 @@ pub struct States {
     pub function_type: String,
     #[n(3)]
     pub id: String,
-    /// The node's runtime time when it read these entries.
+    /// The node's monotonic time (runtime time) when it read these entries.
     #[n(4)]
     pub now_ms: u64,
     #[n(5)]
@@ -98,7 +98,7 @@ pub struct Receipt {
     pub number: u64,
     #[n(1)]
     pub trial: Option<u64>,
-    /// Why the entries were refused.
+    /// Why the function on Flink refused the state entries.
     #[n(2)]
     pub refusal: Option<String>,
     /// Set in the answer to a mark (a numbered test record): the number of the first mark that the job's

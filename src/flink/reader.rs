@@ -1,4 +1,4 @@
-//! `fogfun.flink.v1/cluster`: the Kafka and the endpoint through which the application may move to Flink.
+//! Parses `fogfun.flink.v1/cluster`: the Kafka settings and the `serve` URL that a move to Flink uses.
 
 use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::moving::PHASE_KEY;

@@ -11,7 +11,7 @@
 //! - A message that keeps failing becomes a dead letter, and its batch goes on.
 //! - Only an endpoint that is down, or a function that fails for every id, makes Flink repeat a request.
 //!
-//! The shell makes an `Exchange` for each request, and does what its `advance` asks for.
+//! The HTTP server makes an `Exchange` for each request, and does what its `advance` asks for.
 
 use std::sync::{Arc, Weak};
 
@@ -56,7 +56,7 @@ pub struct Endpoint {
     /// The start time and target of each request from Flink that has called a remote function, oldest first.
     /// An entry is dead once its request is answered.
     waiting: Vec<Weak<(Instant, Address)>>,
-    /// What the shell must log, each text with its kind.
+    /// The events that the HTTP server must log, each with its alarm kind.
     pub events: Vec<(AlarmKind, EventText)>,
 }
 
@@ -87,8 +87,8 @@ impl Endpoint {
         self.refused.as_ref().map(|(_, address, why)| format!("{address}: {why}"))
     }
 
-    /// Records the outcome of a request. Keeps the first address that was refused, because later refusals may
-    /// only be a consequence of the first.
+    /// Records the outcome of a request from Flink. Keeps the first address that was refused with 503,
+    /// because later refusals may only be a consequence of the first.
     fn note(&mut self, now: Instant, address: &Address, next: &Next) {
         match next {
             Next::Reply(_) => _ = self.refused.take_if(|refused| refused.1 == *address),
@@ -114,13 +114,14 @@ pub struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    /// Starts handling a request from Flink. `now_ms` is the runtime time that functions see.
+    /// Starts handling a request from Flink. `now_ms` is the monotonic time (runtime time) that functions
+    /// see.
     pub fn new(endpoint: &Endpoint, request: Request<'a>, now_ms: u64) -> Self {
         let batch = Batch::new(Arc::clone(&endpoint.deployment), request, now_ms);
         Self { batch, begun: None, embedded: None, remote: None }
     }
 
-    /// Sets the wall clock that functions see from the next step on, in Unix milliseconds.
+    /// Sets the wall clock that functions see from the next `advance` on, in Unix milliseconds.
     pub fn set_wall_ms(&mut self, wall_ms: u64) {
         self.batch.wall_ms = wall_ms;
     }

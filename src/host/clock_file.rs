@@ -1,6 +1,6 @@
 //! The file `clock`, which lets the node's monotonic clock (runtime time) advance while no node runs.
 //!
-//! An idle node writes no frames, so the log does not contain its latest runtime time. The file pairs one
+//! An idle node appends nothing to its log, so the log lacks its latest runtime time. The file pairs one
 //! reading of runtime time with one of the kernel's boot clock. Within the same boot, the current runtime
 //! time is calculated from that pair. After a reboot, the file gives the runtime time of the last clean stop.
 //!
@@ -35,8 +35,8 @@ impl SavedClock {
         unseal(&read_small(&data.join(NAME)).ok()?, MAGIC)
     }
 
-    /// Calculates the node's current runtime time from the saved clock. `None` if the machine has rebooted
-    /// since.
+    /// Calculates the node's monotonic time (runtime time) from the saved clock. `None` if the machine has
+    /// rebooted since.
     fn now(&self) -> Option<Instant> {
         (self.boot.is_some() && self.boot == boot_name()).then(|| self.clock.now())
     }
@@ -62,7 +62,7 @@ pub fn save(data: &Path, identity: u64, clock: Clock) {
     }
 }
 
-/// Records the current runtime time, so that a start after a reboot continues from it.
+/// Records the node's monotonic clock (runtime time), so that it continues from there after a reboot.
 pub fn note_stop(data: &Path) {
     if let Some(saved) = SavedClock::load(data)
         && let Some(now) = saved.now()

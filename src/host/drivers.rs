@@ -1,4 +1,5 @@
-//! The list of drivers. A connector that opens its sockets through the worker, as Kafka's do, needs none.
+//! The list of drivers, each of which owns the sockets of one kind of ingress or egress. A connector that
+//! opens its sockets through the worker, as Kafka's do, needs none.
 
 use fogfun_core::connector::probe::Verdict;
 use fogfun_module::Specification;

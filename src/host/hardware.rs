@@ -8,7 +8,7 @@
 //!
 //! A volume of a container has the device number of the host's file system, and `/sys` lists the host's
 //! devices. Btrfs has numbers of its own, but names its device as the mount's source. An overlay or a network
-//! file system has neither, so its disk stays unknown. `/dev` is not needed, which the service cannot see.
+//! file system has neither, so its disk stays unknown. `/dev` is not needed; the service cannot see it.
 //!
 //! Sources: `Documentation/ABI/testing/sysfs-dev` and `block/genhd.c` of Linux, proc_pid_mountinfo(5), and
 //! `arch/arm64/kernel/cpuinfo.c` of the Raspberry Pi's kernel.

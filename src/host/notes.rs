@@ -1,8 +1,8 @@
 //! Records the running invocations in a small mapped file that outlives the process. A message becomes a dead
 //! letter once the process has died three times while handling it.
 //!
-//! The file is never synced: it must survive a crash of the process, but not a power cut. It is below
-//! `$RUNTIME_DIRECTORY` if that is set (which needs `RuntimeDirectoryPreserve=yes`), else in the data
+//! The file is never synced: it must survive a crash of the process, but need not survive a power cut. It is
+//! below `$RUNTIME_DIRECTORY` if that is set (which needs `RuntimeDirectoryPreserve=yes`), else in the data
 //! directory.
 //!
 //! | offset | content (u64 each) |

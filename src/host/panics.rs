@@ -14,8 +14,8 @@ use fogfun_core::value::TypedValue;
 use fogfun_core::value::message::IngressRecord;
 use fogfun_module::Module;
 
-/// The most panic locations that are kept until a wrapper reads them. The limit is needed because some
-/// threads have no wrapper.
+/// The most panic locations that are kept until the wrapper that catches the panic reads them. The limit is
+/// needed because some threads have no such wrapper.
 const PLACES_MAX: usize = 64;
 
 /// The source location of each thread's last panic.

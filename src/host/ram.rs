@@ -1,7 +1,7 @@
 //! Finds out whether a directory is kept in RAM, where a reboot erases it.
 //!
-//! That is so on tmpfs, ramfs and zram, and under an overlay whose upper layer is on one of them. A container
-//! cannot see the upper layer of an overlay of its host, so such an overlay is treated as a disk.
+//! A directory is in RAM on tmpfs, ramfs and zram, and under an overlay whose upper layer is on one of them.
+//! A container cannot see the upper layer of an overlay of its host, so such an overlay is treated as a disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Reads and changes a file of users: that of the live page, or the listener's.
+//! Reads and changes a password file: that of the live web page, or that of the built-in MQTT broker.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use fogfun_disk::files::{self, OwnerError, PathError, become_owner, create_directory};
 use fogfun_module::users::{InvalidLogin, InvalidUsers, SALT_BYTES, Strength, Users};
 
-/// The name of the live page's file in the data directory.
+/// The name of the live page's password file in the data directory.
 pub(crate) const USERS_FILE: &str = "users";
 
-/// Returns the file of the page's users, after creating the data directory and becoming its owner.
+/// Returns the page's password file. First creates the data directory and, if root, switches to its owner.
 pub fn users_file(data: &Path) -> Result<PathBuf, OwnerError> {
     let path = data.join(USERS_FILE);
     create_directory(data).map_err(PathError::at(&path))?;

@@ -41,7 +41,7 @@ pub struct HttpIngress {
     /// Origins whose web pages may send records (`https://panel.example`). Other origins are refused, because
     /// any web page can make a browser send requests into its local network.
     pub origins: Vec<String>,
-    /// Whether a `GET` sends a record too. Off by default, because programs follow links unasked.
+    /// Whether a `GET` sends a record too. Off by default, because crawlers and link previews fetch URLs.
     pub allows_get: bool,
     /// The size limit for a body, in bytes, if it is lower than the limit for values. A longer body is
     /// refused without being read.

@@ -1,7 +1,8 @@
 //! An HTTP port as a [`Connector`]. The HTTP server parses requests, and passes their records to it.
 //!
-//! The connector runs on every worker, and a record goes to the owner of its target, which also stores the
-//! target's idempotency keys. As in StateFun's playground, replies and fetchable records are not durable.
+//! The connector runs on every worker, and a record goes to the worker that owns its target, which also
+//! stores the target's idempotency keys. As in StateFun's playground, replies and fetchable records are not
+//! durable.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -124,5 +125,5 @@ impl Connector for HttpConnector {
     }
 }
 
-/// Precedes the function type in the scope of a target's idempotency keys.
+/// With the target's function type appended, the namespace of the idempotency keys of HTTP requests.
 const SCOPE_PREFIX: &[u8] = b"http\0";

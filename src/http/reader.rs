@@ -1,4 +1,4 @@
-//! The documents of HTTP's ingresses and egresses.
+//! Reads the documents of `module.yaml` that declare HTTP ingresses and egresses.
 
 mod egress;
 mod ports;

@@ -26,7 +26,7 @@ pub(super) const COMMIT_MS_MAX: u64 = 60_000;
 /// The size of the Bloom filter. With 50 ids per block, a search for any other id unpacks a tenth of the
 /// blocks.
 const FILTER_BYTES: usize = 64;
-/// Its last byte is the version of the format.
+/// The magic number of a block. Its last byte is the version of the format.
 const MAGIC: &[u8] = b"FogJ\x01";
 
 #[derive(Encode, Decode, Clone, Default)]
@@ -56,7 +56,7 @@ pub(super) struct Header {
     #[n(4)]
     pub(super) is_last: bool,
     /// The earliest and the latest time in the block, including `from` and `until`. `None` in the blocks of
-    /// the first version that had a journal.
+    /// the first FogFun version that wrote such blocks.
     #[n(5)]
     pub(super) extent: Option<(u64, u64)>,
 }
@@ -118,11 +118,11 @@ impl Block {
         self.decode().unwrap_or_else(|| vec![self.lost()])
     }
 
-    /// Decodes a block that is not packed, one entry at a time. A damaged remainder is returned as a gap.
+    /// Decodes a block that is not compressed, one entry at a time. A damaged remainder is returned as a gap.
     ///
     /// One long epoch can put a worker's whole burst into a block, and decoded entries take several times
-    /// their bytes. The memory account does not cover the writer, so the writer never holds all decoded
-    /// entries at once.
+    /// their bytes. The node's memory budget does not cover the journal's writer, so it never holds all
+    /// decoded entries at once.
     pub(super) fn plain_entries(&self) -> impl Iterator<Item = Entry> {
         Entry::decode_each(&self.body).map(|entry| entry.unwrap_or_else(|| self.lost()))
     }
@@ -211,8 +211,8 @@ impl Header {
         Some(Entry::gap(self.until_unix_ms, next.from_unix_ms.max(self.until_unix_ms), cause))
     }
 
-    /// By how many milliseconds the clock was set between this block and `next`, the next surviving block.
-    /// Across a stop or a gap, only a step back can be detected.
+    /// By how many milliseconds the wall clock jumped between this block and `next`, the next surviving
+    /// block. Across a stop or a gap, only a backward jump can be detected.
     pub(super) fn step_before(&self, next: &Self) -> Option<i64> {
         let step_ms = next.from_unix_ms.wrapping_sub(self.until_unix_ms).cast_signed();
         let is_visible = step_ms < 0 || self.is_followed_by(next);

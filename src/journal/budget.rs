@@ -1,8 +1,8 @@
 //! Spreads the journal's daily budget of bytes over the day, by omitting the calls of the busiest addresses.
 //!
 //! The budget is a leaky bucket. A quarter of a day's bytes fit into it, and the other three quarters leak
-//! out evenly. Each address has its share of what is in the bucket, and the fuller the bucket is, the smaller
-//! the share at which the journal omits that address's calls:
+//! out evenly. The fuller the bucket is, the smaller the share of its content that one address may have
+//! before the journal omits that address's calls:
 //!
 //! | the bucket is filled to | an address is omitted if its share exceeds |
 //! |---|---|
@@ -10,8 +10,8 @@
 //! | 75 % | a sixteenth |
 //! | 90 % | a 625th |
 //!
-//! An address is omitted for the rest of its segment, so its next recorded call follows a baseline. A gap
-//! entry records the omission.
+//! An address's calls are omitted for the rest of the journal's 15-minute segment, so its next recorded call
+//! follows a new baseline (a snapshot of its states). A gap entry records the omission.
 
 use std::collections::HashMap;
 
@@ -59,7 +59,7 @@ impl Budget {
         budget
     }
 
-    /// Whether a block may be stored at this time of the boot clock.
+    /// Whether the journal's budget has room for another block at the boot-clock time `boot_ms`.
     pub(super) fn has_room(&mut self, boot_ms: u64) -> bool {
         self.leak(boot_ms.saturating_sub(self.boot_ms));
         self.boot_ms = boot_ms;

@@ -1,7 +1,8 @@
-//! Finds the blocks of a journal that a span needs, and passes them on file by file.
+//! Finds the blocks of a journal that cover a requested time span, and passes them on file by file.
 //!
 //! An excerpt has all blocks from the first with a time in the span to the last one, whatever the times of
-//! those between them. A segment before them supplies the baselines.
+//! those between them. It also has the 15 minutes before them, which hold the state snapshots (baselines)
+//! that a replay starts from.
 
 use std::io::{self, Write};
 use std::ops::RangeInclusive;
@@ -20,9 +21,9 @@ pub struct Excerpt {
     /// The period that the excerpt covers, in Unix milliseconds. The end is earlier than the start if the
     /// clock was set back that far.
     pub span: RangeInclusive<u64>,
-    /// Whether the journal has nothing before the span.
+    /// Whether the journal has no entries before the requested time span.
     pub is_at_beginning: bool,
-    /// Whether the journal ends within the span, and not with a clean stop.
+    /// Whether the journal ends within the requested time span, and not with a clean stop of the node.
     pub is_open_ended: bool,
     files: Vec<File>,
     sections: Vec<Section>,
@@ -125,7 +126,8 @@ impl Excerpt {
 }
 
 /// Finds the point that lies `SEGMENT_MS` of the node's uptime before `start`, a time in the last section. A
-/// replay needs the baselines from there on. Returns the section's position, and the time in that section.
+/// replay needs the state snapshots (baselines) from there on. Returns the section's position, and the time
+/// in that section.
 fn segment_before(sections: &[Section], start: u64) -> (usize, u64) {
     let mut missing_ms = SEGMENT_MS;
     for (position, section) in sections.iter().enumerate().rev() {

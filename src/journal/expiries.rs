@@ -1,6 +1,7 @@
 //! Finds the states of one address that have expired, while its entries are read backwards.
 //!
-//! No entry records an expiry. A value has expired if its time came before the next entry that replaces it.
+//! The journal does not record expiries. A state's value has expired if its expiry time is earlier than the
+//! next journal entry that replaces it.
 
 use std::collections::HashMap;
 
@@ -17,7 +18,8 @@ pub(super) struct Expiries {
     /// The runtime time up to which expiries can be inferred: that of the address's next baseline (a snapshot
     /// of its states), or else the present.
     known_until_ms: u64,
-    /// The runtime time at which each entry of a state is next replaced, by the hash of its name and subkey.
+    /// When each entry of a state is next overwritten, on the node's monotonic clock. Keyed by the hash of
+    /// its name and subkey.
     replaced_ms: HashMap<u64, u64>,
     progress: Progress,
     /// The newest first.
@@ -34,8 +36,8 @@ pub(super) struct Expiry {
 enum Progress {
     NoEntry,
     AmongWanted,
-    /// The search has read a call older than those asked for, and continues to that call's baseline. The
-    /// baseline has all states that may have expired since.
+    /// The search has read a call older than those asked for, and continues back to the state snapshot
+    /// (baseline) before that call. It has all states that may have expired since.
     BeforeWanted,
     Complete,
 }
@@ -62,8 +64,8 @@ impl Expiries {
         }
     }
 
-    /// Processes the next older entry of the address. `is_early` says that the search wants neither this call
-    /// nor any older one.
+    /// Processes the address's next older journal entry. `is_early` says that the search wants neither this
+    /// call nor any older one.
     pub(super) fn take(&mut self, entry: &Entry, is_early: bool) {
         match &entry.event {
             Event::Call(call) if call.refusal.is_none() => {
@@ -112,8 +114,8 @@ impl Expiries {
     }
 }
 
-/// Hashes one entry of a state. Without a subkey, the hash stands for the whole state, which a clear
-/// replaces.
+/// Hashes one entry of a state. Without a subkey, the hash stands for the whole state, as needed when a call
+/// clears it.
 fn hash(name: &str, subkey: Option<&[u8]>) -> u64 {
     let of_name = xxh3_64(name.as_bytes());
     subkey.map_or(of_name, |subkey| xxh3_64_with_seed(subkey, of_name))

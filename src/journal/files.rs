@@ -1,4 +1,5 @@
-//! The files of the journal, and their bounds. Nothing here syncs, and the directory is the only state.
+//! The files of the call journal, and their limits of size and age. Nothing here calls fsync, and the
+//! directory is the only state.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, Read, Write};
@@ -14,7 +15,8 @@ pub(super) const DAY_MS: u64 = 24 * 3600 * 1000;
 const AGE_MS_MAX: u64 = 7 * DAY_MS;
 /// The size at which a new file begins. A sixteenth of the journal's size limit is used if that is smaller.
 const FILE_BYTES: u64 = 1024 * 1024;
-/// The free space that the journal leaves to the store (chosen: twice the default bound of a full log).
+/// The disk space that the call journal leaves free for the state store (chosen: twice the size at which the
+/// store's log is full by default).
 const RESERVE_BYTES: u64 = 128 * 1024 * 1024;
 
 pub(super) struct Files {

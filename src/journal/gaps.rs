@@ -1,18 +1,18 @@
-//! The gaps and the steps of the clock that a search passes, the newest first.
+//! Collects the gaps in the call journal and the jumps of the wall clock that a search finds, newest first.
 
 use fogfun_core::admin::GapEntry;
 use fogfun_core::journal::Gap;
 
 /// The most gaps that are listed. Beyond this, the last listed gap is extended to cover all older ones.
 const GAPS_MAX: usize = 100;
-/// The gaps of several addresses that were too busy to record are shown as one if their ends differ by at
-/// most this. Gaps that end at the same segment boundary differ only by rounding.
+/// The journal omits the calls of addresses that are too busy. Such gaps are shown as one if their ends
+/// differ by at most this: those that end with the same 15-minute segment differ only by rounding.
 const SAME_END_MS_MAX: u64 = 1_000;
 
 #[derive(Default)]
 pub(super) struct Gaps {
     pub(super) found: Vec<GapEntry>,
-    /// How many busy addresses the last gap covers.
+    /// How many addresses the last gap covers, if their calls were omitted because they were too frequent.
     busy: u64,
 }
 
@@ -46,7 +46,7 @@ impl Gaps {
         });
     }
 
-    /// Joins gaps of one cause that have no call between them.
+    /// Adds a gap, or merges it into the last one if both have the same cause and no found call lies between.
     fn push_or_extend(&mut self, gap: GapEntry) {
         match self.found.last_mut() {
             Some(last) if last.cause == gap.cause && last.newer_calls == gap.newer_calls => {

@@ -5,7 +5,8 @@
 //!                                                       └────────▶ search ◀───────────┘
 //! ```
 //! Invariants:
-//! - Thread 0 only copies bytes. Other threads compress, write and search, so no disk delays a record.
+//! - Thread 0 (the node's main loop) only copies bytes. Other threads compress, write and search, so no disk
+//!   delays a record.
 //! - The node does not depend on the journal, and no error here affects the node.
 //! - Blocks are numbered, so a reader detects each gap from the missing numbers.
 //! - The order of the blocks is the journal's order. No reader relies on the clock having run forward.
@@ -52,7 +53,7 @@ use self::timeline::Timeline;
 use self::writer::{Job, Reply, Writer};
 
 /// How long a stopping node waits until the journal's last block is written. It waits equally long for its
-/// programs to exit.
+/// child processes to exit.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long a leader that steps down waits until the journal's last block is written. It is short because
 /// clients wait meanwhile, and a healthy disk needs only milliseconds.
@@ -102,7 +103,7 @@ impl Journal {
         })
     }
 
-    /// Begins to record. `run` identifies this start of the node.
+    /// Begins to record calls. `run` is an id that differs each time the node starts.
     pub fn start(&self, run: u64) {
         if self.keep() {
             self.0.writer.begin(run);
@@ -127,8 +128,8 @@ impl Journal {
     }
 
     /// Sends the workers' reply to an admin request. If the request concerns the journal, another thread
-    /// first flushes, erases or searches the journal. `failure` says why the reply did not wait for its
-    /// commit.
+    /// first flushes, erases or searches the journal. `failure` says why the request's effects could not be
+    /// committed before the reply.
     pub fn complete(
         &self,
         request: AdminRequest,
@@ -188,8 +189,8 @@ impl Journal {
         }
     }
 
-    /// Writes the last block while the closure `meanwhile` runs. `is_last` says that no call follows this
-    /// block before the next start.
+    /// Writes the journal's last block while the closure `meanwhile` runs. `is_last` says that no board will
+    /// call a function before this node starts again.
     pub fn close(&self, is_last: bool, meanwhile: impl FnOnce()) {
         self.wait_for(Job::Close { is_last }, CLOSE_TIME_MAX, meanwhile);
     }
@@ -218,7 +219,8 @@ impl Journal {
     }
 }
 
-/// Deletes the journal's files. An active node must get [`AdminRequest::JournalErase`] too.
+/// Deletes the journal's files. A node that is recording calls must also be sent
+/// [`AdminRequest::JournalErase`], for those in its memory.
 pub fn erase(data: &Path) -> Result<(), PathError> {
     let files = Files::of(data);
     files.erase().map_err(PathError::at(&files.directory()))

@@ -1,4 +1,5 @@
-//! A recording of a journal, with the segment before it: what `replay` runs, and what `--save` keeps.
+//! A recording: a time span of the call journal, plus the 15 minutes before it for their state snapshots.
+//! `replay` runs it, and `--save` writes it to a file.
 //!
 //! docs/internals/formats/journal.md has the layout of its file.
 
@@ -108,8 +109,8 @@ impl Recording {
         next.map_or(start, |entry| entry.unix_ms.min(start))..=self.last_begun().1
     }
 
-    /// Returns the position of the last non-empty block that begins within the span. Also returns the span's
-    /// end, corrected for any steps of the clock after that block.
+    /// Returns the position of the last non-empty block that begins within the recorded time span. Also
+    /// returns the span's end, corrected for any jumps of the wall clock after that block.
     fn last_begun(&self) -> (Option<usize>, u64) {
         let mut end = *self.span.end();
         for (position, Block { head, body, .. }) in self.blocks.iter().enumerate().rev() {

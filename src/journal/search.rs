@@ -16,8 +16,8 @@ use super::series::Chart;
 use super::shown_call::{CallFormatter, has_text, searched};
 use super::timeline::{IN_MEMORY, Section, Timeline, WantedTimes};
 
-/// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that thread 0 needs
-/// to encode the reply.
+/// The most calls in one reply to `why`. With [`VALUE_BYTES_MAX`], this bounds the time that the node's main
+/// loop needs to encode the reply.
 const CALLS_MAX: u32 = 1_000;
 const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// The longest chain of causes for one call. A timer that sets itself again would make the chain endless.
@@ -35,7 +35,7 @@ pub(super) struct Search {
     gaps: Gaps,
     /// The expired states. Only a search for a single address collects them.
     expiries: Option<Expiries>,
-    /// The runtime time of the newest call for which the reply has no room.
+    /// The time, on the node's monotonic clock, of the newest call that did not fit into the reply.
     left_out_ms: Option<u64>,
     /// The messages whose sending call the search is still looking for, the newest first.
     clues: Vec<Clue>,
@@ -100,7 +100,7 @@ impl Search {
     }
 
     /// Searches the blocks in memory and then the files, newest first. `in_memory` is empty unless the board
-    /// is active, and its first blocks may have been written to a file meanwhile.
+    /// is recording calls, and its first blocks may have been written to a file meanwhile.
     pub(super) fn run(
         mut self,
         mut in_memory: Vec<Block>,
@@ -199,8 +199,8 @@ impl Search {
         }
     }
 
-    /// Notes any gap or clock step between the blocks from `first` to `last` and the later block, which the
-    /// search has already read.
+    /// Moves the backward search past the blocks from `first` to `last`. Notes any gap or clock jump between
+    /// `last` and the block after it.
     fn pass(&mut self, first: Header, last: Header, wanted: &WantedTimes) {
         let Some((later, wanted_later)) = self.later.replace((first, wanted.clone())) else { return };
         let is_in_span = wanted.contains(last.until_unix_ms) || wanted_later.contains(later.from_unix_ms);
@@ -226,7 +226,8 @@ impl Search {
         for entry in block.entries() {
             entry.sort_into(&mut entries);
         }
-        // The clock was set between a call and its commit if their times are far apart.
+        // If a call's time is far from that of its block, the wall clock was set between the call and its
+        // commit.
         let Header { from_unix_ms, until_unix_ms, .. } = block.head;
         let usual = from_unix_ms.saturating_sub(COMMIT_MS_MAX)..=until_unix_ms + COMMIT_MS_MAX;
         for entry in entries.iter().rev() {
@@ -237,7 +238,8 @@ impl Search {
 
     fn take(&mut self, entry: &Entry, wanted: &WantedTimes) {
         match &entry.event {
-            // A call that was given up is skipped, because the failed attempt before it shows the reason.
+            // Skip the entry for a message that became a dead letter, because the failed attempt before it
+            // shows the reason.
             Event::Baseline(_) | Event::Call(Call { outcome: Outcome::GivenUp(_), .. }) => {}
             Event::Call(call) => {
                 let mut calls = self.resolve_clues(entry, call);

@@ -1,5 +1,5 @@
-//! The numeric states of an id over time. Each step of time keeps its lowest and its highest value, so that
-//! a single spike stays visible in a week.
+//! Charts the numeric states of one function instance over time. Each time bucket (`Step`) keeps its lowest
+//! and its highest value, so that a single spike stays visible in the chart of a week.
 
 use fogfun_core::admin::{Point, Series};
 use fogfun_core::journal::{Call, Effect};
@@ -14,7 +14,7 @@ const STEPS_MAX: usize = 500;
 
 pub(super) struct Chart {
     step_ms: u64,
-    /// The steps of each state, the newest first.
+    /// Each state's name and its time buckets, the newest first.
     states: Vec<(String, Vec<Step>)>,
 }
 

@@ -18,7 +18,8 @@ use fogfun_core::value::{Builtin, TypedValue};
 use super::expiries::Expiry;
 use super::fields;
 
-/// How many changes, sent values, cancellations and messages of a batch are shown of one call.
+/// The most items that `why` shows in each list of a call: state changes, sent values, cancellations, and
+/// batched messages.
 const SHOWN_MAX: usize = EARLIER_VALUES_MAX;
 /// The approximate bytes that a value adds to a reply, on top of its content.
 const VALUE_OVERHEAD_BYTES: usize = 100;
@@ -160,7 +161,8 @@ fn field_bytes(FieldChange { path, before, after }: &FieldChange) -> usize {
     path.len() + before.iter().chain(after).map(String::len).sum::<usize>()
 }
 
-/// Reduces a text to what a search compares, so that a line of `why` matches a device's own JSON.
+/// Normalises a text for searching (lower case, no whitespace or quotes), so that text copied from `why`
+/// matches JSON however a device formats it.
 pub(super) fn searched(text: &str) -> String {
     text.to_lowercase().replace([' ', '\n', '\r', '\t', '"'], "")
 }

@@ -1,12 +1,12 @@
 //! Finds a span of time in a journal whose clock has been set back and forth.
 //!
 //! The journal is in the order of its entries. A *section* is a part of one file in which the clock ran
-//! steadily and no block is missing. A time of a section is in the span if one of these holds:
+//! steadily and no block is missing. A recorded time belongs to the queried span if one of these holds:
 //!
-//! | the time is in the span | as happens |
+//! | a recorded time is in the queried span | typical case |
 //! |---|---|
 //! | as it was recorded | with a right clock |
-//! | after the steps that the clock has taken later in the same run | when the network corrects the clock |
+//! | once corrected by later clock jumps, up to the next restart | when the network corrects the clock |
 //! | by its order: the clock has gone back from a time in the span | after a power cut without a battery |
 
 use std::ops::RangeInclusive;
@@ -18,11 +18,13 @@ use super::files::{DAY_MS, File};
 
 /// The file number used for the blocks that are still in memory. It sorts after all real files.
 pub(super) const IN_MEMORY: u64 = u64::MAX;
-/// Two periods as the active board are merged if the time between them is at most this.
+/// Two periods in which this board was the active one (the leader) are merged if the time between them is at
+/// most this.
 const RESTART_MS_MAX: u64 = 60_000;
 const PERIODS_MAX: usize = 20;
 
-/// The sections of a journal in their order. It remembers those of unchanged files for the next search.
+/// An index of the call journal's sections (stretches without a gap or clock jump), in order. Those of
+/// unchanged files are cached for the next search.
 #[derive(Default)]
 pub(super) struct Timeline {
     pub(super) sections: Vec<Section>,
@@ -86,7 +88,7 @@ impl Timeline {
     }
 
     /// Computes which recorded times of each section are [wanted](Section::wanted) for the queried period,
-    /// allowing for steps of the wall clock.
+    /// allowing for jumps of the wall clock.
     pub(super) fn select(&mut self, since_unix_ms: Option<u64>, until_unix_ms: Option<u64>, now_ms: u64) {
         let since = since_unix_ms.unwrap_or(0);
         let until = until_unix_ms.unwrap_or(u64::MAX);
@@ -157,7 +159,7 @@ fn within(sections: &[Section], file: u64) -> &[Section] {
 }
 
 impl Section {
-    /// The first and the last wanted time that the section may have, if it has any.
+    /// The range of this section's recorded times that fall into the queried period; `None` if none do.
     pub(super) fn overlap(&self) -> Option<RangeInclusive<u64>> {
         let mut overlapping = self.wanted.0.iter().filter(|range| overlap(range, &self.times));
         let one = overlapping.next()?;

@@ -7,7 +7,7 @@
 //! | the clock is set | the open block ends by the old clock, and the next one begins by the new |
 //! | a write is torn | readers skip to the next block |
 //! | the disk hangs or refuses | the newest blocks wait in memory, where `why` finds them |
-//! | the disk fills up | the next block or alarm makes the thread delete files |
+//! | the disk fills up | the thread deletes old files at its next write, or when the node raises an alarm |
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +33,7 @@ const FAILURE_DELAY_MS: u64 = 200;
 /// there is one per this interval.
 const FAILURE_INTERVAL_MS: u64 = 20_000;
 const FAILURE_WRITES_AT_ONCE: u64 = 10;
-/// How often an idle thread looks for old files.
+/// How often the idle writer thread looks for old journal files to delete.
 const PRUNE_INTERVAL_MS: u64 = 3600 * 1000;
 /// The most memory for full blocks that wait to be written; beyond it, the oldest are dropped (chosen: enough
 /// for one burst of entries from the workers).
@@ -58,7 +58,7 @@ pub(super) type Reply = Box<dyn FnOnce(AdminReply) + Send>;
 pub(super) enum Job {
     Flush,
     Erase,
-    /// Ends the thread. `is_last` says that no board makes a call until this node starts again.
+    /// Ends the thread. `is_last` says that no board will call a function until this node starts again.
     Close {
         is_last: bool,
     },
@@ -66,7 +66,7 @@ pub(super) enum Job {
 
 struct Buffer {
     sealed: VecDeque<Arc<Block>>,
-    /// The block that new entries are appended to. `None` until the board is active.
+    /// The block that new entries are appended to. `None` until the board starts to record calls.
     open: Option<Block>,
     /// When the open block must be sealed, by the boot clock. `None` while it is empty.
     due_ms: Option<u64>,
@@ -92,7 +92,7 @@ impl Writer {
         Self { files, bytes_max, clock, buffer, budget: Mutex::default(), jobs: Inbox::default() }
     }
 
-    /// Notes that the board has become active.
+    /// Starts to record calls, now that this board is the active one (the leader).
     pub(super) fn begin(&self, run: u64) {
         let (mut buffer, now) = self.buffer();
         buffer.open = Some(Block::empty(Header { run, from_unix_ms: now.unix_ms, ..Header::default() }));
@@ -246,7 +246,7 @@ impl Writer {
             if let Some(open) = &mut buffer.open {
                 open.head.from_unix_ms = now.unix_ms;
             }
-            // An empty block stores the step, which corrects the times before it.
+            // Store the clock's jump as an empty block, so that readers can correct the times before it.
             buffer.seal(now.unix_ms);
             self.jobs.wake_up();
         }

@@ -43,7 +43,7 @@ pub(super) struct Brokers {
     pub(super) quota: Option<Quota>,
     /// Why the last connection to a broker failed. Cleared when metadata arrives.
     failure: Option<String>,
-    /// Whether Kafka was last reported to the host as reachable, which means without a
+    /// Whether Kafka was last reported to the node's runtime as reachable, which means without a
     /// [`failure`](Self::failure).
     is_reached: bool,
     /// The current problems, each with a flag that says whether it was logged. A topic's problem is keyed by
@@ -150,7 +150,8 @@ impl Brokers {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        // Time out at once if an answer is queued, as happens when a request fails while it is being sent.
+        // Ask to be woken at once if an answer is queued, as happens when a request fails while it is being
+        // sent.
         let answer = (!self.answers.is_empty()).then_some(self.refreshed.0);
         let own = [answer, self.refresh_at, self.paused_until, self.quota.as_ref().map(|quota| quota.until)];
         self.channels.values().map(BrokerChannel::poll_timeout).chain(own).flatten().min()

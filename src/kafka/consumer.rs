@@ -1,4 +1,5 @@
-//! A Kafka ingress: reads all partitions of its topics, and keeps their offsets in the frame (I1).
+//! A Kafka ingress: reads all partitions of its topics, and commits their offsets in the node's log,
+//! atomically with the records' effects (I1).
 //!
 //! ```text
 //! start position or stored offset ─▶ fetch ─▶ queue ─ a slice per turn ─▶ worker ─▶ frame ─▶ group's offset
@@ -6,7 +7,7 @@
 //! Invariants:
 //! - A partition has at most one request in flight, or one answer in the queue.
 //! - `next` moves past a record in the epoch that accepts it.
-//! - I6: the queue is emptied when the intake closes, and fetched again later. Kafka is the buffer.
+//! - I6: the queue is emptied when the worker stops accepting records, and fetched again later.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -59,7 +60,7 @@ pub(super) struct Consumer {
     config: Ingress,
     brokers: Brokers,
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The partitions that no longer exist, whose offsets the next frame deletes.
+    /// The partitions that no longer exist, whose stored offsets the next commit deletes.
     removed: Vec<TopicPartition>,
     /// Fetched records that have not been passed to the worker yet: the partition, its records, and the index
     /// of its topic in `config.topics`.
@@ -170,8 +171,8 @@ impl Consumer {
             || !self.partitions.is_empty() && self.partitions.values().all(is_read)
     }
 
-    /// Whether the ingress has read what its topics held at the start. A topic that is missing or forbidden
-    /// counts as empty.
+    /// Whether the ingress has read what its topics held when the node started. A topic that is missing or
+    /// forbidden counts as empty.
     fn has_caught_up(&self) -> bool {
         self.brokers.topics.iter().all(|(topic, metadata)| match metadata.error {
             0 | code::LEADER_NOT_AVAILABLE => {

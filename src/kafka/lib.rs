@@ -5,10 +5,10 @@
 //!           ├─ brokers (leaders) ┼─ channel ── broker 2    a channel has one request in flight
 //! producer ─┘                    └─ channel ── bootstrap
 //! ```
-//! Neither uses transactions or joins a group. The consumer stores its offsets in the frame that has the
-//! effects of their records. The producer stores each batch in a frame before it leaves, and repeats only
-//! that batch. docs/internals/protocols/kafka.md has the rules E1 to E7 and I1 to I6, which comments here
-//! cite.
+//! Neither uses transactions or joins a group. The consumer stores its offsets in the same frame (entry of
+//! the node's log) as the effects of their records. The producer commits each batch to that log before
+//! sending it, and resends only that exact batch. docs/internals/protocols/kafka.md has the rules E1 to E7
+//! and I1 to I6, which comments here cite.
 //!
 //! Only `wire` knows Kafka's messages, and only [`batch`] its record batches.
 

@@ -1,4 +1,5 @@
-//! Keeps a change of the module from skipping or repeating records, or from hiding a gap.
+//! Keeps an edit of `module.yaml` from making a Kafka ingress skip or repeat records, or from hiding that
+//! Kafka deleted unread ones.
 //!
 //! Offsets stay under the id under which they were first stored, and are never copied or deleted. So a module
 //! can be rolled out board by board, and rolled back. If an ingress would read a topic whose offsets lie
@@ -25,7 +26,7 @@ pub fn retire(leftover: Leftover<'_>) -> Retired {
     Retired { kept: Some(Box::new(unused)), ..Retired::of_outbox(leftover) }
 }
 
-/// The offsets under one id that no ingress of the module uses.
+/// The Kafka offsets that are stored under an ingress id which the module no longer uses.
 #[derive(Default)]
 pub struct UnusedOffsets {
     /// Pairs of the id that stores the offsets and the hash of a topic's name, one for each topic with

@@ -1,7 +1,7 @@
 //! A producer and a consumer that work for one connector, which interprets their records itself.
 //!
-//! Both store their keys under that connector's name, so one frame commits both the offsets that were read
-//! and the records that were written in response.
+//! Producer and consumer store their state under that connector's name, so one log entry commits both the
+//! offsets that were read and the records that were written in response.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl Pair {
     }
 
     /// Has the partitions' end offsets queried again, as the first step of `skip_to_ends`. They are queried
-    /// only while the consumer's intake is closed.
+    /// only while the consumer is told to accept no records.
     pub fn forget_ends(&mut self) {
         self.consumer.forget_ends();
     }

@@ -1,5 +1,5 @@
-//! Tries the settings of a Kafka ingress or egress once, for `fogfun doctor` and for the boards of a cluster.
-//! It changes no offset at Kafka, and no topic unless it is told to create one.
+//! Tries the settings of a Kafka ingress or egress once, for `fogfun doctor` and for the boards of a FogFun
+//! cluster. It changes no offset at Kafka, and no topic unless it is told to create one.
 
 use std::sync::Arc;
 

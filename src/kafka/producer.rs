@@ -3,8 +3,8 @@
 //! ```text
 //! value ─▶ its topic, until the partitions are known ─▶ lane of a partition ─▶ batch ─ commit ─▶ leader
 //! ```
-//! A batch is formed at a cut, so the frame that stores a result usually stores its batch too, and one sync
-//! serves both. [`lane`] has the rules that make a batch arrive once.
+//! A batch is formed when an epoch ends, so the log entry that stores a result usually stores its batch too,
+//! and one fsync serves both. [`lane`] has the rules that make a batch arrive once.
 //!
 //! The outbox is not a [`Ledger`](fogfun_core::connector::ledger::Ledger), because records leave in any
 //! order: a partition without a leader, or a missing topic, does not hold up the others.
@@ -46,8 +46,8 @@ pub(super) struct Producer {
     /// The records of topics whose partitions are not known, oldest first.
     unsorted: BTreeMap<SmolStr, VecDeque<Record>>,
     lanes: BTreeMap<TopicPartition, Lane>,
-    /// Kafka's producer id and epoch for new batches. E5: they are never stored, so each start requests new
-    /// ones.
+    /// Kafka's producer id and epoch for new batches. E5: they are never stored, so new ones are requested
+    /// after each restart.
     producer: Option<(i64, i16)>,
     /// The outbox number of the next record. Records numbered `cut` or higher have not been stored yet.
     next: u64,
@@ -58,11 +58,12 @@ pub(super) struct Producer {
     /// `count` and `bytes`: the number and total size of the records in the outbox.
     count: u64,
     bytes: usize,
-    /// How many records Kafka has refused or the operator has dropped since the start.
+    /// How many records Kafka has refused or the operator has dropped since the node started.
     refused: u64,
-    /// Unix time minus runtime time, in milliseconds, unless the clock is only a guess.
+    /// Unix time minus the node's monotonic time, in milliseconds; `None` if the wall clock is only a guess.
     clock_ms: Option<i64>,
-    /// Whether a broker has refused a batch's timestamp since the start. Records are then sent without one.
+    /// Whether a broker has refused a batch's timestamp since the node started. Records are then sent without
+    /// one.
     is_time_refused: bool,
     /// The time of the last `flush` call, for methods that are not passed the time.
     now: Instant,
@@ -206,8 +207,8 @@ impl Producer {
     }
 
     /// If a topic was created again with fewer partitions, all its queued records are assigned to partitions
-    /// again. The batch of a partition that still exists stays, because it may already have reached the new
-    /// topic.
+    /// again. A batch that was already formed is kept if its partition still exists, because it may already
+    /// have reached the new topic.
     fn dissolve_lost_lanes(&mut self, worker: &mut dyn WorkerApi) {
         let mut shrunk = BTreeSet::new();
         for (of, lane) in self.lanes.iter_mut().filter(|(_, lane)| !lane.is_empty()) {
@@ -490,8 +491,8 @@ impl Connector for Producer {
 
     fn condition(&self) -> Condition {
         let held = self.brokers.memory_bytes();
-        // Treat a missing topic or a tight quota like an unreachable broker, so that the waiting results move
-        // to storage.
+        // Treat a missing topic or a tight quota like an unreachable broker, so that the waiting results are
+        // spilled from memory to disk.
         let is_away = self.brokers.failure().is_some()
             || self.brokers.problems().next().is_some()
             || self.brokers.quota.as_ref().is_some_and(Quota::is_tight);

@@ -85,7 +85,8 @@ fn field<'a>(message: &'a str, prefix: &str) -> Option<&'a str> {
     message.split(',').find_map(|field| field.strip_prefix(prefix))
 }
 
-/// What Kafka allows. Fewer iterations would make the proof easy to crack; more would block the worker.
+/// The SCRAM iteration counts that Kafka allows. Fewer would make the proof easy to crack; more would block
+/// the worker.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=16_384;
 
 #[cfg(test)]

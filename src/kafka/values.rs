@@ -1,7 +1,7 @@
-//! What Kafka's connectors store in frames (docs/internals/formats/keys.md).
+//! What the Kafka connectors store in the node's log (docs/internals/formats/keys.md).
 //!
-//! They use kinds of keys that every released version knows, and share no key with an MQTT session of the
-//! same name: see [`Writer`](fogfun_core::state::key::Writer).
+//! The Kafka connectors use only kinds of storage key that every FogFun release knows, and share no key with
+//! an MQTT session of the same name: see [`Writer`](fogfun_core::state::key::Writer).
 
 use fogfun_core::state::key::{HASHED_INCARNATIONS, Key};
 use minicbor::bytes::ByteSlice;

@@ -196,7 +196,7 @@ impl Request {
         Api { name, key, oldest, newest, flexible }
     }
 
-    /// Returns the request with its length and header.
+    /// Encodes the request, including its length prefix and header.
     pub(super) fn encode(&self, version: i16, correlation: i32, client_id: &str) -> Option<Bytes> {
         let api = self.api();
         let mut frame = BytesMut::new();
@@ -286,7 +286,7 @@ impl Request {
         }
     }
 
-    /// Decodes the answer after its length.
+    /// Decodes the answer to this request. `frame` excludes the length prefix.
     pub(super) fn decode(&self, version: i16, mut frame: Bytes) -> Option<Reply> {
         let bytes = &mut frame;
         let mut throttle_ms = 0;
@@ -574,7 +574,7 @@ pub(super) mod code {
     pub(crate) const DUPLICATE_SEQUENCE: i16 = 46;
     /// Stands for the empty answer to a fetch that is over its quota. Kafka has no such code.
     pub(crate) const THROTTLED: i16 = i16::MIN;
-    /// The topic does not exist, by its name or by its id, or it is forbidden.
+    /// The errors that concern a whole topic: unknown name, unknown id, or access denied.
     pub(crate) const OF_TOPIC: [i16; 3] = [UNKNOWN_TOPIC, 100, TOPIC_FORBIDDEN];
     /// The batch is too large (two codes), for an invalid topic, or has an invalid record.
     pub(crate) const UNFIT: [i16; 4] = [MESSAGE_TOO_LARGE, 18, 17, 87];

@@ -64,8 +64,8 @@ pub(crate) fn specification_in(
     specification.map_err(|errors| errors.to_string())
 }
 
-/// Removes the node's identity from the default MQTT client ids. The first released version had none there,
-/// so a data directory from that version keeps its sessions at the broker.
+/// Removes the node's identity from the default MQTT client ids. FogFun's first release did not include it,
+/// so this lets a data directory from that release keep its sessions at the broker.
 pub(crate) fn keep_first_client_ids(application: &mut Application) {
     for session in &mut application.specification.at_brokers {
         let config = Arc::make_mut(&mut session.config);

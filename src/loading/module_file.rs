@@ -1,6 +1,7 @@
 //! Finds an application's module: `module.yaml`, `app.py`, or a `module.yaml` that names a Python file.
 //!
-//! A program with objects in Rust needs none of them, and adds the objects' wiring to what it finds.
+//! A program with objects in Rust needs none of these files. The YAML documents that its objects generate are
+//! added to the module that is found.
 
 use std::path::Path;
 
@@ -13,10 +14,11 @@ const MODULE: &str = "module.yaml";
 const APP: &str = "app.py";
 /// The file name that error messages show for Rust objects without a `module.yaml`.
 const OBJECTS: &str = "App";
-/// Separates the wiring of a Python application from that of objects in Rust.
+/// Separates the YAML documents that a Python application generates from those of the Rust objects.
 pub(crate) const OBJECTS_MARK: &str = "--- # The objects in Rust have declared the rest.\n";
 
-/// A module without the wiring of its Python application. Reading it runs none of the user's code.
+/// A module without the YAML documents that its Python application generates. Reading it runs none of the
+/// user's code.
 pub(crate) struct ModuleFile {
     pub(crate) name: String,
     pub(crate) text: String,
@@ -56,12 +58,12 @@ impl ModuleFile {
         Ok(Self { objects, ..file })
     }
 
-    /// Whether a Python application or objects in Rust add documents.
+    /// Whether a Python application or objects in Rust add YAML documents to the module.
     pub(crate) fn has_wiring(&self) -> bool {
         self.app.is_some() || self.objects.is_some()
     }
 
-    /// Adds the wiring of the objects to that of the Python application.
+    /// Appends the YAML documents that the Rust objects generate to those of the Python application.
     pub(crate) fn whole_wiring(&self, of_python: &str) -> String {
         match &self.objects {
             Some(objects) => format!("{of_python}{OBJECTS_MARK}{}", objects.wiring),
@@ -109,8 +111,8 @@ impl ModuleFile {
                 "; change to the application's directory, or create one with `fogfun new --app NAME`";
             format!("{shown}: {error}{}", if path.exists() { "" } else { advice })
         })?;
-        // Refuse a module that omits the application: the node would run without the application's ingress,
-        // and delete that ingress's session at the broker.
+        // Refuse a `module.yaml` that omits the `app.py` beside it: the node would run without the
+        // application's ingress, and delete that ingress's session at the broker.
         if path.ends_with(MODULE) && App::is_missing_in(&text) && defines_app(&path.with_file_name(APP)) {
             let document = App::document(APP);
             return Err(format!("{shown} does not refer to {APP}. Add these lines to it:\n---\n{document}"));

@@ -1,7 +1,8 @@
-//! What an application of classes or objects says about itself, and the declarations that a node keeps.
+//! What an application of Python classes or Rust objects reports about its own code, and the declarations
+//! (classes, fields, methods) that a node stores to detect later edits.
 //!
-//! The application prints its wiring, and then its findings as a last line of JSON. Python does that in a
-//! process of its own, and a program in Rust has the same text built in.
+//! The application prints its generated YAML documents, and then its declarations and warnings as a last line
+//! of JSON. Python does that in a process of its own, and a program in Rust has the same text built in.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -24,7 +25,7 @@ pub(crate) struct Review {
     /// The application's classes, fields, methods and their types, as JSON. They are stored, to be compared
     /// with the code after the next edit.
     pub(crate) declarations: Option<String>,
-    /// The methods that are marked for an input, but will never run.
+    /// Mistakes that fail `check` but only make a node warn, such as a method whose input never reaches it.
     pub(crate) unserved: Vec<String>,
     /// Warnings about what the code changes since the stored declarations will do to the stored data.
     pub(crate) changes: Vec<String>,
@@ -78,7 +79,8 @@ impl Review {
     }
 }
 
-/// A Rust object replaces a Python class of the same name, which is only a stub for calls from Python.
+/// Merges two JSON declarations. A Rust object replaces a Python class of the same name, which is only a stub
+/// for calls from Python.
 fn joined_declarations(python: &str, rust: &str) -> String {
     let [mut joined, rust] =
         [python, rust].map(|text| serde_json::from_str::<Value>(text).unwrap_or_default());

@@ -1,4 +1,5 @@
-//! The two macros of objects. They list the fields and methods, and pass arguments to a method.
+//! The macros for Rust objects, `#[derive(State)]` and `#[function]`. They generate code that lists an
+//! object's fields and methods, and passes arguments to a method.
 //!
 //! All behaviour is in the crate `fogfun-objects`. Generated code has the span of the user's code that it
 //! stands for, so that the compiler's errors point there.
@@ -18,13 +19,13 @@ use syn::{Error, parse_macro_input};
 /// | `#[stored("count")]` | the name of its state, for a field that was renamed |
 /// | `#[publish("room/{id}/celsius")]` | each change is published, retained |
 /// | `#[publish("room/{id}/target", settable)]` | a record on `room/{id}/target/set` also assigns the field |
-/// | `#[home_assistant(unit = "°C")]` | the published field is an entity |
+/// | `#[home_assistant(unit = "°C")]` | the published field is a Home Assistant entity |
 #[proc_macro_derive(State, attributes(stored, publish, home_assistant))]
 pub fn state(item: TokenStream) -> TokenStream {
     state::expand(parse_macro_input!(item)).unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// Makes a struct the function with this stored name, such as `#[function("home/door")]`.
+/// Makes a struct a stateful function. Its state is stored under the given name: `#[function("home/door")]`.
 ///
 /// Each method of the `impl` is a message, so helpers belong into a second `impl`. A method takes `&self` or
 /// `&mut self`, then `cx: &mut Cx<Self>` if it needs that, and then its arguments.

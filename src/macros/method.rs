@@ -13,7 +13,7 @@ pub(crate) struct Method<'a> {
     function: &'a ImplItemFn,
     own: &'a Type,
     stored: LitStr,
-    /// Each expands to an `Input`.
+    /// The code that builds an `Input` for each attribute such as `#[on(…)]`.
     inputs: Vec<TokenStream>,
     takes_cx: bool,
     parameters: Vec<Parameter>,
@@ -95,7 +95,7 @@ impl<'a> Method<'a> {
         }
     }
 
-    /// Reads the arguments, calls the method, and passes on what it returns.
+    /// Generates the code that reads the arguments, calls the method, and passes on what it returns.
     pub(crate) fn call(&self) -> TokenStream {
         let [cx, arguments, mut returned] = ["cx", "arguments", "returned"].map(local);
         let names: Vec<Ident> = (0..self.parameters.len()).map(|at| local(&format!("value{at}"))).collect();
@@ -118,7 +118,8 @@ impl<'a> Method<'a> {
         }
     }
 
-    /// A method with the same name and arguments, which returns the message instead of handling it.
+    /// Generates the stub for senders: a method with the same name and arguments, which builds the message
+    /// instead of handling it.
     pub(crate) fn stand_in(&self) -> TokenStream {
         if self.parameters.iter().any(|it| matches!(it.role, Role::Tick | Role::Window(_))) {
             return TokenStream::new();
@@ -235,7 +236,7 @@ impl Parameter {
     }
 }
 
-/// A return type: `T`, which may be within a `Reply`, and that within a `Result`.
+/// A method's return type: `T`, `Reply<T>`, or a `Result` of either.
 struct ReturnShape {
     value: Type,
     is_reply: bool,

@@ -107,7 +107,8 @@ impl Module {
         self
     }
 
-    /// Like [`bind_operation`](Self::bind_operation), for an operation that blocks and takes any value.
+    /// Like [`bind_operation`](Self::bind_operation), for an operation that blocks and accepts values of any
+    /// type.
     #[must_use]
     pub fn operation(mut self, name: &'static str, operation: impl AsyncOperation + 'static) -> Self {
         self.operations.push((name.into(), Arc::new(operation)));
@@ -136,7 +137,8 @@ impl fmt::Debug for Module {
 }
 
 /// A [`Module`] linked with a matching [`Specification`]. It dereferences to the specification, as in
-/// `application.at_brokers`. Sessions and endpoints are identified by their indices there.
+/// `application.at_brokers`. MQTT sessions and remote functions' endpoints are identified by their indices
+/// there.
 #[derive(Default)]
 pub struct Application {
     pub specification: Specification,

@@ -69,41 +69,42 @@ board! {
     /// applies only if `epoch_pause_ms` is above 0. Too small: more wear of an SD card. Too large: a crash
     /// loses more of these records.
     epoch_late_ms: u64 = 2_000, 0 ..= 5_000;
-    /// Microseconds after which an epoch is cut even if the node is not idle. Too small: a chain of messages
-    /// is split across epochs. Too large: a busy node commits late.
+    /// Microseconds after which an epoch (the work of one commit) is ended even if the node is not idle. Too
+    /// small: a chain of messages is split across epochs. Too large: a busy node commits late.
     epoch_age_us: u64 = 1_000, 100 ..= 1_000_000;
-    /// Dirty bytes at which an epoch is cut. Each worker reserves three times this. Too small: many cuts
-    /// under load. Too large: less memory for everything else.
+    /// Bytes of changes at which a worker ends its epoch to commit them. Each worker reserves three times
+    /// this. Too small: many commits under load. Too large: less memory for everything else.
     epoch_bytes: u64 = 4_194_304, 1_048_576 ..= 67_108_864;
-    /// The memory account, in bytes: mailboxes, states, overlay, frame buffers, channels, MQTT windows.
-    /// From 128 MiB for each worker, it also raises the limits on the sizes of values, replies and effects.
-    /// Too small: workers spill early, then close the ingress. Too large: the kernel kills the process.
+    /// The workers' total memory budget, in bytes: mailboxes, states, values not yet compacted from the log,
+    /// log buffers, channels, MQTT messages in flight. From 128 MiB for each worker, it also raises the
+    /// limits on the sizes of values, replies and effects. Too small: workers spill early, then close the
+    /// ingress. Too large: the kernel kills the process.
     memory_bytes: u64 = 67_108_864, 16_777_216 ..= 17_179_869_184;
-    /// The log size at which it is folded into the base, in bytes. At twice this size the node stops
-    /// accepting records. Too small: the same keys are folded repeatedly. Too large: a start reads the whole
-    /// log, and its content is in memory twice: in the workers, and outside the memory account for the next
-    /// fold.
+    /// The size in bytes at which the log is folded (compacted) into the LMDB base. At twice this size the
+    /// node stops accepting records. Too small: the same keys are folded repeatedly. Too large: a restart
+    /// reads the whole log, and its content is in memory twice: in the workers, and outside `memory_bytes`
+    /// for the next fold.
     log_bytes_max: u64 = 33_554_432, 4_194_304 ..= 1_073_741_824;
     /// The size of a log segment, in bytes. Too small: many files and directory syncs. Too large: space is
     /// freed late.
     segment_bytes: u64 = 4_194_304, 1_048_576 ..= 134_217_728;
-    /// The size of the base's memory map in bytes, which limits the stored state. Too small: folds fail, and
-    /// eventually the node stops accepting records. Too large: costs only address space, but a full disk is
-    /// noticed late. On a 32-bit system, 3 GiB and more count as 1 GiB.
+    /// The size of the LMDB base's memory map in bytes, which limits the stored state. Too small: compactions
+    /// of the log fail, and eventually the node stops accepting records. Too large: costs only address space,
+    /// but a full disk is noticed late. On a 32-bit system, 3 GiB and more count as 1 GiB.
     base_bytes: u64 = 17_179_869_184, 16_777_216 ..= 1_099_511_627_776;
     /// The size of the journal for `why` and `replay`, in bytes. One day may take half of it. With 0, only
     /// the latest calls are kept, in memory. Too small: it holds less than a week. Too large: more wear of an
     /// SD card.
     journal_bytes: u64 = 67_108_864, 0 ..= 1_073_741_824;
-    /// Keys per transaction of a fold. Every page that it touches is on the heap. Too small: more syncs per
-    /// fold. Too large: scattered keys cost 4 KiB of memory each.
+    /// Keys per LMDB transaction of a fold (a compaction of the log). Every page that a transaction touches
+    /// is on the heap. Too small: more syncs per fold. Too large: scattered keys cost 4 KiB of memory each.
     fold_keys: u32 = 2_000, 100 ..= 100_000;
-    /// The default Receive Maximum of a session: QoS 1 and 2 PUBLISHes that the broker may have in flight. It
-    /// is lowered until its reserve, at most 16 KiB for each PUBLISH, fits into half of a worker's account.
-    /// Too small: the broker waits for commits. Too large: more memory is reserved.
+    /// The default Receive Maximum of an MQTT session: QoS 1 and 2 PUBLISHes that the broker may have in
+    /// flight. It is lowered until the memory reserved for them, at most 16 KiB each, fits into half of a
+    /// worker's memory budget. Too small: the broker waits for commits. Too large: more memory is reserved.
     receive_maximum: u16 = 1_000, 1 ..= 65_535;
     /// The default size limit of an MQTT packet, in bytes. Too small: larger packets become dead letters
-    /// without payload. Too large: a session may exceed its reserve by one such packet.
+    /// without payload. Too large: a session may exceed its reserved memory by one such packet.
     packet_bytes_max: u32 = 327_680, 256 ..= 327_680;
     /// Milliseconds that one call of an embedded function may take before the process is aborted. Too small:
     /// a slow disk or a busy board looks like an endless loop. Too large: an endless loop blocks its worker
@@ -113,7 +114,8 @@ board! {
     /// every burst closes it, and the broker drops what it cannot queue. Too large: the disk fills.
     waiting_messages_max: u32 = 1_000_000, 1_000 ..= 100_000_000;
     /// Bytes in flight on one channel between two workers. Lowered if all channels to a worker would exceed
-    /// 12 % of its account. Too small: workers wait for credit. Too large: barriers arrive late.
+    /// 12 % of its memory budget. Too small: senders wait for flow-control credit. Too large: the barriers
+    /// that end an epoch arrive late.
     channel_bytes: u32 = 262_144, 16_384 ..= 16_777_216;
     /// Attempts of a failing invocation before its message becomes a dead letter. Too small: a transient
     /// fault causes dead letters. Too large: the address is blocked for long.
@@ -121,7 +123,7 @@ board! {
     /// Milliseconds before the second attempt, doubled for each further one. Too small: the attempts run out
     /// during a transient fault. Too large: the address is blocked for long.
     retry_first_ms: u64 = 100, 1 ..= 60_000;
-    /// The maximum time between two attempts, in milliseconds.
+    /// The maximum time between two attempts of a failing invocation, in milliseconds.
     retry_max_ms: u64 = 10_000, 1 ..= 3_600_000;
 }
 
@@ -215,7 +217,7 @@ impl BoardProfile {
     }
 
     /// Returns the limits of each worker. `apart_bytes` is first taken from the workers' memory, for a
-    /// connector that manages its own, such as the listener.
+    /// connector that manages its own, such as the built-in MQTT server.
     pub fn worker_limits(&self, apart_bytes: usize) -> WorkerLimits {
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let memory_bytes =
@@ -251,7 +253,7 @@ impl BoardProfile {
         self.memory_bytes / 4
     }
 
-    /// A worker's share of the memory account, in bytes.
+    /// A worker's share of `memory_bytes`.
     pub fn worker_memory_bytes(&self) -> u64 {
         addressable(self.memory_bytes, usize::BITS) / u64::from(self.workers)
     }
@@ -277,7 +279,7 @@ impl BoardProfile {
     }
 
     /// Returns [`receive_maximum`](Self::receive_maximum), lowered to what fits into half of a worker's
-    /// account.
+    /// memory budget.
     pub fn session_receive_maximum(&self) -> u16 {
         let reserve = self.packet_bytes_max.clamp(1, PUBLISH_RESERVE_BYTES);
         let fitting = self.worker_account_bytes() / 2 / u64::from(reserve);

@@ -1,8 +1,8 @@
-//! Fits each endpoint's limits to the board's memory.
+//! Fits the limits of each HTTP endpoint of remote functions to the board's memory.
 //!
 //! The calls to all endpoints share a quarter of the memory, which the workers divide as the URLs need it. So
-//! one endpoint may have a body of that size, or as many connections as usual replies fit into it. Defaults
-//! are lowered silently, and explicit settings with a warning.
+//! one endpoint may have a body as large as that quarter, or one connection for each reply of the usual size
+//! that fits into it. Defaults are lowered silently, and explicit settings with a warning.
 
 use std::io;
 use std::path::Path;
@@ -154,7 +154,7 @@ fn warn_if_less(name: &str, asked: Option<ConfiguredNumber>, used: u64, help: &s
 const PAYLOAD_BYTES_MAX: u64 = 33_554_432;
 /// StateFun's default pool size.
 const POOL_SIZE: u64 = 1_024;
-/// The room that each call has for its reply, in bytes.
+/// The memory that is set aside for the reply to each call of a remote function, in bytes.
 const USUAL_REPLY_BYTES: u64 = SizeLimits::DEFAULT.body_bytes as u64;
 
 const _: () = assert!(fogfun_core::limits::HEADER_BYTES_MAX == 4_096);

@@ -1,4 +1,4 @@
-//! How `--board auto` chooses the pause between commits from the board and the data directory's disk.
+//! How `--board auto` chooses the pause between commits, based on the board and the data directory's disk.
 //!
 //! | the data is on | Raspberry Pi | another machine |
 //! |---|---|---|
@@ -6,9 +6,9 @@
 //! | another disk | no pause | no pause |
 //! | a disk that cannot be found | the pause of its board file | no pause |
 //!
-//! The choice is only the pause between epochs, from which the log's compression follows. All other limits
-//! are those of `generic`, so whatever fits into `generic` fits here. `host::process::hardware` reads the
-//! kernel's files.
+//! `--board auto` chooses only the pause between commits, which also determines the log's compression. All
+//! other limits are those of the board file `generic`, so whatever fits into `generic` fits here.
+//! `host::process::hardware` reads the kernel's files.
 
 use super::BoardProfile;
 
@@ -34,7 +34,8 @@ impl Hardware {
     /// The minimum time between two commits that suits this hardware, in milliseconds.
     pub fn epoch_pause_ms(&self) -> u64 {
         let family = self.raspberry_family();
-        // Most Raspberry Pis run on a card, and a needless pause does less harm than a worn card.
+        // Most Raspberry Pis run on an SD card, and a needless pause between commits does less harm than a
+        // worn card.
         let may_be_card = self.disks.is_empty() && family.is_some();
         if self.card().is_none() && !may_be_card {
             return 0;

@@ -1,6 +1,7 @@
 //! The list of protocols. docs/internals/CONTRIBUTING.md has the steps for a new one.
 //!
-//! MQTT and schedules are in `kinds` instead, because their documents depend on others and on the board.
+//! MQTT and schedules are in `kinds` instead, because reading their documents depends on other documents and
+//! on the board's limits.
 
 use fogfun_core::connector::{Leftover, Retired};
 use fogfun_core::state::key::{Key, Writer};

@@ -14,7 +14,8 @@ use crate::protocols::PROTOCOLS;
 
 /// Adapts restored key groups, so that peers do not take new records for duplicates: advances their message
 /// ids by a large random step, makes their MQTT sessions start clean, and deletes the sessions of the
-/// listener's clients. A move to Flink is marked as outdated, so that it waits for the operator.
+/// listener's clients. The stored phase of a migration to Flink is marked as outdated, so that the migration
+/// waits for the operator.
 pub fn renew(
     base: &mut impl Base,
     reader: &impl BaseRead,

@@ -335,7 +335,7 @@ impl Specification {
     }
 }
 
-/// Recognises the optional keys of StateFun's kinds that are not indented under `spec`.
+/// Returns a hint for an optional StateFun key that belongs under `spec`, but was not indented.
 fn document_hint(key: &str) -> Option<&'static str> {
     let keys_of_spec = [
         "maxNumBatchRequests",

@@ -107,7 +107,7 @@ fn documents(modern: &[Yaml], keeps_kafka: bool) -> String {
 
 /// The part of a file between two `---`.
 struct Chunk {
-    /// The line of the opening marker, counted from 1. `last` is the line before the next marker.
+    /// The line of the opening `---`, counted from 1. `last` is the line before the next `---`.
     first: usize,
     last: usize,
     text: String,
@@ -142,7 +142,7 @@ fn unsupported(document: &Yaml) -> Option<(&'static System, Direction)> {
     document.find("kind").and_then(Yaml::text).and_then(System::of)
 }
 
-/// Returns the egress ids. StateFun lets an ingress share one, but FogFun's sessions need unique names.
+/// Returns the egress ids. StateFun lets an ingress reuse one, but FogFun's sessions need unique names.
 fn egress_ids(documents: &[Yaml]) -> Vec<&str> {
     let is_egress = |document: &&Yaml| {
         document.find("kind").and_then(Yaml::text).is_some_and(|kind| kind.ends_with("/egress"))
@@ -308,11 +308,11 @@ impl Lines {
 /// MQTT.
 struct System {
     name: &'static str,
-    /// The part of its kinds before `/ingress` or `/egress`.
+    /// The part of this system's document kinds before `/ingress` or `/egress`.
     namespace: &'static str,
-    /// The key of an ingress's streams.
+    /// The YAML key under which an ingress lists its Kafka topics or Kinesis streams.
     list: &'static str,
-    /// The key of a stream's name.
+    /// The YAML key for the name of one topic or stream.
     stream: &'static str,
 }
 

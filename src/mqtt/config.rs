@@ -22,7 +22,8 @@ pub struct SessionConfig {
     pub session_expiry: Duration,
     pub user: Option<String>,
     pub password: Option<Secret>,
-    /// The idle time after which the session sends PINGREQ. At least twice `invocation_max`.
+    /// The idle time after which the session sends PINGREQ. At least twice the time limit of a function call
+    /// (`invocation_max_ms`).
     pub keep_alive: Duration,
     /// How many QoS 1 and 2 PUBLISHes the broker may have in flight to the session (MQTT 5 Receive Maximum).
     pub receive_maximum: u16,
@@ -31,7 +32,7 @@ pub struct SessionConfig {
     pub role: Role,
     /// Set if all ingresses and egresses at this broker share one MQTT session.
     pub shared: Option<SharedSession>,
-    /// Whether the broker has `report: true`, and so is known to be a hub.
+    /// Whether the broker has `report: true`, and so is known to be a hub: another FogFun node's listener.
     pub is_at_hub: bool,
 }
 
@@ -104,12 +105,12 @@ pub struct MetricsConfig {
     pub client_id: Option<String>,
     pub user: Option<String>,
     pub password: Option<Secret>,
-    /// The publisher sends PINGREQ when the broker has been silent for half this time.
+    /// The metrics publisher sends PINGREQ when the broker has been silent for half this time.
     pub keep_alive: Duration,
     /// The minimum time between two readings of the metrics.
     pub interval: Duration,
-    /// Whether the topics begin with `$fogfun` or `fogfun`. It is stored in the data directory, not in
-    /// module.yaml.
+    /// Whether the topics begin with `$fogfun` or `fogfun`. This choice is stored in the data directory, not
+    /// in module.yaml.
     pub root: MetricsRoot,
 }
 

@@ -139,11 +139,11 @@ struct MqttConnector {
     members: Option<Box<Members>>,
     /// The site's latest status report for its hub, until the next flush passes it to the session.
     report: Option<Box<SiteReport>>,
-    /// The time of the last flush.
+    /// The time of the last call of `flush`.
     now: Instant,
-    /// Whether the host was last told to read the session's socket, rather than to pause reading.
+    /// Whether the I/O layer was last told to read the session's socket, rather than to pause reading.
     is_read: bool,
-    /// Since when the session reaches its broker, as last reported to the shell.
+    /// Since when the session reaches its broker, as last reported to the I/O layer.
     reached_since: Option<Instant>,
     is_stopped: bool,
 }
@@ -414,7 +414,7 @@ impl Connector for MqttConnector {
 
 /// For this long after a connect, the broker may still be resending its unacknowledged records.
 const RESENT_WITHIN: Duration = Duration::from_secs(60);
-/// The type names of all values that the listener and the connectors of a shared session post.
+/// The type names of all messages that MQTT connectors and the listener send to each other.
 const ALL_POSTED_TYPES: [&str; 7] = {
     let [published, retained, moved, awaited] = POSTED_TYPES;
     [published, retained, moved, awaited, RESULT_TYPENAME, REFUSED, RECEIVED]

@@ -1,4 +1,5 @@
-//! The records that leave an egress and reach an ingress, whether through a broker or the listener.
+//! The records that an MQTT egress publishes and an MQTT ingress receives, whether through a broker or the
+//! listener.
 
 use bytes::Bytes;
 use fogfun_core::connector::MessageId;
@@ -24,8 +25,8 @@ pub struct OutboxRecord {
 /// The property names that stand for MQTT 5's Response Topic and Correlation Data, not for user properties.
 pub(crate) const RESPONSE_TOPIC: &str = "response-topic";
 pub(crate) const CORRELATION_DATA: &str = "correlation-data";
-/// The internal property that names the egress of a record in a shared session. It comes last, and is not
-/// published.
+/// The internal property that names the egress of a record in a broker session that several egresses share.
+/// It comes last, and is not published.
 const EGRESS: &str = "fogfun-egress";
 
 impl OutboxRecord {
@@ -35,7 +36,8 @@ impl OutboxRecord {
         self
     }
 
-    /// The name of the egress that sent this record, if the record is in a shared session's outbox.
+    /// The name of the egress that sent this record, if the record is in the outbox of a broker session that
+    /// several egresses share.
     #[inline]
     pub(crate) fn egress(&self) -> Option<&str> {
         self.properties.last().filter(|(name, _)| name == EGRESS).map(|(_, egress)| egress.as_str())

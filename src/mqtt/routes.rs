@@ -1,7 +1,7 @@
-//! Which filters an ingress subscribes to, and which of its topics get a record.
+//! Which filters an ingress subscribes to, and which of its topic entries get a record.
 //!
 //! A broker may deliver a record once for each filter that matches. So the ingress subscribes only to the
-//! filters that no other one contains, and itself gives a record to each topic that matches.
+//! filters that no other one covers, and itself gives a record to each of its topic entries that matches.
 //!
 //! Two of these filters may still overlap, as `a/+` and `+/b` do. Each of them then has a *subscription
 //! identifier* of MQTT 5. A broker sends a copy of the record for each filter, or one copy with all
@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::{Qos, Retained, Subscription, TopicPattern};
 
-/// One subscription at the broker, which serves all topics that its filter contains.
+/// One subscription at the broker, which serves all of the ingress's topic entries that its filter covers.
 pub struct WidestFilter<'a> {
-    /// The position of the first topic with this filter.
+    /// The index of the ingress's first topic entry with this filter.
     pub index: usize,
     pub pattern: &'a TopicPattern,
     pub qos: Qos,
@@ -112,7 +112,8 @@ pub(crate) fn matching<'a>(topics: &'a [Subscription], name: &str) -> impl Itera
 
 impl Subscription {
     /// Returns a name that identifies this topic entry within its ingress: its pattern, targets and method.
-    /// It omits the format and the id, so that a dead letter still finds the entry after those are corrected.
+    /// It omits the payload format and the target id, so that a dead letter still finds the entry after those
+    /// are corrected.
     pub fn route_name(&self) -> String {
         let mut words = vec![self.pattern.text.as_str()];
         words.extend(self.targets.iter().map(|target| target.as_str()));

@@ -295,7 +295,7 @@ pub fn refused_character(text: &str) -> Option<char> {
     text.chars().find(is_refused)
 }
 
-/// A topic, pattern or template is invalid. No state has changed.
+/// A topic, pattern or template is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TopicError {

@@ -21,9 +21,10 @@ pub type Called = Result<Option<Box<RawValue>>, Stop>;
 pub enum Stop {
     /// The method has returned this error, or a request does not fit its parameters.
     Error(FunctionError),
-    /// The method could not run, or one of its effects has failed. That is never a rejection by the method.
+    /// The method could not run, or one of its effects has failed. Unlike the method's own error, this never
+    /// counts as a rejection of the call.
     Fault(FunctionError),
-    /// The record has no value, for this reason.
+    /// The message is skipped for this reason, such as an empty payload.
     Skipped(String),
     /// The message was a window timer, and the windows handled it without calling a method.
     NoCall,

@@ -156,7 +156,8 @@ impl<'a> BuiltInCall<'a, '_> {
     }
 }
 
-/// A spreadsheet's time has no offset, so a `Timestamp` field reads it in the application's time zone.
+/// For a `Timestamp` field, reads a time without a UTC offset, as spreadsheets write it, in the application's
+/// time zone.
 fn instant_of(text: &str, field: &StoredField, context: &Context<'_>) -> Option<String> {
     if *field.shape.present() != Shape::scalar("datetime") || text.parse::<Timestamp>().is_ok() {
         return None;

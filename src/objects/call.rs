@@ -4,7 +4,7 @@
 //! home/door.still_open                 the object's own timer
 //! home/door.remind:17                  with the key 17
 //! home/door>home/lamp("hall").off      for another object
-//! home/door.#5d41402abc4b2a76b9719d91  with a digest for a long rest
+//! home/door.#5d41402abc4b2a76b9719d91  with a hash in place of a long ending
 //! ```
 //! The tokens are those of `src/python/fogfun/_classes/tokens.py`.
 
@@ -39,7 +39,7 @@ pub struct Call<R> {
 #[must_use = "pass the continuation to `cx.ask`"]
 pub struct Then<F, A, R>(Call<(F, A, R)>);
 
-/// What a method returns if its caller may have to wait for a question.
+/// The return type of a method that may reply only after a question of its own is answered.
 ///
 /// [`Cx::ask_and_reply`](crate::Cx::ask_and_reply) makes one, and [`now`](Self::now) one that does not wait.
 #[must_use = "return the reply from the method"]

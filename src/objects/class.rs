@@ -1,4 +1,4 @@
-//! What the macros say about an object: its fields, methods and constants, as they are written.
+//! The description of an object that the macros generate from its source: its fields, methods and constants.
 
 use std::any::TypeId;
 
@@ -52,7 +52,7 @@ pub struct Field {
     pub name: &'static str,
     pub state: &'static str,
     pub place: &'static str,
-    /// The topic of `#[publish]`, and its further keys.
+    /// The topic of `#[publish]`, and the attribute's other options.
     pub topic: Option<(&'static str, Value)>,
     pub entities: Vec<Value>,
 }

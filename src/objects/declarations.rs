@@ -1,8 +1,8 @@
 //! What an application declares of its stored data, in Python or in Rust.
 //!
 //! The node keeps the declarations that last ran, as JSON. `src/python/fogfun/_checks/schema.py` writes those
-//! of Python. The same JSON has the key `objects` for the commands and the page, which
-//! `src/core/admin/objects.rs` reads.
+//! of Python. The same JSON has the key `objects` for the CLI and the live page; `src/core/admin/objects.rs`
+//! reads that key.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +63,7 @@ pub(crate) struct DeclaredField {
     /// The field's type. It omits `None` if that is the default, because such a `None` is never stored.
     #[serde(rename = "type")]
     pub(crate) shape: Shape,
-    /// In milliseconds. Zero means never.
+    /// How long after its assignment the field expires, in milliseconds. Zero means never.
     pub(crate) expires: f64,
     pub(crate) topic: Option<String>,
 }
@@ -92,6 +92,6 @@ pub(crate) struct DeclaredParameter {
     pub(crate) shape: Shape,
     pub(crate) is_required: bool,
     pub(crate) is_positional: bool,
-    /// Whether a call passes it by name.
+    /// Whether some call in the code passes it as a keyword argument.
     pub(crate) is_named: bool,
 }

@@ -1,4 +1,4 @@
-//! Writes the declarations of objects: for the comparison with the next edit, and for the commands.
+//! Writes the declarations of objects: for the comparison with the next version of the code, and for the CLI.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::Value as _;

@@ -1,4 +1,5 @@
-//! The function that serves an object: it finds the method for each message, and runs it on a new struct.
+//! The function that serves an object: it finds the method for each message, and runs it on a struct freshly
+//! loaded from the object's state.
 //!
 //! | message | method |
 //! |---|---|
@@ -11,7 +12,8 @@
 //! | a message of windows | the one with `#[on_window]` |
 //! | any other | the one with `#[on_message]` |
 //!
-//! Only the node writes those headers and the caller. So a record's payload never chooses a method.
+//! Only the node writes the headers `method` and `operator`, and the caller. So a record's payload never
+//! chooses a method.
 
 use std::sync::Arc;
 
@@ -280,8 +282,9 @@ impl Dispatcher {
     }
 
     /// Runs the `#[then]` method of an answered question. The asking method's effects are already committed,
-    /// and only this method can clean up after it. So its effects are kept even if it fails, unless it
-    /// becomes a dead letter, and a waiting object gets a failure instead of a rejection.
+    /// and only this method can clean up after it. So this method's effects are kept even if it fails, unless
+    /// it becomes a dead letter. A waiting object is told of a failure, never of a rejection, which would
+    /// mean that nothing has happened.
     fn on_continuation(&mut self, context: &mut Context<'_>, message: &TypedValue) -> HandlerResult {
         let StoredQuestion { then, answers, reply, .. } = parse(message)?;
         let source = Source::Call(&then, Some(answers.into_iter().flatten().collect()));

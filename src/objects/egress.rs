@@ -15,7 +15,8 @@ use crate::outputs::{Destination, Placeholders, To};
 /// The most characters of a topic that go into a generated egress id. The other half of the id is for the
 /// namespace.
 const NAME_CHARACTERS_MAX: usize = 60;
-/// A placeholder of a URL is masked if its name, or that of its parameter, has one of these words.
+/// `fogfun why` masks a URL's placeholder if its name, or that of its query parameter, has one of these
+/// words.
 const SECRET_WORDS: [&str; 8] = ["token", "secret", "pass", "pw", "sig", "key", "auth", "appid"];
 
 /// The egresses of all objects of an application, since one object may use the constant of another.
@@ -30,7 +31,7 @@ pub(crate) struct Egress {
     pub(crate) place: &'static str,
     pub(crate) takes: ValueKind,
     pub(crate) has_answers: bool,
-    /// Further keys of its document, as the user has written them.
+    /// Further options for the egress's `module.yaml` document, as the user has written them.
     pub(crate) keys: Value,
     pub(crate) entities: Vec<Value>,
     /// The placeholders of its topic, apart from `{id}`.
@@ -113,7 +114,7 @@ impl Egress {
         self.topic().is_some() && (is_retained || !self.entities.is_empty())
     }
 
-    /// Makes what the object `id` sends for a value, which is JSON.
+    /// Converts a JSON value of the object `id` to the message for this egress, with its placeholders filled.
     pub(crate) fn value(&self, id: &str, json: &[u8], placeholders: &Placeholders) -> Result<TypedValue> {
         let is_bytes = self.takes == ValueKind::Bytes && json != b"null";
         let value = if is_bytes { pack_bytes(json)? } else { pack(json) };

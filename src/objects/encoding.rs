@@ -63,7 +63,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
         let mut unknown = None;
         let note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
         let _read: T = serde_ignored::deserialize(serde_json::from_str::<Value>(json).ok()?, note).ok()?;
-        // The library writes `?` for an `Option` on the way.
+        // `serde_ignored` writes `?` for each `Option` along the path.
         unknown.map(|path| path.replace("?.", ""))
     }
 
@@ -131,7 +131,7 @@ pub(crate) fn decode_payload<T: DeserializeOwned>(payload: &TypedValue, shape: &
     })
 }
 
-/// Reads the text of a payload, a capture, a form or an operator.
+/// Parses a text from a payload, a topic capture, an HTTP form or an operator's command.
 pub(crate) fn decode_text<T: DeserializeOwned>(text: &str, shape: &Shape) -> Result<T, Error> {
     let word = text.trim();
     let as_text = || T::deserialize(Value::from(text));

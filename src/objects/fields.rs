@@ -158,7 +158,8 @@ impl StoredField {
             .map_err(|error| FunctionError::terminal(format!("`{name}` cannot be stored: {error}")))
     }
 
-    /// Returns `None` for an absent state. Fails if no later call could read the value.
+    /// Returns the field's value for storage, or `None` if its state is to be absent. Fails if no later call
+    /// could read the value.
     pub(crate) fn stored_form(&self, slot: &dyn Slot, json: &[u8]) -> Result<Option<TypedValue>> {
         if self.is_none_absent && json == b"null" {
             return Ok(None);

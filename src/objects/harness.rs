@@ -52,7 +52,7 @@ pub struct Harness {
     timers: Vec<Timer>,
     /// The questions to services and tasks that the test has yet to answer, the oldest first.
     open: Vec<OpenQuestion>,
-    /// The wall clock in Unix milliseconds, which is also the runtime time.
+    /// The wall clock in Unix milliseconds, which also serves as the monotonic clock for delays.
     now_ms: u64,
     effects: Effects,
 }
@@ -71,8 +71,8 @@ struct OpenQuestion {
 }
 
 enum QuestionKind {
-    /// A question to a web service. Holds the answer to be completed, and the time at which the egress gives
-    /// up.
+    /// A question to a web service. Holds an answer that still lacks the test's response, and the time at
+    /// which the egress gives up.
     Service(RawAnswer, u64),
     /// A question to a task. Holds the request that started it.
     Task(TypedValue),
@@ -157,9 +157,9 @@ impl Harness {
         self.answer_with(name, 200, body)
     }
 
-    /// Like [`answer`](Self::answer), with a status. Any status but 2xx is a failure. It counts as a
-    /// rejection if it would on a node. A task fails with `body` as the reason. For a timeout,
-    /// [`advance`](Self::advance) the clock instead.
+    /// Like [`answer`](Self::answer), with a status. Any status but 2xx is a failure. As on a node, most 4xx
+    /// statuses count as a rejection: the request has had no effect. A task fails with `body` as the reason.
+    /// For a timeout, [`advance`](Self::advance) the clock instead.
     ///
     /// # Errors
     /// If no such question is open, or a method fails.
@@ -420,7 +420,8 @@ impl OpenQuestion {
     }
 }
 
-/// As on a node, only a refusal or a 304 rules out that a failed request has had an effect.
+/// As on a node, only a 304 or a refusal (most 4xx statuses) rules out that a failed request has had an
+/// effect.
 fn with_response(answer: RawAnswer, response: Option<(u16, &str)>) -> RawAnswer {
     let is_unknown =
         response.is_some_and(|(status, _)| status >= 300 && status != 304 && !is_refusal_status(status));

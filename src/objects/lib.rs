@@ -19,8 +19,8 @@
 //   dispatch ─ finds the method ─► fields: loads the struct ─► arguments ─► the user's method, with a `cx`
 //            ◄─ sends the reply ── fields: stores and publishes what has changed ◄─┘
 //
-// The macros fill a `class`, from which `app` makes what `dispatch` needs, and the `wiring` and the
-// `declarations` for the node.
+// The macros fill a `class`, from which `app` builds the data for `dispatch`, and the node's `wiring` and
+// `declarations`.
 
 fogfun_core::tiny_limits_in_tests!();
 

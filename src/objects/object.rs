@@ -7,7 +7,7 @@ use crate::class::Class;
 use crate::cx::Cx;
 use crate::fields::State;
 
-/// A struct that is a function. [`#[function]`](crate::function) implements this.
+/// A struct that is a stateful function. [`#[function]`](crate::function) implements this.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an object",
     note = "give it an `impl` with `#[function(\"namespace/name\")]`"

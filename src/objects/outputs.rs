@@ -1,7 +1,7 @@
 //! The constants through which an object reaches the outside: topics, web services and blocking work.
 //!
-//! A constant holds only what was written. The application has the egress or the operation for each, and
-//! finds it by the constant's [`Destination`].
+//! A constant holds only its constructor's arguments. The application owns the egress or the asynchronous
+//! operation behind each, and finds it by the constant's [`Destination`].
 
 use std::marker::PhantomData;
 use std::panic::Location;
@@ -15,8 +15,8 @@ use crate::Result;
 
 /// An MQTT topic or a URL that takes values of the type `T`, for [`Cx::publish`](crate::Cx::publish).
 ///
-/// It must be a constant in the `impl` of a `#[function]`. A text, a number and a bool leave as plain text,
-/// a `Vec<u8>` as its bytes, `None` as an empty payload, and all else as JSON.
+/// An `Output` must be a constant in the `impl` of a `#[function]`. A text, a number and a bool are sent as
+/// plain text, a `Vec<u8>` as its bytes, `None` as an empty payload, and all else as JSON.
 pub struct Output<T> {
     pub(crate) destination: Destination,
     takes: PhantomData<fn(T)>,
@@ -40,8 +40,8 @@ pub struct Service<Q, R> {
 
 /// Work that may block, such as the read of a serial port, for [`Cx::ask`](crate::Cx::ask).
 ///
-/// It must be a constant in the `impl` of a `#[function]`. It runs on a thread of its own, after the call
-/// that has asked is committed. An object runs one task at a time.
+/// A `Task` must be a constant in the `impl` of a `#[function]`. It runs on a thread of its own, once the
+/// effects of the method that called `cx.ask` are committed. An object runs one task at a time.
 pub struct Task<Q, R> {
     pub(crate) name: &'static str,
     pub(crate) work: fn(Q) -> Result<R>,
@@ -92,7 +92,7 @@ impl<T> Output<T> {
         Self { destination: Destination::new(To::Topic(topic)), takes: PhantomData }
     }
 
-    /// Posts to a URL. Waiting results are stored under `name`, such as `"home/webhook"`.
+    /// Posts to a URL. Values that wait to be posted are stored under `name`, such as `"home/webhook"`.
     #[must_use]
     #[track_caller]
     pub const fn post(name: &'static str, url: &'static str) -> Self {
@@ -176,7 +176,7 @@ impl<Q: Serialize, R> Task<Q, R> {
         Self { name: checked(name), work }
     }
 
-    /// Makes the question with this argument for the work.
+    /// Makes a request for `cx.ask` that runs the task with this argument.
     pub fn with(self, argument: Q) -> Request<R> {
         Request::new(QuestionTarget::Task(self.name), &argument)
     }

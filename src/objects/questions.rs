@@ -1,4 +1,5 @@
-//! Questions to objects, web services and tasks, with the messages and the state of Python's classes.
+//! Questions to objects, web services and tasks. Messages and state have the same format as for Python's
+//! classes.
 //!
 //! ```text
 //! asker                                        asked

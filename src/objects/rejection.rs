@@ -7,8 +7,8 @@ use fogfun_core::FunctionError;
 
 use crate::Result;
 
-/// Refuses a message, and undoes what its method has done. An object that has asked gets the reason, as does
-/// an HTTP client that waits, and `status` raises no alarm. Any other message becomes a dead letter at once.
+/// Refuses a message, and undoes what its method has done. An object or HTTP client that waits for the answer
+/// gets the reason, and `status` raises no alarm. Any other message becomes a dead letter at once.
 ///
 /// A `#[then]` method keeps its changes and makes no dead letter, because it must be able to clean up after
 /// the method that has asked.

@@ -1,4 +1,4 @@
-//! The [`Shape`] of a stored type, as the declarations of both languages have it.
+//! The [`Shape`] of a stored type, in the form that Rust and Python objects both declare.
 //!
 //! In JSON a shape is a list of its kind and its parts, such as `["list", ["int"]]`. A struct is only named,
 //! and a table of [`Structs`] has its attributes. So a struct may contain itself.

@@ -1,7 +1,7 @@
 //! What `check` warns of: objects that run, but probably not as their author intended.
 //!
-//! Each warning begins with its place. `served_class` finds the mistakes that keep an application from
-//! starting.
+//! Each warning begins with its source location. `served_class` finds the mistakes that keep an application
+//! from starting.
 
 use fogfun_core::TypeName;
 

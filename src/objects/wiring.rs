@@ -1,7 +1,7 @@
 //! Writes the wiring of objects as documents of `module.yaml`, with the ids that Python's classes have.
 //!
-//! A comment names the line of Rust that each part comes from, for the node's errors. The node also checks
-//! the keys that the user has written in attributes.
+//! A YAML comment names the line of Rust that each part comes from, for the node's errors. The node also
+//! checks the keys that the user has written in attributes.
 
 use std::fmt::Write;
 
@@ -33,7 +33,7 @@ pub(crate) struct Settings {
     pub(crate) port: u16,
 }
 
-/// The entries of an ingress's list, each with its place.
+/// The entries of an ingress's list, each with its source location.
 type Entries = Vec<(Value, &'static str)>;
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ pub(crate) struct Wiring {
     topics: Entries,
     schedules: Entries,
     requests: Entries,
-    /// The kind, the spec and the place of each egress.
+    /// The kind, the spec and the source location of each egress.
     egresses: Vec<(&'static str, Value, &'static str)>,
     pub(crate) mistakes: Vec<String>,
 }
@@ -206,7 +206,7 @@ impl Wiring {
         documents.join("---\n")
     }
 
-    /// Each broker has one ingress.
+    /// Returns one `module.yaml` ingress document for each broker.
     fn mqtt_ingresses(&self, Settings { name, place, .. }: &Settings) -> Vec<String> {
         let mut by_broker = std::collections::BTreeMap::<Option<String>, Entries>::new();
         for (mut entry, place) in self.topics.clone() {
@@ -256,7 +256,7 @@ fn http_spec(egress: &Egress, method: &str, url: &str) -> Value {
     json!({"id": egress.id.as_str(), "url": url, "method": method, "format": format, "answers": answers})
 }
 
-/// Completes an entity with what its type implies. The user's keys win.
+/// Completes a Home Assistant entity with what its type implies. The user's keys win.
 fn entity(egress: &Egress, keys: &Value, settable: Option<&StoredField>) -> Value {
     let keys = module_keys(keys);
     let name =
@@ -311,7 +311,7 @@ fn module_keys(keys: &Value) -> Value {
     spelled.into()
 }
 
-/// Adds the keys of `winning` to `base`. `null` stands for no key, and for no keys.
+/// Merges two JSON objects, preferring `winning`. Skips `null` values, and returns `null` if no key is left.
 fn merged(base: Value, winning: Value) -> Value {
     let mut all = Map::new();
     for part in [base, winning] {

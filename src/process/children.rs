@@ -1,7 +1,7 @@
 //! Child processes: which descriptors they inherit, and how they and the orphans among them end.
 //!
-//! The kernel hands an orphan to the nearest subreaper, or else to process 1. A program's shim is a
-//! subreaper, and in a container the node is process 1. Both find their children in `/proc`.
+//! The kernel hands an orphan to the nearest subreaper, or else to process 1. A program's shim (its wrapper
+//! process) is a subreaper, and in a container the node is process 1. Both find their children in `/proc`.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
@@ -39,7 +39,8 @@ pub fn close_on_exec(is_selected: impl Fn(&Path) -> bool) {
 
 /// Makes the kernel send `signal` to the process of `command` when the thread that spawns it ends.
 ///
-/// A child that asked for the signal itself would miss a parent that is killed while the child starts.
+/// The parent-death signal is set before `exec`: a program that set it itself would miss a parent that is
+/// killed while the program starts.
 #[expect(unsafe_code, reason = "std has no parent-death signal")]
 pub fn end_with_parent(command: &mut Command, signal: Signal) {
     let parent = getpid();

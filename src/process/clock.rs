@@ -11,11 +11,12 @@ use std::time::Duration;
 use embassy_time::Instant;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
-/// How often the node reads the wall clock. A longer interval delays the first use of a synchronised clock; a
-/// shorter one wakes an idle board more often until then.
+/// How often the node checks whether the wall clock is synchronised, and reads it if so. A longer interval
+/// delays the clock's first use; a shorter one wakes an idle board more often until then.
 pub const CLOCK_PROOF_INTERVAL: Duration = Duration::from_secs(30);
 
-/// One reading of both clocks, from which runtime time follows until the next boot.
+/// A simultaneous reading of CLOCK_BOOTTIME and runtime time, from which runtime time is computed until the
+/// next boot.
 #[derive(Clone, Copy, Debug, minicbor::Encode, minicbor::Decode)]
 pub struct Clock {
     /// CLOCK_BOOTTIME in microseconds.

@@ -14,7 +14,8 @@ pub fn processes() -> usize {
     processes_within(count(), memory_limit_bytes(Path::new("/sys/fs/cgroup"), &groups))
 }
 
-/// The variable that gives each of these processes its share of the cores, unless the user has set it.
+/// The environment variable that gives each of a program's processes its share of the cores, unless the user
+/// has set it.
 ///
 /// Numeric libraries would start a thread for each core in each process. OpenBLAS and MKL read this variable
 /// too, but prefer their own, so a user's `OPENBLAS_NUM_THREADS` or `MKL_NUM_THREADS` also holds.
@@ -49,7 +50,8 @@ fn memory_limit_bytes(root: &Path, groups: &str) -> Option<u64> {
 }
 
 /// The part of a memory limit that one process needs. Chosen: Python takes 16 MB before it loads libraries,
-/// the node shares the limit, and the manifests' 256 MiB must serve the four cores of a Raspberry Pi.
+/// the node shares the limit, and the Kubernetes manifests' 256 MiB must serve the four cores of a Raspberry
+/// Pi.
 pub const PROCESS_BYTES: u64 = 64 * 1024 * 1024;
 const THREADS_VARIABLE: &str = "OMP_NUM_THREADS";
 

@@ -19,7 +19,7 @@ pub enum Point {
     AfterSync,
     BeforePubrec,
     AfterPubrec,
-    /// Before each transaction of a fold.
+    /// Before each transaction of a fold, which compacts the log into LMDB.
     DuringFold,
     /// Before a segment of the log is renamed or removed.
     AtSegmentRelease,

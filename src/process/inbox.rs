@@ -1,18 +1,18 @@
 //! Inboxes, through which threads pass work to each other in batches, with one lock per batch.
 //!
 //! [`push`](Inbox::push) never blocks. Its items are bounded by the state machines (channel credit, one store
-//! command at a time) or by the shell (bytes in flight per connection, admin clients).
+//! command at a time) or by the I/O code (bytes in flight per connection, admin clients).
 //! [`push_waiting`](Inbox::push_waiting) blocks while the inbox is full, so it is only for threads that
-//! thread 0 never waits for.
+//! thread 0, which runs the sockets, never waits for.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-/// Batches that may wait for thread 0 before another worker's thread blocks. A batch is the output of one
-/// turn of a worker (at most 256 invocations). Fewer stall workers sooner; more let a slow socket hold more
-/// memory.
+/// Batches that may wait for thread 0, which runs the sockets, before another worker's thread blocks. A batch
+/// is the output of one turn of a worker (at most 256 invocations). Fewer stall workers sooner; more let a
+/// slow socket hold more memory.
 pub const BATCHES_WAITING_MAX: usize = 256;
 
 /// A queue with any number of producers and one consumer, which is a thread or a task.

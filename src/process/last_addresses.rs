@@ -3,8 +3,8 @@
 //! The name server is often a home router, which may fail together with a board. Each lookup still asks it,
 //! but waits only briefly if the name was resolved before. A late answer is used for the next lookup.
 //!
-//! A board of a cluster restarts its process at each handover, so it also keeps the addresses in a file. Each
-//! line has a name and its addresses.
+//! A board of a cluster restarts its process at each handover of leadership, so it also keeps the addresses
+//! in a file. Each line has a name and its addresses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -47,7 +47,7 @@ struct Name {
     /// Whether a thread is already waiting for the name server's answer for this name. No second one is
     /// started then, so that threads do not pile up while the server is silent.
     is_asked: bool,
-    /// The addresses in the file.
+    /// This name's addresses as last saved to disk.
     saved: Vec<SocketAddr>,
     saved_at: Option<Instant>,
 }

@@ -47,7 +47,7 @@ impl Log for Logger {
 }
 
 /// Escapes control characters (except `kept`) and invisible or bidirectional characters in JSON's notation.
-/// So an id cannot control a terminal, imitate another id, or forge a line in the journal.
+/// So an id cannot control a terminal, imitate another id, or forge a line in systemd's journal.
 pub fn printable<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     let is_unprintable =
         |character: char| !kept.contains(&character) && (character.is_control() || is_deceptive(character));

@@ -1,8 +1,8 @@
 //! The process's limit of open files, and the part of it that connections leave to storage.
 //!
-//! The kernel gives each new file the lowest free number below the limit. A connection is refused if it would
-//! get one of the highest numbers. So those stay free for storage and the admin socket, and no component
-//! needs to count the sockets of the others.
+//! The kernel gives each new file the lowest free descriptor number. The node refuses a connection if it
+//! would get one of the highest numbers. So those stay free for storage and the admin socket, and no
+//! component needs to count the sockets of the others.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -39,6 +39,6 @@ pub fn check_room() -> io::Result<()> {
 /// The highest value to which the open-file limit is raised: Linux's default of `fs.nr_open`. Some containers
 /// allow a billion, but child programs inherit the limit, and may try to close each descriptor below it.
 const RAISED_MAX: u64 = 1 << 20;
-/// The most file descriptors that connections leave free for storage. Chosen: several times what a fold, a
-/// snapshot and the journal open together.
+/// The most file descriptors that connections leave free for storage. Chosen: several times what log
+/// compaction, a snapshot and the journal of past calls open together.
 const RESERVED_MAX: u64 = 128;

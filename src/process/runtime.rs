@@ -1,4 +1,5 @@
-//! The directory for a node's files that need not survive a power cut: crash notes and programs' sockets.
+//! The directory for a node's files that need not survive a power cut: notes on which message was running at
+//! a crash, and programs' sockets.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -6,7 +6,7 @@ use fogfun_core::connector::io::{ClockSource, WallClock};
 /// Which clocks the module trusts: the key `clock`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// Trusts the wall clock unless its time is only a guess, with nothing to suggest that it is right.
+    /// Trusts the wall clock if there is any evidence that it is right, such as NTP or a hardware clock.
     Auto,
     Synchronised,
     Always,
@@ -22,7 +22,8 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Applies a new reading. A guessed time is never earlier than `reached_ms` or the previous guess.
+    /// Applies a new reading of the wall clock. An untrusted reading is raised to at least the time of the
+    /// clock `before`, or to `reached_ms` if there is none.
     pub(super) fn follow(
         before: Option<Self>,
         mut reading: WallClock,

@@ -1,8 +1,8 @@
 //! The schedules of one document as a [`Connector`]: it turns due ticks into records.
 //!
-//! A schedule's progress is a key of kind `Accepted`, which earlier versions keep without reading it. Each
-//! target has separate progress, which advances at that function's speed. So a function that is down misses
-//! its ticks, instead of collecting them in its mailboxes.
+//! A schedule's progress is stored under a key of kind `Accepted`, which earlier versions keep without
+//! reading it. Each target has separate progress, which advances at that function's speed. So a function that
+//! is down misses its ticks, instead of collecting them in its mailboxes.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ struct Schedules {
     lanes: Vec<Lane>,
     /// The stored progress of schedules that the module no longer has, by number.
     removed: Vec<(u64, Progress)>,
-    /// Warnings for the next flush.
+    /// Warnings that have yet to be passed to the worker.
     events: Vec<(AlarmKind, String)>,
     /// `None` until the first reading of the wall clock has arrived.
     clock: Option<Clock>,
@@ -225,7 +225,7 @@ impl Schedules {
 }
 
 impl Lane {
-    /// Whether the next ticks wait for addresses that fail.
+    /// Whether the next ticks wait, because their target id, or too many of all ids, have failing messages.
     fn is_stuck(&self, config: &SchedulesConfig, failing: &[Address]) -> bool {
         let mut of_target = failing.iter().filter(|address| *address.function_type() == self.target);
         match config.schedules[self.schedule].id.as_deref() {
@@ -387,8 +387,8 @@ impl Message {
     }
 }
 
-/// Passes a schedule's tick for one id to the worker. If a router fails, the dead letter's headers keep the
-/// address for a retry.
+/// Passes a schedule's tick for one id to the worker. If one of the ingress's routers fails on it, the dead
+/// letter's headers keep the target address for a retry.
 fn accept(target: &TypeName, id: &str, Message(value, headers): &Message, worker: &mut dyn WorkerApi) {
     let undecoded = || {
         let mut headers = Headers::clone(headers);
@@ -411,6 +411,6 @@ const TARGET: &str = "target";
 const ID: &str = "id";
 /// The pause before a schedule continues with overdue ticks, so that other records get their turn.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A tick for all ids continues past a few failing ids, but waits if more than this many fail. Chosen: a
-/// quarter of a full page.
+/// A tick for all ids continues past a few ids whose messages are failing, but waits if more than this many
+/// are. Chosen: a quarter of a full page of ids.
 const FAILING_IDS_MAX: usize = 64;

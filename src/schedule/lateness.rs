@@ -1,4 +1,5 @@
-//! Decides which ticks count as missed, not counting the time for which the worker held them back.
+//! Decides which ticks are so late that they count as missed. The time for which they were held back while
+//! the node caught up after a downtime does not count.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::io::Hold;

@@ -7,12 +7,12 @@
 //! ```
 //! | fault | without the rule | rule |
 //! |---|---|---|
-//! | a crash between a tick and its note | lost or doubled | both are in one frame |
-//! | a crash within `ids: all` | lost or doubled for some ids | each page's frame has the cursor |
+//! | a crash between a tick and storing the progress | lost or doubled | both are in one commit |
+//! | a crash within `ids: all` | lost or doubled for some ids | each page's commit has the cursor |
 //! | a clock is set back, or behind after a failover | ticks repeat | only times after the last tick count |
 //! | a board boots with yesterday's time | ticks at wrong times | times of day wait for a trusted clock |
-//! | a crash and a downtime before the first tick | that tick is lost | the first frame has the beginning |
-//! | a downtime | ticks overtake records and each other | the worker's hold releases them in order |
+//! | a crash and a downtime before the first tick | that tick is lost | the beginning is committed first |
+//! | a downtime | ticks overtake records and each other | the worker holds them back, to keep the order |
 //! | a million ids, or a function that is down | mailboxes close the intake | a tick waits for the last |
 //!
 //! Times are Unix milliseconds. This module reads no clock and no file.
@@ -51,7 +51,7 @@ pub struct Schedule {
     pub number: u64,
     pub rule: Rule,
     pub targets: Vec<TypeName>,
-    /// `None` for every id that has state.
+    /// The id that gets the ticks; `None` sends them to every id that has state.
     pub id: Option<SmolStr>,
     pub missed: Missed,
 }

@@ -10,10 +10,10 @@ use super::zone::Zone;
 #[derive(Clone, Debug)]
 pub enum Rule {
     Cron(Box<Cron>),
-    /// At the multiples of this many milliseconds.
+    /// Whenever Unix time is a multiple of this many milliseconds.
     Every(u64),
     Sun(Sun),
-    /// Each time that the node starts or takes over.
+    /// Each time that the node starts or takes over as a cluster's leader.
     Start,
 }
 

@@ -21,7 +21,8 @@ pub(super) struct Progress {
     /// The number of missed ticks that have not been reported yet. The next tick's message carries it.
     #[n(1)]
     skipped: u64,
-    /// Whether the schedule started on a guessed time. If so, setting the clock causes no missed ticks.
+    /// Whether the schedule started while the wall clock was not trusted. If so, setting the clock causes no
+    /// missed ticks.
     #[n(2)]
     began_by_guess: bool,
     /// The tick of an `ids: all` schedule that has reached only some of the ids so far.
@@ -49,7 +50,7 @@ pub(super) struct Tick {
 
 pub(super) struct Ticks {
     pub(super) progress: Progress,
-    /// Whether the working epoch must store `progress`.
+    /// Whether `progress` has changed, and must be stored with the next commit.
     pub(super) is_dirty: bool,
     request: Request,
     has_begun: bool,
@@ -65,8 +66,8 @@ enum Request {
     At(u64),
 }
 
-/// The current time, and which ticks count as missed or held at that time. All schedules share it within one
-/// call.
+/// The current time, and which ticks count as missed or are held back at that time. All schedules share it
+/// within one call of the connector.
 #[derive(Clone, Copy)]
 pub(super) struct Moment {
     pub(super) clock: Clock,
@@ -77,7 +78,8 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    /// Whether a tick scheduled for `time_ms` may be sent: it is due, and the worker is not holding it back.
+    /// Whether a tick scheduled for `time_ms` may be sent: it is due, and is not held back while the node
+    /// catches up after a downtime.
     pub(super) fn releases(self, time_ms: u64) -> bool {
         time_ms <= self.now_ms && self.hold.releases(self.clock.runtime_ms(time_ms))
     }
@@ -129,8 +131,8 @@ impl Ticks {
         self.progress.last_ms > now_ms + SET_BACK_MS
     }
 
-    /// Begins the schedule once the clock allows it. An interval also restarts if the clock was set back so
-    /// far that it would stall.
+    /// Begins the schedule. A time-of-day schedule waits for a trusted clock. An interval also restarts
+    /// if the clock was set back so far that it would stall.
     pub(super) fn follow(&mut self, schedule: &Schedule, zone: &Zone, clock: Clock, now_ms: u64) {
         if matches!(self.request, Request::New) {
             self.request = Request::At(now_ms);
@@ -152,7 +154,7 @@ impl Ticks {
         self.next_ms = schedule.rule.next(self.progress.last_ms, zone);
     }
 
-    /// Takes the first tick that is due, unless it is held.
+    /// Takes the first tick that is due, unless it is held back while the node catches up after a downtime.
     pub(super) fn poll(&mut self, schedule: &Schedule, zone: &Zone, moment: Moment) -> Option<Tick> {
         if !self.skip_missed(schedule, zone, moment) {
             return None;

@@ -1,4 +1,4 @@
-//! Time zones: the system's file if it has one, and else a table that `build.rs` has made.
+//! Time zones: from the system's TZif file if it has one, and else from a table that `build.rs` has made.
 //!
 //! The table lets a zone be named in a container image without zone files. It has each zone's present rule,
 //! and the whole TZif file of a zone with irregular changes ahead. An entry is name · 0 · length (u16 LE) ·
@@ -16,9 +16,9 @@ use jiff::{Timestamp, ZonedDateTime};
 #[derive(Clone)]
 pub struct Zone {
     rules: TimeZone,
-    /// The IANA name, unless the zone was given as a file or a rule.
+    /// The IANA name, unless the zone was given as a TZif file or a POSIX `TZ` rule.
     name: Option<String>,
-    /// The system's file, which is newer than the table wherever the system gets updates.
+    /// The system's TZif file, which is newer than the built-in table wherever the system gets updates.
     pub file: Option<PathBuf>,
 }
 

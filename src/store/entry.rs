@@ -15,8 +15,9 @@
 //! A *ballot* has this layout but is not an entry: it carries the number of the next entry, the ballot's
 //! term, and the vote (u64 LE) as payload. More payload may follow the vote.
 //!
-//! A frame's payload is its head in postcard (view, epoch, runtime ms, proven pair), followed by its sections
-//! ([`fogfun_core::state::frame`]). Session entries are encoded like a frame's records, without sections.
+//! A frame's payload is its head in postcard (view, epoch, runtime ms, last synchronised pair of runtime and
+//! Unix time), followed by its sections ([`fogfun_core::state::frame`]). Session entries are encoded like a
+//! frame's records, without sections.
 
 use bytes::Bytes;
 use fogfun_core::state::epoch::{Epoch, TimeStamp};

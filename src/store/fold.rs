@@ -131,7 +131,7 @@ impl PendingFold {
     }
 }
 
-/// The newest record of each key, oldest first.
+/// The newest put or delete of each key in a buffer, in the order of their arrival.
 struct MergedRecords<'a> {
     records: Vec<Record<'a>>,
 }

@@ -6,11 +6,12 @@
 //!
 //! - After a failed write or sync the log never appends to that segment again. Only the entries that were
 //!   synced before the failure count.
-//! - A segment that the base covers becomes a spare. Spares and segments together stay within the log's bound
-//!   plus two segments.
+//! - A segment whose entries are all in the database becomes a spare file. Spares and segments together stay
+//!   within the log's bound plus two segments.
 //! - A write may follow an entry other than the last. It then starts a new segment, which supersedes the
 //!   rest.
-//! - The ballot is in each segment's header, and between entries wherever it changed, so no fold frees it.
+//! - The ballot (term and vote) is in each segment's header, and between entries wherever it changed, so
+//!   recycling old segments never loses it.
 //! - The log overwrites a spare only after the spare's name is durable.
 
 use std::io;

@@ -16,7 +16,7 @@
 //! directory, and removes the previous manifest. The highest number counts. The second manifest sets `ready`
 //! once the first segment is durable, so a directory that is ready and has no log has lost it.
 //!
-//! If neither copy can be read, the segments' headers supply the identity.
+//! If neither copy of the manifest can be read, the segments' headers supply the data directory's random id.
 
 use std::cmp::Ordering;
 use std::{fmt, io};
@@ -153,7 +153,7 @@ pub(super) struct SharedEnd {
 }
 
 impl SharedEnd {
-    /// Whether a log that ends at `last` has lost entries since the stop.
+    /// Whether a log that ends at `last` has lost entries since the last clean stop.
     ///
     /// A leader may truncate the log after the next start, so this record is valid only while no later
     /// segment exists. Every start creates a segment, so no start has to erase the record.

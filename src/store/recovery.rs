@@ -45,7 +45,7 @@ pub(super) struct Scan {
     pub(super) tail_bytes: Vec<u8>,
     /// The highest term and vote found anywhere in the log.
     pub(super) ballot: Ballot,
-    /// The keys and values of the session entries found after a corruption. They are kept, because they
+    /// The keys and values of the MQTT session entries found after a corruption. They are kept, because they
     /// record what the broker knows.
     pub(super) salvage: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) lost: Option<Degraded>,

@@ -2,8 +2,9 @@
 //!
 //! - An entry is *synced* on this board exactly when [`handle`](Store::handle) has answered `Appended`. On a
 //!   single board that also *commits* it.
-//! - The unfolded end of a [shared](Store::open_shared) log may be truncated. So the store keeps those
-//!   entries unmerged, sharing their bytes with Raft, and the caller says where a fold ends.
+//! - Raft may truncate the entries of a [shared](Store::open_shared) log that are not in the database yet. So
+//!   the store keeps those entries unmerged, sharing their bytes with Raft, and the caller says where a fold
+//!   ends.
 //! - After a failed write the store keeps the entries, and writes them to a new segment on command. It never
 //!   reads back to see what reached the disk.
 //! - An idle store writes nothing.
@@ -44,7 +45,7 @@ pub struct Store<D: Disk, B: Base> {
     fold: Option<Fold>,
     /// Whether the log files have been checked for damage, which is the first step of each fold.
     is_verified: bool,
-    /// View and epoch of the last frame that a node has appended.
+    /// View and epoch of the log's last frame, to check that frames are appended in order.
     last_frame: (u64, Epoch),
     /// The last entry that an earlier process [noted](Self::note_committed) as committed.
     commit_note: Option<CommitNote>,
@@ -259,8 +260,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         if is_alone || lacks.is_some() {
             return None;
         }
-        // Report a shortened log only if the node is stopped. A running member reports it through gossip
-        // instead.
+        // Report a shortened log only if the node is stopped and its store opened read-only. A running member
+        // reports it through gossip instead.
         if lost_end.is_some() && self.is_read_only {
             return Some("its log has lost entries".to_owned());
         }
@@ -355,7 +356,8 @@ impl<D: Disk, B: Base> Store<D, B> {
         if damage.is_some() && damage != self.manifest.damaged {
             let mut manifest = self.manifest.clone();
             manifest.damaged = damage;
-            // If the save fails, remember the damage in memory. After a restart the audit finds it again.
+            // If the save fails, remember the damage in memory. After a restart the database check finds it
+            // again.
             if self.replace_manifest(manifest.clone()).is_err() {
                 self.manifest = manifest;
             }

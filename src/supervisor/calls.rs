@@ -12,8 +12,8 @@
 //!     └────────── the suspect fails, or a call has waited for a head start ───┘
 //! ```
 //!
-//! After a suspect has crashed a process, the next process is `Reserved` for the other calls before it is
-//! `Open`.
+//! After an already suspected call has crashed a process, the next process is `Reserved` for the other calls
+//! before it is `Open`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,8 +41,8 @@ pub(crate) struct Calls {
 enum Turn {
     #[default]
     Open,
-    /// After a restart, only ordinary calls are sent until this time. Suspects, which may have caused the
-    /// crash, wait.
+    /// After the program's restart, only ordinary calls are sent until this time. Calls that may have caused
+    /// the crash wait.
     Reserved {
         until: Instant,
     },
@@ -252,8 +252,8 @@ impl Calls {
         self.attempts.iter().map(|attempt| attempt.deadline).min()
     }
 
-    /// Returns the time at which the current wait ends, so that [`next`](Self::next) may return a call even
-    /// if no attempt has finished.
+    /// Returns the time at which queued calls stop being held back, so that [`next`](Self::next) may return a
+    /// call even if no attempt has finished.
     pub(crate) fn next_turn(&self) -> Option<Instant> {
         match self.turn {
             Turn::Draining { until } => Some(until),

@@ -34,7 +34,8 @@
 //! - After `Unreachable`, or the timeout of a probe or a single suspect, [`Output::Serving`] follows as soon
 //!   as the program serves.
 //!
-//! The supervisor knows no transport, and does not read a request. The callers' permits bound its calls.
+//! The supervisor knows no transport, and does not read a request. Its callers limit the number of concurrent
+//! calls.
 
 #![allow(missing_docs, reason = "the crate is internal, and an item that needs no words gets none")]
 

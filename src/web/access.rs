@@ -15,7 +15,8 @@ use hyper::{StatusCode, Uri};
 
 /// The header that must carry the page's CSRF token in every request that changes something.
 const TOKEN_HEADER: &str = "fogfun-token";
-/// Domains that may follow the board's name. None of them can be registered on the internet.
+/// Domains that may follow the board's name in the `host` header. None of them can be registered on the
+/// internet.
 const DOMAINS_AT_HOME: [&str; 7] =
     ["local", "lan", "home", "home.arpa", "internal", "localdomain", "intranet"];
 

@@ -102,7 +102,7 @@ pub fn boards(status: &Status, own: &str) -> Value {
     json!({ "boards": boards })
 }
 
-/// A state's value, for the response to a change.
+/// A state's value as JSON, for the response to the request that deletes the state.
 pub fn held(entries: &[StateEntry]) -> Value {
     entries.first().map_or(Value::Null, |entry| shown(&entry.value))
 }

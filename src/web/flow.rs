@@ -46,7 +46,8 @@ fn boxes(application: &Application, direction: Direction) -> Vec<FlowBox> {
     boxes
 }
 
-/// Returns a command that publishes a first message; `None` if every ingress needs TLS, WebSocket or a login.
+/// Returns an example `mosquitto_pub` command for the page; `None` if every ingress needs TLS, WebSocket or a
+/// login.
 pub fn first_message(application: &Application) -> Option<String> {
     let listener = application.listener.as_ref().filter(|it| it.users_file.is_none() || it.is_login_optional);
     let in_clear = |connector: &SessionConfig| match connector.broker.is_listener() {

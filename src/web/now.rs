@@ -23,7 +23,7 @@ const SAMPLES_MAX: usize = 120;
 /// The number of samples of the flow diagram's counts that are kept: one minute.
 const FLOWS_MAX: usize = 12;
 
-/// Totals since the start, sampled every few seconds. An idle node takes no samples.
+/// Message counts since the start, sampled every few seconds. An idle node takes no samples.
 #[derive(Default)]
 pub struct History {
     /// Messages received and sent, oldest sample first.
@@ -80,7 +80,7 @@ pub struct HostFacts<'a> {
     pub places: &'a [FlowBox],
     pub declared_flows: &'a Flows,
     pub id_counts: &'a IdCounts,
-    /// A command that publishes a first message.
+    /// An example `mosquitto_pub` command, with which the user can send a first message.
     pub first_message: Option<&'a str>,
 }
 
@@ -138,7 +138,8 @@ pub fn now(status: &Status, history: &History, around: &HostFacts<'_>) -> Value 
     })
 }
 
-/// Removes the hub's sites from the listener's status. There may be thousands, so `/v1/sites` serves them.
+/// Removes the sites (remote nodes that connect to this one) from the MQTT listener's status. There may be
+/// thousands, so `/v1/sites` serves them.
 fn without_sites(listener: &ListenerStatus) -> ListenerStatus {
     let mut listener = listener.clone();
     listener.declared.retain(|session| !session.is_site);

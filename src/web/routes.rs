@@ -216,7 +216,7 @@ fn timer_cancellation(body: &[u8]) -> Result<AdminRequest, Refusal> {
     request().ok_or_else(|| bad("the body needs the `from` and the `key` of a timer".to_owned()))
 }
 
-/// The body must name a dead letter or a group, so that a mistake never selects all.
+/// The body must name one dead letter or one group of similar ones, so that a mistake never selects all.
 fn letters(body: &[u8]) -> Result<DeadLetterFilter, Refusal> {
     let body = object(body)?;
     let text = |name: &str| body[name].as_str().map(str::to_owned);

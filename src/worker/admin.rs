@@ -77,8 +77,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 self.search(now).list_ids(&wanted, &after, ids_max, &self.dead_letters, &self.journal)
             }
             AdminRequest::Why { function_type, id, .. } => self.why(now, function_type.zip(id)),
-            // The shell flushes the journal. This answer tells it that the worker has passed on all its
-            // entries.
+            // The host flushes the journal of past calls. This answer tells it that the worker has passed on
+            // all its journal entries.
             AdminRequest::JournalFlush => Ok(AdminReply::Done { count: 0 }),
             AdminRequest::JournalErase => {
                 self.journal.outdate_baselines();
@@ -182,7 +182,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Reports what waits for one function type and id. The shell adds the calls from the journal.
+    /// Reports what waits for one function type and id. The host adds its past calls from the journal file.
     fn why(&self, now: Instant, address: Option<(String, String)>) -> Result<AdminReply, String> {
         let mut calls = IdCalls { now_ms: now.as_millis(), ..IdCalls::default() };
         if let Some((function_type, id)) = address {
@@ -380,7 +380,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         value: &AdminValue,
         expected: Option<&AdminValue>,
     ) -> Result<AdminReply, String> {
-        // Two entries suffice to tell a table from a value.
+        // Two entries suffice to tell a table state from a single-value state.
         let before = self.search(now).entries([function_type, id, name], 2)?;
         if expected.is_some() && expected != before.first().map(|entry| &entry.value) {
             return Err(format!("`{name}` has changed since it was read"));
@@ -432,7 +432,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.check_takes_messages()?;
         let value = set::decode_value(value)?;
         let argument = TypedValue::new(value.typename, value.value);
-        // A function in a program expects record headers on every message that has no caller.
+        // A function in an external program expects record headers on every message that has no caller.
         let mut headers = None;
         if self.config.application.is_in_program(function_type)
             && let Some(time_ms) = self.notes.wall_ms()
@@ -488,8 +488,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(AdminReply::Done { count })
     }
 
-    /// Makes dead letters of the failed messages that wait for a retry, until the epoch is full or there is
-    /// no room for more dead letters.
+    /// Makes dead letters of the failed messages that wait for a retry, until the epoch reaches its size
+    /// limit or there is no room for more dead letters.
     fn set_aside_failing(&mut self, now: Instant, function_type: &str) -> Result<AdminReply, String> {
         let mut count = 0;
         for (index, _) in self.mailboxes(function_type, None)? {

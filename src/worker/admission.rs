@@ -14,7 +14,7 @@
 //! - Waiting ids never keep each other from running. If they still fill the account, as after a start with
 //!   less memory, the worker *overdraws* it: it stops counting some of their bytes, enough to leave a tenth
 //!   of the account for the effects of invocations.
-//! - A function's messages and other workers do not wait for a worker that has nothing left to finish.
+//! - The limit holds back functions and other workers only while this worker has work that it can finish.
 
 use fogfun_core::admin::Counter;
 use fogfun_core::connector::REPLY_TYPE;
@@ -71,7 +71,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         has_earned
     }
 
-    /// Whether other workers must stop sending until this worker has fewer waiting ids.
+    /// Whether other workers must stop sending until fewer of this worker's ids have waiting messages.
     pub(super) fn is_full_of_ids(&self) -> bool {
         self.has_most_waiting_ids() && self.is_finishing_work()
     }
@@ -132,7 +132,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
         self.admission.vain_evictions += 1;
-        // Further evictions cannot help once all changes are committed and folded.
+        // Further evictions cannot help once all changes are committed and folded into the LMDB base.
         let is_final = !self.epochs.can_fold() && self.epochs.uncommitted().is_none();
         if is_final || self.admission.vain_evictions >= VAIN_EVICTIONS_MAX {
             let awaited_bytes = self.instances.awaited_bytes().unwrap_or(0);
@@ -177,7 +177,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             && !self.instances.has_messages(address)
     }
 
-    /// The bytes of the waiting ids, and of the unsent messages that will wake ids on other workers.
+    /// The memory of the ids with waiting messages, and of the unsent messages for ids on other workers.
     fn woken_bytes(&self) -> usize {
         self.instances.held().waiting_bytes + self.channels.memory_bytes()
     }
@@ -201,6 +201,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 const CONSUMED_PER_TIMER: u32 = 2;
 /// Caps the count of consumed messages, so that at most eight timers are admitted at once (chosen).
 const CONSUMED_MAX: u32 = 8 * CONSUMED_PER_TIMER;
-/// After this many useless evictions in a row, the worker exceeds its memory limit without waiting for a last
-/// commit, because other writes may never cease (chosen: two folds cover every earlier call).
+/// After this many evictions in a row that free too little, the worker exceeds its memory limit even if
+/// changes are still uncommitted or unfolded, because writes may never cease (chosen: two folds cover every
+/// earlier call).
 const VAIN_EVICTIONS_MAX: u32 = 3;

@@ -1,6 +1,6 @@
 //! Time-driven work: firing timers, sweeping expired entries, and subtracting and catching up a downtime.
 //!
-//! Each runs a page at a time, so that records are not delayed.
+//! Each of these tasks runs a page at a time, so that records are not delayed.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, EventText};
@@ -279,5 +279,5 @@ const UNREAD_RETRY: Duration = Duration::from_secs(1);
 /// A process that is not frozen handles a timeout at most this late (chosen).
 const WAKE_DELAY_MAX: Duration = Duration::from_millis(100);
 /// If the process was frozen for longer than this, the connectors are told that the records in their sockets
-/// may be stale. A shorter delay is ignored, so that a busy board skips no command (chosen).
+/// may be stale. A shorter delay is ignored, so that a busy board does not skip commands as stale (chosen).
 const LIVE_DELAY_MAX: Duration = Duration::from_secs(5);

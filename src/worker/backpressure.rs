@@ -1,4 +1,4 @@
-//! Adds up the memory of a worker's parts, and applies the [stages](Stage) of the account to them.
+//! Adds up the memory of a worker's parts, and applies the [stages](Stage) of its memory budget to them.
 //!
 //! Each part counts its own bytes. Debug builds recount at each commit.
 
@@ -62,7 +62,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// must be able to spill meanwhile. A full epoch withholds credit until the next cut.
     ///
     /// Unsent messages cannot be spilled, so two workers that are full of them still grant each other credit.
-    /// If outboxes or idle instances fill the account instead, the other workers wait until those shrink.
+    /// If outboxes or idle instances fill the memory instead, the other workers wait until those shrink.
     pub(super) fn has_room(&self) -> bool {
         let has_unsent = self.channels.unsent_count() > 0;
         let is_full_of_outbox = || {
@@ -207,8 +207,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
-    /// Frees the buffers of empty mailboxes above `Stage::Calm`. Keeping a buffer saves an allocation for the
-    /// next message, but the account does not count it, although it is a quarter of a small instance.
+    /// Frees the buffers of empty mailboxes if memory use is above `Stage::Calm`. Keeping a buffer saves an
+    /// allocation for the next message, but the memory account does not count it, although it is a quarter of
+    /// a small instance.
     pub(super) fn free_spare_memory(&mut self) {
         if self.is_above(Stage::Calm) {
             self.instances.free_empty_mailboxes();
@@ -306,6 +307,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// How many leading messages of a mailbox stay in memory when the others are evicted. None stay if the
 /// address waits for its function, or if an address or another worker waits for memory.
 const MAILBOX_KEPT_MESSAGES: usize = 16;
-/// Session entries cannot be spilled, and have this many copies outside the account: one in the store's
-/// unfolded changes, and one while a fold or a start merges those changes. See [`Share::Sessions`].
+/// Session entries cannot be spilled, and have this many copies outside the memory account: one in the
+/// store's unfolded changes, and one while a fold or a start merges those changes. See [`Share::Sessions`].
 const SESSION_COPIES: usize = 2;

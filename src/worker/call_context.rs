@@ -1,7 +1,7 @@
 //! The interface between the worker and a call protocol (remote or helper) during one address's turn.
 //!
-//! A protocol reads messages and states, schedules addresses and emits calls. Only the worker applies effects
-//! and makes dead letters, so a protocol cannot change an epoch.
+//! A call protocol reads messages and states, schedules addresses and emits calls. Only the worker applies
+//! effects and makes dead letters, so a protocol cannot change what an epoch commits.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::function::effects::Effects;

@@ -1,4 +1,4 @@
-//! The calls under way to one kind of callee: remote functions, or helpers.
+//! The calls under way to one kind of callee: remote functions, or helper processes.
 //!
 //! Invariants:
 //! - An address has at most one batch, and a batch at most one call in flight.

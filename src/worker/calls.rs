@@ -1,5 +1,5 @@
-//! Runs the addresses whose function is remote or invoked by a helper.
-//! Each protocol performs one step, and the worker carries out the action that the step returns.
+//! Runs the addresses whose function is remote or invoked by a helper process. The code for that kind of call
+//! performs one step, and the worker carries out the action that the step returns.
 
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;

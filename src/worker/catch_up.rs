@@ -1,9 +1,9 @@
 //! Holds timers and ticks back after a downtime, until its records are handled. Then it releases them in the
 //! order in which they were due.
 //!
-//! A catch-up begins at a start or a takeover, after a freeze, and when the clock is set. It consists of
-//! *rounds*, which the [`Coordinator`] on worker 0 opens. In a round each worker applies a [`Hold`], and
-//! reports once:
+//! A catch-up begins at a start or a failover, after the process was frozen, and when the clock is set. It
+//! consists of *rounds*, which the [`Coordinator`] on worker 0 opens. In a round each worker applies a
+//! [`Hold`], and reports when:
 //!
 //! 1. its ingresses have delivered what waited for them;
 //! 2. the messages have arrived that other workers had sent before their last report;
@@ -16,7 +16,7 @@
 //! ticks of a failing address, and [`LiveTimers`] fire despite the hold.
 //!
 //! Invariants:
-//! - A worker that holds anything back gets `Over` later, unless the node stops.
+//! - A worker that holds timers or ticks back gets `CatchUpItem::Over` later, unless the node stops.
 //! - Records and messages are never held. Nothing here is stored: after a crash the catch-up begins again.
 
 mod coordinator;
@@ -67,7 +67,7 @@ pub(super) struct CatchUp {
     /// The timers set by new records during the catch-up, which may fire although overdue ones wait. `None`
     /// outside a catch-up.
     live: Option<LiveTimers>,
-    /// The addresses of all workers that have failed during this catch-up.
+    /// The addresses, on any worker, whose invocations have failed during this catch-up.
     failing: Vec<Address>,
     /// When to look again for failing addresses, which a catch-up does not wait for. `None` outside a
     /// catch-up.
@@ -78,9 +78,9 @@ pub(super) struct CatchUp {
 #[derive(Debug)]
 struct OpenRound {
     round: Round,
-    /// What the worker was still waiting for when its time ran out.
+    /// What the worker was still waiting for when the catch-up's time ran out.
     given_up: Option<String>,
-    /// Set once the round waits only for the functions.
+    /// Set once the catch-up round waits only for the functions to handle their messages.
     mailboxes: Option<MailboxScan>,
     check_at: Instant,
 }
@@ -93,7 +93,7 @@ struct MailboxScan {
     position: usize,
 }
 
-/// What keeps a worker from reporting.
+/// What keeps a worker from reporting a catch-up round as done.
 #[derive(Debug)]
 enum WaitReason {
     Connector { name: TypeName, what: &'static str },
@@ -416,9 +416,10 @@ fn is_synchronised(reading: WallClock) -> bool {
 }
 
 const COORDINATOR: WorkerIndex = WorkerIndex(0);
-/// How often an open round is checked without an input, because a peer counts as absent after a timeout.
+/// How often an open catch-up round is checked without an input, because a peer counts as absent after a
+/// timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a worker that holds timers visits its instances, to find the failing ones (chosen).
+/// How often a worker searches for failing instances while a catch-up holds its timers back (chosen).
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 /// A worker that knows this many failing addresses looks for no more. Chosen: about 20 KB.
 const FAILING_MAX: usize = 256;

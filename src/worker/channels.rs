@@ -1,10 +1,10 @@
 //! The channels to the other workers: FIFO and non-blocking, with credit-based flow control.
 //!
-//! A message without credit waits at the sender (*unsent*). The sender's section stores it at the cut, so a
+//! A message without credit waits at the sender (*unsent*). The sender stores it when it cuts the epoch, so a
 //! barrier, which needs no credit, may overtake it. The epoch in which it enters the channel deletes it. The
 //! receiver grants credit in bytes when it has room, but never between its own cut and the channel's barrier.
 //!
-//! Invariant: at a cut, each message is either ahead of the barrier or in the sender's section.
+//! Invariant: at a cut, each message is either ahead of the barrier or in the sender's part of the log frame.
 
 use std::collections::VecDeque;
 
@@ -42,7 +42,7 @@ struct Channel {
     unsent: VecDeque<UnsentMessage>,
     /// Messages that have entered the channel since the start.
     sent: u64,
-    /// Messages that have come from the peer since the start.
+    /// Messages that have come from the other worker since the start.
     received: u64,
     /// Bytes that may still be sent; below zero by at most one message.
     credit: i64,

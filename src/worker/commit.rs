@@ -1,5 +1,5 @@
-//! A worker's part in an epoch: it cuts at the first barrier, freezes what must outlive the epoch, and never
-//! blocks.
+//! A worker's part in an epoch: it cuts at the first barrier, snapshots what must outlive the epoch, and
+//! never blocks.
 //!
 //! ```text
 //! working e ──cut──▶ working e+1

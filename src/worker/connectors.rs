@@ -81,9 +81,9 @@ pub(super) struct Connectors {
     routed: Vec<Message>,
     listings: Listings,
     moving: MoveState,
-    /// Whether the module has a listener, on any worker.
+    /// Whether the module has an MQTT listener, on any worker.
     has_listener: bool,
-    /// What all members of the cluster understand.
+    /// The features that all members of the cluster support.
     features: Features,
     failures: Failures,
     /// When to read a backlog again, if no commit will trigger that read.
@@ -274,7 +274,8 @@ impl Connectors {
         self.slots.iter().map(|slot| slot.config.flow_name()).collect()
     }
 
-    /// Adds the connectors, and the records and kept keys of those that the module does not name.
+    /// Adds the connectors to `status`, and the records and keys that removed connectors have left in
+    /// storage.
     pub(super) fn add_status(&self, now: Instant, mut status: WorkerStatus) -> Result<WorkerStatus, String> {
         for orphan in self.orphans.as_ref()?.iter().filter(|orphan| orphan.unsent() > 0) {
             status.records_without_session += orphan.unsent();
@@ -515,7 +516,8 @@ impl Slot {
         }
     }
 
-    /// Notes whether the peer is away, and whether results leave. The condition must be current.
+    /// Notes whether the peer is away, and whether results are being delivered. `self.condition` must be
+    /// current.
     fn observe(&mut self, now: Instant) {
         if self.condition.is_away {
             self.away_since.get_or_insert(now);
@@ -560,6 +562,6 @@ impl Slot {
     }
 }
 
-/// Timers no longer wait for a peer that has been away for this long. Chosen: enough for a TLS handshake on a
-/// small board, and for a peer that boots together with the node.
+/// A catch-up stops holding timers back for a peer that has been away for this long. Chosen: enough for a TLS
+/// handshake on a small board, and for a peer that boots together with the node.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);

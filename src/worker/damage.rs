@@ -1,7 +1,8 @@
-//! Reads a base that may have lost data. A damaged key group is stopped, and all other groups go on.
+//! Reads an LMDB base that may have lost data. A damaged key group is stopped, and all other groups go on.
 //!
-//! A start only [peeks](BaseRead::peek) at pending work, because checking every group would read the whole
-//! base. So a group is *unchecked* until the worker first acts in it, and then either sound or stopped.
+//! Startup only [peeks](BaseRead::peek) at pending work, because checking every key group for damage would
+//! read the whole base. So a group is *unchecked* until the worker first acts in it, and then either sound or
+//! stopped.
 //!
 //! | in a stopped group | what happens |
 //! |---|---|
@@ -12,7 +13,7 @@
 //!
 //! Invariants:
 //! - Damage makes no dead letter and deletes nothing.
-//! - A group stays stopped as long as this worker lives, because its recovery may be incomplete.
+//! - A damaged key group stays stopped as long as this worker lives, because its recovery may be incomplete.
 //!
 //! [without storage]: fogfun_core::connector::ConnectorConfig::open_without_storage
 

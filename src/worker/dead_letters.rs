@@ -1,9 +1,9 @@
-//! A worker's dead letters, in bounded groups. A full group keeps the first and the newest, and counts the
-//! rest.
+//! A worker's dead letters, in bounded groups. A full group keeps its oldest and its newest ones, and only
+//! counts the rest.
 //!
 //! A group holds the failures of one ingress or egress with one kind of reason, or those of one function
-//! type. So a faulty device displaces dead letters only in the groups that it fills. The records of sites
-//! that a function has skipped are a further group, which always drops when it is full.
+//! type. So a faulty device displaces dead letters only in the groups that it fills. The records from sites
+//! (remote nodes) that a function has skipped are a further group, which always drops when it is full.
 //!
 //! ```text
 //! the first 10, which show how it began │ dropped, and counted durably │ the newest
@@ -12,8 +12,8 @@
 //! intake closes, and an address whose message would exceed the bound keeps retrying. A result that its peer
 //! has refused drops nothing in either case: its egress's backlog holds it.
 //!
-//! Dead letters and drop counts are ordinary keys, so one frame holds the deletion, the new dead letter and
-//! the count. This module keeps an index of them, which each start rebuilds.
+//! Dead letters and drop counts are ordinary stored keys, so one log frame holds the deletion, the new dead
+//! letter and the count. This module keeps an index of them, which each start rebuilds.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -127,7 +127,7 @@ impl DeadLetters {
         groups.map(status).collect()
     }
 
-    /// Whether the module forbids dropping dead letters, and the function's group may be full.
+    /// Whether the module forbids dropping dead letters, and the function's group of them may be full.
     pub(crate) fn refuses(&self, function_type: &TypeName) -> bool {
         self.when_full == WhenFull::Wait && !self.has_room(function_type)
     }

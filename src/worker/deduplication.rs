@@ -1,8 +1,8 @@
 //! Data that prevents repeats: message ids, idempotency keys, and what a connector has already sent.
 //!
-//! A scope remembers a bounded number of ids, but there may be a scope per order or guest. So each entry
-//! expires when it has been unused for [`REMEMBERED_MS`], and the [sweep](super::expiry) deletes it. An
-//! expired entry still counts until then.
+//! A deduplication scope remembers a bounded number of ids, but there may be a scope per order or guest. So
+//! each entry expires when it has been unused for [`REMEMBERED_MS`], and the [sweep](super::expiry) deletes
+//! it. Until then, an expired entry still prevents repeats.
 
 use embassy_time::Instant;
 use fogfun_core::connector::RENEWAL_MS;

@@ -40,14 +40,14 @@ pub(crate) struct Timers {
     /// For each key group, a lower bound of the messages that are only in the base.
     heads: BTreeSet<TimerKey>,
     fired: TimerKey,
-    /// Cancelled messages that the base may still hold, with the epoch that deletes each.
+    /// Cancelled messages that the LMDB base may still hold, with the epoch that deletes each.
     cancelled: BTreeMap<TimerKey, Epoch>,
     /// The delayed messages scheduled in the working epoch, which the next cut must store.
     fresh: Vec<TimerKey>,
     tokens: Tokens,
     count: usize,
     memory_bytes: usize,
-    /// Postpones messages that are due until this time. `Instant::MAX` means until there is room.
+    /// No message fires before this time, even if it is due. `Instant::MAX` means until there is room.
     held_until: Option<Instant>,
     /// Which due messages wait for a catch-up.
     catch_up_hold: Hold,
@@ -363,7 +363,7 @@ impl Timers {
         Ok(found)
     }
 
-    /// Whether a message found in the base is still pending and not in memory.
+    /// Whether a message found in the LMDB base is still pending and not in memory.
     fn is_in_base_alone(&self, timer: &TimerKey) -> bool {
         *timer > self.fired && !self.waiting.contains_key(timer) && !self.cancelled.contains_key(timer)
     }
@@ -453,7 +453,8 @@ impl Timers {
         self.held_until == Some(Instant::MAX)
     }
 
-    /// Ends a postponement unless it lasts beyond `now`. Returns whether messages may fire.
+    /// Ends a postponement of firing, unless it is until a time after `now`. Returns whether messages may
+    /// fire.
     pub(crate) fn resume(&mut self, now: Instant) -> bool {
         self.held_until.take_if(|until| *until == Instant::MAX || *until <= now);
         self.held_until.is_none()

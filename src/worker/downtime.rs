@@ -1,4 +1,4 @@
-//! Subtracts a downtime that is learned after the start from the durations that began before it.
+//! Subtracts a downtime that is learned after the start from the timers and expiry times set before it.
 //!
 //! A board without a battery clock starts before its clock is synchronised. Runtime time must not jump then,
 //! because that would shorten everything that began since the start. The worker instead rewrites the older
@@ -10,8 +10,8 @@
 //! | state that expires | no function has written it since | deleted, or it expires earlier |
 //!
 //! **Invariant.** No entry is shortened twice, or by a downtime that happened before it was written. If the
-//! pass is interrupted, the remaining entries are unchanged, so they last longer. Message ids and idempotency
-//! keys are never shortened, because remembering them longer does no harm.
+//! subtraction is interrupted, the remaining entries are unchanged, so they last longer. Message ids and
+//! idempotency keys are never shortened, because remembering them longer does no harm.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -41,7 +41,7 @@ pub(super) struct Downtime {
     /// Hashes of the expiring states written since the start; `None` once there are too many.
     written: Option<BTreeSet<u64>>,
     time: Duration,
-    /// When the next step is due; `None` until the clock is synchronised and `time` is known.
+    /// When to subtract from the next page; `None` until the clock is synchronised and `time` is known.
     due: Option<Instant>,
     cursor: Cursor,
 }
@@ -76,7 +76,7 @@ impl Downtime {
         self.due = Some(now);
     }
 
-    /// Whether the pass has begun, and has not yet made all older timers due earlier.
+    /// Whether the subtraction of the downtime has begun, and has not yet made all older timers due earlier.
     pub(super) fn is_moving_timers(&self) -> bool {
         self.due.is_some() && matches!(self.cursor, Cursor::Timers(_))
     }
@@ -193,19 +193,19 @@ impl Downtime {
     }
 }
 
-/// Identifies an entry of a state. If two hashes collide, the older entry is not shortened, and so lasts
-/// longer.
+/// Identifies an entry of a state. If two hashes collide, the downtime is not subtracted from the older
+/// entry, which then expires later.
 fn hash(function_type: &str, id: &str, name: &str, subkey: &[u8]) -> u64 {
     let parts = [function_type.as_bytes(), id.as_bytes(), name.as_bytes(), subkey];
     parts.into_iter().fold(0, |hash, part| xxh3_64_with_seed(part, hash))
 }
 
-/// Expiring states that a worker tracks: about 300 KB outside the memory account. Chosen: more than a small
-/// board writes in the minute before its clock is synchronised.
+/// The most expiring states that a worker remembers as written since the start: about 300 KB outside the
+/// memory account. Chosen: more than a small board writes in the minute before its clock is synchronised.
 const WRITTEN_MAX: Limit<usize> = Limit { real: 20_000, tiny: 200 };
 /// Approximate memory of an instance with one state, without key and value.
 const ENTRY_BYTES: usize = 512;
-/// The pause between two pages, for connectors and commits.
+/// The pause between two pages of the subtraction, which lets connectors and commits run.
 const STEP_PAUSE: Duration = Duration::from_millis(5);
 /// The pause while memory, the epoch or the log is full.
 const NO_ROOM_PAUSE: Duration = Duration::from_millis(100);

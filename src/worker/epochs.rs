@@ -1,4 +1,4 @@
-//! The working epoch, the epoch in flight, and how far the log and the base have come.
+//! The working epoch, the epoch in flight, and the last epochs that the log and the LMDB base hold.
 //!
 //! Invariants:
 //! - `folded ≤ committed < working`, and at most one epoch is in flight.
@@ -31,7 +31,7 @@ pub(super) struct Epochs {
     bytes_max: usize,
     in_flight: Option<InFlight>,
     committed: Epoch,
-    /// The last epoch that the base is known to hold.
+    /// The last epoch that the LMDB base is known to hold.
     folded: Epoch,
     /// The buffer of an earlier frame, reused at the next cut to save an allocation.
     spare: FrameBuilder,
@@ -98,7 +98,7 @@ impl Epochs {
         self.has_result
     }
 
-    /// Whether something was committed since the last fold.
+    /// Whether the log has commits that are not folded into the LMDB base yet.
     pub(super) fn can_fold(&self) -> bool {
         self.folded < self.committed
     }
@@ -167,7 +167,7 @@ impl Epochs {
         Some((*epoch, &mut section.frame))
     }
 
-    /// Completes the section in flight with each key group's last arrival number.
+    /// Completes this worker's part of the frame in flight, by adding its key groups' last arrival numbers.
     pub(super) fn complete(&mut self, arrivals: &[u64]) -> Option<WorkerOutput> {
         let InFlight { epoch, section: Section { frame, counters }, is_complete } =
             self.in_flight.as_mut()?;

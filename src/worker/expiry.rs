@@ -1,10 +1,10 @@
-//! Deletes expired states, message ids and announcements from storage. Most are never accessed again.
+//! Deletes expired states and deduplication entries from storage. Most are never accessed again.
 //!
-//! After each commit the worker continues a sweep of its part of the base, at most one round between two
-//! folds, and the working epoch deletes what has expired. So all boards that share the log delete the same
-//! entries. The sweep reads more entries than the worker writes with an expiration, which bounds the expired
-//! share of the base. While the log is full, possibly because the base is, the sweep runs a whole round at
-//! once.
+//! After each commit the worker continues a sweep of its part of the LMDB base, at most one full scan between
+//! two folds, and the working epoch deletes what has expired. So all boards that share the log delete the
+//! same entries. The sweep reads more entries than the worker writes with an expiration, which bounds the
+//! expired share of the base. While the log is full, possibly because the base is, the sweep runs a full scan
+//! at once.
 //!
 //! **Invariant.** The sweep never deletes a newer value than the one it read. Until a fold, a newer value is
 //! in memory: in its instance, the overlay or the replayed log. The sweep skips such entries, and checks
@@ -40,7 +40,7 @@ pub(crate) struct Expiry {
     /// Whether any entry will expire, so that another sweep is needed: this sweep saw one, or the worker has
     /// written one since.
     is_any: bool,
-    /// The time of the next step, during a round that a full log has triggered.
+    /// When the expiry sweep continues, if a full log has made it urgent.
     urgent: Option<Instant>,
 }
 
@@ -111,7 +111,7 @@ impl Expiry {
         }
     }
 
-    /// Examines at most `entries` entries. Returns the keys that are due, and whether the round is complete.
+    /// Examines at most `entries` entries. Returns the keys that are due, and whether the sweep is complete.
     fn read_on(
         &mut self,
         now: Instant,
@@ -192,6 +192,6 @@ const SWEPT: [Kind; 3] = [Kind::Seen, Kind::State, Kind::Announced];
 /// Raspberry Pi 3, and at most a quarter of the stored entries has expired.
 const ENTRIES_MIN: usize = 32;
 const ENTRIES_PER_WRITTEN: usize = 4;
-/// Entries per step while the log is full, and the pause between steps for connectors and commits.
+/// Entries per step of the sweep while the log is full, and the pause that lets connectors and commits run.
 const URGENT_ENTRIES: Limit<usize> = Limit { real: 4_096, tiny: 50 };
 const URGENT_PAUSE: Duration = Duration::from_millis(5);

@@ -34,7 +34,7 @@ use crate::permits::Pace;
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) address: Address,
-    /// XXH3-64 of the address, which identifies it in the crash notes.
+    /// XXH3-64 of the address, which identifies it as the cause of a crash after the restart.
     pub(crate) hash: u64,
     pub(crate) group: KeyGroup,
     /// The index of the instance's function, cached on first use.
@@ -80,7 +80,7 @@ impl Instance {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Holdings {
-    /// Waiting messages, in memory or in the base.
+    /// Waiting messages, in memory or in the LMDB base.
     pub(crate) envelopes: u64,
     /// Bytes of the waiting messages that are in memory.
     pub(crate) envelope_bytes: usize,
@@ -377,7 +377,7 @@ impl Instances {
         }
     }
 
-    /// Frees the buffers of the touched instances' empty mailboxes.
+    /// Frees the buffers of empty mailboxes, for the instances that have changed in the working epoch.
     pub(super) fn free_empty_mailboxes(&mut self) {
         for index in &self.touched {
             if let Some(instance) = &mut self.slots[index.0] {

@@ -52,8 +52,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             return;
         }
         if !self.fits(0) {
-            // Memory is full, and even reading the message would take more. Give up any reply that the
-            // address holds, and wait.
+            // Memory is full, and even reading the message would take more. Discard any unapplied reply to
+            // the address's last call, and wait.
             self.remote.yield_reply(index, &mut self.instances);
             self.offload.discard_response(index);
             self.wait_for_memory(index, 0);
@@ -253,7 +253,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.journal.needs_entry(now) {
             self.journal.next_call().unread = unread;
             self.context(now, index).0.record_call(envelopes as usize, effects, bytes);
-            // In a replay, the caller reads these effects from the journal and delivers the messages itself.
+            // `fogfun replay` reads these effects from the journal of calls, and delivers the messages
+            // itself.
             if self.journal.replayed_unix_us().is_some() {
                 effects.messages.clear();
                 effects.operations.clear();
@@ -464,8 +465,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.park(at);
     }
 
-    /// Makes an instance's first message a dead letter. If the group is full and the module forbids drops,
-    /// the message stays in its mailbox and is retried.
+    /// Makes an instance's first message a dead letter. If its function's dead letters are full and the
+    /// module forbids drops, the message stays in its mailbox and is retried.
     pub(crate) fn give_up(&mut self, now: Instant, at: InstanceIndex, reason: &str) {
         let instance = self.instances.at(at);
         let address = instance.address.clone();
@@ -553,7 +554,7 @@ const POISON_REASON: &str =
     "it ended the process too often: an abort, no memory, or longer than invocation_max_ms";
 
 /// Hashes all of a function's input except its address. The hash is stable across restarts and boards,
-/// because boards exchange their suspects.
+/// because boards tell each other which messages may have crashed them.
 fn envelope_hash(envelope: &Envelope) -> u64 {
     use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
     let Envelope { caller, value: argument, headers } = envelope;
@@ -564,8 +565,7 @@ fn envelope_hash(envelope: &Envelope) -> u64 {
         add(caller.function_type().as_str().as_bytes());
         add(caller.id().as_bytes());
     }
-    // A live record that crashes the process is delivered again as a queued record, and must have the same
-    // hash.
+    // A record that crashes the process is redelivered with the `QUEUED` header, and must have the same hash.
     let all = headers.iter().flat_map(|headers| headers.iter());
     for (name, value) in all.filter(|(name, _)| *name != QUEUED) {
         add(name.as_bytes());

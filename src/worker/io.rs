@@ -19,7 +19,7 @@ use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName, TypedValue};
 use smol_str::SmolStr;
 
-/// Identifies an operation among those that its worker has begun since the start.
+/// Identifies an async operation among those that its worker has begun since the start.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OperationNumber(pub u64);
 
@@ -83,7 +83,7 @@ pub enum Broadcast {
     /// Stop accepting records and finish the running work by this deadline. Answered by
     /// [`WorkerOutput::Stopped`] once the sessions are disconnected.
     Stop(Instant),
-    /// A fold has failed while the log is full, so only deletes can make room.
+    /// A fold (a compaction of the log) has failed while the log is full, so only deletes can make room.
     NotFolded,
 }
 
@@ -100,17 +100,17 @@ pub enum WorkerOutput {
     Broadcast(Broadcast),
     /// A session entry for the node to append, and to sync by `deadline`; an empty value deletes.
     SessionEntry { connector: ConnectorIndex, number: u64, deadline: Instant, key: Vec<u8>, value: Vec<u8> },
-    /// Memory is short: the worker needs a fold before it can evict.
+    /// Memory is short: the worker needs the log folded into the LMDB base before it can evict.
     FoldWanted,
     /// Answers [`Broadcast::Stop`]. The deadline has passed, or the sessions have stopped, nothing can run
     /// and all effects are committed. Remote calls, timers and operations may remain. Sent again if work
     /// resumes and ends.
     Stopped,
-    /// A request for the shell.
+    /// A request for I/O, which the host or the simulator performs.
     ShellRequest(ShellRequest),
 }
 
-/// I/O that the shell performs for a worker.
+/// I/O that the shell (the host, or the simulator in tests) performs for a worker.
 #[derive(Debug)]
 pub enum ShellRequest {
     Socket {
@@ -259,7 +259,7 @@ pub enum CatchUpItem {
 pub struct Round {
     pub number: u64,
     pub hold: Hold,
-    /// Whether the worker waits for its ingresses and functions before it reports.
+    /// Whether the worker waits for its ingresses and functions before it reports the catch-up round as done.
     pub waits_for_records: bool,
     /// For each worker, how many messages it had sent to this round's receiver by its last report. The
     /// receiver waits for them before it reports.

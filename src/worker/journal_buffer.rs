@@ -20,8 +20,8 @@ use foldhash::fast::FixedState;
 use super::io::{JournalEntries, ShellRequest};
 use super::outputs::Outputs;
 
-/// The journal's budget per second: some hundred small calls (chosen: the journal may cost 3 % of a busy
-/// node's throughput).
+/// The bytes that the call journal may record per second: some hundred small calls (chosen: the journal may
+/// cost 3 % of a busy node's throughput).
 const BYTES_PER_SECOND: u64 = 128 * 1024;
 /// A burst may use the budget of this much time, which is 2 MiB. Chosen: the records that a home queues in a
 /// quarter of an hour.
@@ -29,10 +29,11 @@ const BURST: Duration = Duration::from_secs(16);
 /// The shortest pause in recording. The budget that accumulates during the pause must cover the baselines
 /// (snapshots of states) that follow it.
 const GAP_MIN: Duration = Duration::from_secs(4);
-/// The most addresses that are remembered (200 KB). When this limit is reached, all addresses need a new
-/// baseline.
+/// The most addresses whose last recorded call is remembered (200 KB). At this limit, all addresses need a
+/// new baseline (snapshot of states).
 const ADDRESSES_MAX: Limit<usize> = Limit { real: 7_000, tiny: 100 };
-/// Fired timers that are tracked until their invocation. Beyond this, the oldest appear as ordinary messages.
+/// The most fired timers that are tracked until their invocation. Beyond this, the journal shows the oldest
+/// as ordinary messages.
 const FIRED_MAX: usize = 64;
 
 pub(crate) struct JournalBuffer {
@@ -48,7 +49,7 @@ pub(crate) struct JournalBuffer {
     owes_gap: bool,
     /// The last recorded call of each address, by the hash of the address.
     last_calls: HashMap<u64, LastCall, FixedState>,
-    /// Counts the occasions on which all baselines became outdated.
+    /// Counts the occasions on which all baselines (the journal's snapshots of states) became outdated.
     generation: u32,
     fired: VecDeque<(KeyGroup, u64)>,
     next_call: NextCall,
@@ -75,7 +76,8 @@ pub(crate) struct NextCall {
     pub(crate) each_message: Vec<Effects>,
     /// Why the function has skipped each message of a batch. Empty if it has skipped none.
     pub(crate) skips: Vec<Option<Skip>>,
-    /// The answers that the function could not read. It is set even if the journal records nothing.
+    /// The answers to the function's own requests that it could not decode. It is set even if the journal
+    /// records nothing.
     pub(crate) unread: Vec<Unread>,
 }
 
@@ -196,7 +198,8 @@ impl JournalBuffer {
         self.last_calls.get(&hash).map(|last| last.runtime_ms)
     }
 
-    /// Call this after each change of a state that no recorded call has made.
+    /// Makes the journal snapshot each address's states again. Call it when a state changes outside a
+    /// recorded call.
     pub(crate) fn outdate_baselines(&mut self) {
         self.generation = self.generation.wrapping_add(1);
     }
@@ -221,13 +224,13 @@ impl JournalBuffer {
         pass_on(&mut self.in_flight, outputs);
     }
 
-    /// Passes on the entries of an epoch that has nothing to commit, such as failed attempts.
+    /// Passes on the journal entries of an epoch that has nothing to commit, such as failed attempts.
     #[inline]
     pub(crate) fn flush(&mut self, outputs: &mut Outputs) {
         pass_on(&mut self.working, outputs);
     }
 
-    /// Whether so many entries wait for a stalled commit that failed attempts must be left out.
+    /// Whether so many journal entries wait for a stalled commit that failed calls must not be recorded.
     pub(crate) fn is_full(&self) -> bool {
         self.working.bytes.len() as u64 * self.workers > BURST.as_secs() * BYTES_PER_SECOND
     }

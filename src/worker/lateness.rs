@@ -66,7 +66,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         queues
     }
 
-    /// When the first timer was due, if it should have fired. A catch-up and a move hold timers on purpose.
+    /// When the first timer was due, if it should have fired. A catch-up after a downtime and a move to Flink
+    /// hold timers on purpose.
     #[inline]
     fn overdue_since(&self, now: Instant) -> Option<Instant> {
         let due_ms = self.timers.first_due_ms()?;

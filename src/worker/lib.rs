@@ -168,7 +168,7 @@ pub struct WorkerStart {
     pub sessions: Option<SessionStart>,
     /// If set, the worker accepts and invokes nothing until a fold has made room, even in its first turn.
     pub is_log_full: bool,
-    /// What all members of the cluster understand.
+    /// The features that all members of the cluster support.
     pub features: Features,
 }
 
@@ -183,14 +183,15 @@ pub trait Notes {
     /// The working epoch has consumed a message that was suspected of crashing the process.
     fn consumed(&mut self, address_hash: u64, message_hash: u64);
     fn cut(&mut self);
-    /// The epoch that was cut is durable, which clears the suspects that it consumed.
+    /// The epoch that was cut is durable, so the messages that it consumed are no longer suspected of a
+    /// crash.
     fn committed(&mut self);
     /// Reads the shell's clock, to measure invocations. `None` if the shell offers no clock.
     fn clock_us(&self) -> Option<u64> {
         None
     }
 
-    /// Reads the current runtime time, which is later than the turn's `now` if invocations have taken time.
+    /// Reads the node's monotonic clock, which is later than the turn's `now` if invocations have taken time.
     fn runtime(&self) -> Option<Instant> {
         None
     }
@@ -335,7 +336,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.passes.recovery.expect_short_fold(&self.config.application.connectors());
     }
 
-    /// Makes the module's renames wait for [`Broadcast::SameModule`]. Must precede the start.
+    /// Makes the module's renames wait for [`Broadcast::SameModule`]. Call it before `start`.
     pub fn await_same_module(&mut self) {
         self.passes.migrator.await_same_module();
     }
@@ -527,8 +528,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.forward(now, from, message)
     }
 
-    /// Sends a message without marking the working epoch, so that the epoch can stay deferrable. The cause of
-    /// the message has marked it already.
+    /// Sends a message without marking the working epoch dirty, so that its commit can still be deferred. The
+    /// cause of the message has marked it already.
     fn forward(&mut self, now: Instant, from: KeyGroup, mut message: Message) -> SendOutcome {
         self.follow_rename(&mut message);
         if let Some(index) = self.instances.find(&message.target) {

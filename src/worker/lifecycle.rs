@@ -1,4 +1,5 @@
-//! Tracks whether a worker is at rest, catching up, running or stopping, and reports that to the node.
+//! Tracks whether a worker is at rest (serving only an offline command), catching up after a downtime,
+//! running or stopping, and reports that to the node.
 //!
 //! Invariant: the worker reports each change of activity once, and `Stopped` once each time its work is
 //! finished.
@@ -57,8 +58,8 @@ impl Lifecycle {
         before.is_some_and(|before| now >= before + FREEZE_MIN) && !self.reported.runnable
     }
 
-    /// Begins the shutdown. It abandons a catch-up without releasing the held timers, because the records
-    /// that they wait for are no longer accepted.
+    /// Begins the shutdown. It abandons the catch-up after a downtime without releasing the held timers,
+    /// because the records that they wait for are no longer accepted.
     pub(super) fn stop(&mut self, deadline: Instant) {
         self.catch_up = None;
         self.stop_deadline = Some(deadline);

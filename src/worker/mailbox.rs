@@ -39,7 +39,7 @@ pub(crate) struct WaitingMessage {
     pub(crate) arrival: u64,
     /// The epoch whose log frame stores this message; 0 if it is not stored yet.
     pub(crate) persisted: Epoch,
-    /// When it entered the mailbox; `Instant::MIN` if that was before the start.
+    /// When it entered the mailbox; `Instant::MIN` if that was before the worker started.
     pub(crate) since: Instant,
     pub(crate) envelope: Envelope,
 }
@@ -186,7 +186,7 @@ impl Mailbox {
         any
     }
 
-    /// Puts the newest message into the frame of an epoch that was cut before it arrived.
+    /// Puts the newest message into the log frame of an epoch that this worker had ended before it arrived.
     pub(crate) fn put_newest(&mut self, address: &Address, epoch: Epoch, frame: &mut FrameBuilder) {
         let newest = if self.back.is_empty() { self.front.back_mut() } else { self.back.back_mut() };
         if let Some(waiting) = newest {
@@ -242,7 +242,8 @@ impl Mailbox {
 
     /// Called at startup for each message in the LMDB base, in order. Returns whether the message can stay
     /// there unloaded, and then drops its replayed copy. It cannot if the log has an older message that the
-    /// base lacks, which happens when a late message is folded before its predecessor.
+    /// base lacks, which happens when a message from another worker was stored in an earlier epoch than its
+    /// predecessor.
     pub(crate) fn leave_in_base(&mut self, arrival: u64) -> bool {
         let first = self.front.front().map(|first| first.arrival);
         if first == Some(arrival)
@@ -261,8 +262,8 @@ impl Mailbox {
         self.spilled = Some(spilled);
     }
 
-    /// Inserts a replayed message in arrival order, unless it is present. Late messages make the log's order
-    /// differ from the arrival order.
+    /// Inserts a replayed message in arrival order, unless it is present. The log's order can differ, because
+    /// a message from another worker may be stored in an earlier epoch than its predecessor.
     pub(crate) fn replay_put(&mut self, waiting: WaitingMessage) {
         if let Err(index) = self.front.binary_search_by_key(&waiting.arrival, |other| other.arrival) {
             self.memory_bytes += waiting.memory_bytes();

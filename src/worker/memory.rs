@@ -4,7 +4,8 @@
 //! [`Stage`] is the table of what happens when, and [`Share`] that of what one use of memory may take.
 //! docs/internals/decisions/0005 gives the reasons.
 //!
-//! Invariant: [`Stage::Suspend`] and the three reserves together fit the account.
+//! Invariant: [`Stage::Suspend`] and the reserves `Channels`, `Call` and `Page` together fit the memory
+//! limit.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::IntakeLimit;
@@ -24,8 +25,8 @@ pub(super) enum Stage {
     /// Above this percentage of its memory limit, the worker requests a fold of the log into the LMDB base,
     /// after which it can evict the folded data.
     Fold = 40,
-    /// The worker accepts records again once memory use has fallen to this percentage. Above it, a listing of
-    /// all ids waits for a fold.
+    /// The worker accepts records again once memory use has fallen to this percentage. Above it, migrations
+    /// and schedules that go through all ids wait for a fold.
     OpenIntake = 50,
     /// Above this percentage of its memory limit, the worker stops accepting records.
     CloseIntake = 65,
@@ -41,7 +42,7 @@ pub(super) enum Stage {
     Full = 100,
 }
 
-/// The most that one use of memory may take, in percent of the account.
+/// The most that one use of memory may take, in percent of the worker's memory limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Share {
     /// Reserved for messages that are read back from the base.
@@ -58,10 +59,10 @@ pub(super) enum Share {
     /// [`Stage::WithholdCredit`].
     MessagesWithoutRoom = 13,
     /// If async operations use more memory than this, new ones are refused for an address whose earlier ones
-    /// are blocked.
+    /// have made no progress for a minute.
     Operations = 15,
-    /// While the ids with waiting messages use this much memory, due timers wait. A stuck worker may exempt
-    /// their memory above this share from its limit.
+    /// While the ids with waiting messages use this much memory, due timers wait. A worker that has no memory
+    /// left to run any address may exempt their memory above this share from its limit.
     WaitingIds = 16,
     /// Calls in flight may use this much without causing a fold, because a fold cannot free their memory.
     /// Most of it is reserved for replies that turn out to be small.
@@ -98,13 +99,13 @@ pub(crate) struct Account {
     limit: usize,
 
     is_fold_wanted: bool,
-    /// When to request another fold. It is set while memory stays short after the last fold.
+    /// When to request another fold of the log. It is set while memory stays short after the last fold.
     next_fold: Option<NextFold>,
-    /// Folds do not keep up with the log, or fail.
+    /// Folds of the log into the LMDB base fail, or do not keep up with its growth.
     is_log_full: bool,
-    /// The log is full, and the last fold has failed.
+    /// The log is full, and the last fold of it into the LMDB base has failed.
     is_fold_failing: bool,
-    /// A connector's backlog has reached its bound.
+    /// A connector's stored backlog of unsent records has reached its size limit.
     is_backlog_full: bool,
     intake_closed_since: Option<Instant>,
     /// When to log that the intake is closed. A short closure is not logged, because storage or functions are
@@ -117,17 +118,17 @@ pub(crate) struct Account {
 
 pub(super) enum IntakeChange {
     Closed,
-    /// The intake has been closed for long enough to be logged. Reported once per closure.
+    /// The worker has accepted no records for long enough to be logged. Reported once per closure.
     StaysClosed,
     Opened,
 }
 
-/// When another fold is worth the disk wear, if memory is still short after the last one.
+/// When another fold of the log is worth the disk wear, if memory is still short after the last one.
 #[derive(Debug)]
 struct NextFold {
     /// Fold when this much memory is in use.
     used_bytes: usize,
-    /// Fold at this time if the intake is closed, because memory use cannot grow then.
+    /// Fold the log at this time if no records are being accepted, because memory use cannot grow then.
     due: Instant,
 }
 
@@ -163,7 +164,7 @@ impl Account {
         self.share(Share::Clear).min(CLEAR_BYTES_MAX)
     }
 
-    /// Whether a bound on storage stops the intake and all invocations.
+    /// Whether a full log or backlog stops new records and all invocations.
     pub(super) fn is_storage_full(&self) -> bool {
         self.is_log_full || self.is_backlog_full
     }
@@ -190,7 +191,7 @@ impl Account {
         self.is_fold_failing = true;
     }
 
-    /// The bound on storage that is reached, in one word.
+    /// Which storage limit is reached, if any.
     pub(super) fn full_storage(&self) -> Option<IntakeLimit> {
         self.is_log_full.then_some(IntakeLimit::Log).or(self.is_backlog_full.then_some(IntakeLimit::Backlog))
     }
@@ -245,7 +246,7 @@ impl Account {
         !std::mem::replace(&mut self.is_epoch_full, is_full) && is_full
     }
 
-    /// Whether memory is short, and another fold is worth the disk wear.
+    /// Whether memory is short, and another fold of the log into the LMDB base is worth the disk wear.
     #[inline]
     pub(super) fn is_fold_due(&mut self, now: Instant, used: usize) -> bool {
         if used <= self.stage(Stage::Fold) {
@@ -294,7 +295,8 @@ fn percent_of(bytes: usize, percent: usize) -> usize {
     bytes / 100 * percent
 }
 
-/// While memory stays short, the worker requests another fold when its use has grown by this much.
+/// While memory stays short, the worker requests another fold of the log each time memory use grows by this
+/// percentage of the limit.
 const FOLD_STEP_PERCENT: usize = 5;
 /// The pause after a fold that freed little, while the intake is closed. A shorter one wears the disk; a
 /// longer one keeps the intake closed needlessly.

@@ -11,8 +11,9 @@
 //! Invariants:
 //! - The function types are paused from the check to the end, and from a start that finds a stored stage. So
 //!   a function sees all states as they were before the migration, or all as they are after it.
-//! - Items travel behind the barriers of their channel. So a worker acts on a stage in no earlier epoch than
-//!   the one that stores it, and a stage is stored in no earlier epoch than the last change of the previous.
+//! - Migration orders and reports never overtake epoch barriers. So a worker acts on a stage in no earlier
+//!   epoch than the one that stores it, and a stage is stored in no earlier epoch than the last change of the
+//!   previous.
 //! - One epoch deletes an entry under its old name and writes it under the new one.
 //! - Each stage can be repeated from its beginning, so no cursor is stored.
 //!
@@ -72,7 +73,7 @@ pub(super) struct Migrator {
     outcome: Option<MigrationStatus>,
     /// This worker's share of the current stage, until it is done.
     sweep: Option<Sweep>,
-    /// What the next step handles, each item with the worker that has sent it.
+    /// The migration orders and reports for the next `step`, each with the worker that sent it.
     inbox: VecDeque<(WorkerIndex, MigrationItem)>,
     due: Option<Instant>,
 }
@@ -231,7 +232,7 @@ impl Migrator {
     }
 
     /// The migration whose progress a command can poll: the running one, or else the last one since the
-    /// start.
+    /// worker started.
     pub(super) fn latest(&self) -> Option<MigrationStatus> {
         let running = if self.is_unattended { None } else { self.running() };
         running.or_else(|| self.outcome.clone())
@@ -263,15 +264,15 @@ impl Migrator {
         self.due
     }
 
-    /// Whether the next page needs the memory that a fold frees.
+    /// Whether the migration's next page of entries must wait for a fold of the log to free memory.
     pub(super) fn waits_for_fold(&self) -> bool {
         self.sweep.as_ref().is_some_and(Sweep::waits_for_fold)
     }
 
     /// Handles the queued orders and reports from the workers, and migrates one page of entries.
     pub(super) fn step(&mut self, parts: &mut Parts<'_, impl BaseRead>) {
-        // Wait for all barriers. A late message is stored with the epoch in flight, so the mailboxes must not
-        // change before it arrives.
+        // Wait for the epoch barriers of all workers. A message that precedes one is stored with the epoch
+        // being committed, so the mailboxes must not change before it arrives.
         if parts.channels.awaits_barrier() {
             self.due = Some(parts.now + STEP_PAUSE);
             return;
@@ -348,7 +349,8 @@ impl Migrator {
         }
     }
 
-    /// Whether a rename of the module has found no states, as happens if its former name is misspelt.
+    /// Whether a rename that the module declares has found no states, as happens if its former name is
+    /// misspelt.
     fn has_found_nothing(&self, outcome: &MigrationStatus) -> bool {
         self.is_unattended && outcome.found.entries == 0
     }
@@ -412,7 +414,7 @@ fn store(parts: &mut Parts<'_, impl BaseRead>, key: &Key<'_>, value: Option<Vec<
     parts.epochs.mark_dirty(parts.now);
 }
 
-/// The pause between two pages, for connectors, commits and other functions.
+/// The pause between two pages of a migration, which leaves time for connectors, commits and other functions.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 /// The pause while memory, the epoch or the log is full.
 const NO_ROOM_PAUSE: Duration = Duration::from_millis(10);

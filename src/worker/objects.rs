@@ -4,9 +4,9 @@
 //! - The reply to the operator waits for the commit of what the objects have done.
 //! - A message that is reported as unanswered is withdrawn in the epoch that the reply waits for. So the
 //!   operator can edit the states directly, and no late call undoes that.
-//! - A built-in message whose operator still waits becomes no dead letter.
+//! - A failed built-in message does not become a dead letter while its operator still waits for the answer.
 //!
-//! docs/internals/protocols/objects.md has the protocol and the schedules.
+//! docs/internals/protocols/objects.md has the protocol and its crash and race scenarios.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AdminReply;
@@ -23,7 +23,7 @@ use super::instances::{Instance, InstanceIndex};
 use super::io::ShellRequest;
 use super::{Notes, Worker};
 
-/// The admin requests that wait for objects. The admin socket and the page bound their number.
+/// The admin requests that wait for objects. The admin socket and the live web page limit their number.
 #[derive(Default)]
 pub(super) struct OpenRequests(Vec<OpenRequest>);
 
@@ -120,7 +120,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok((address, arrival))
     }
 
-    /// Handles an object's answer. After a restart no request waits for it, so it is ignored.
+    /// Handles an object's answer to an operator's message. After a restart no request waits for it, so it is
+    /// ignored.
     #[cold]
     pub(super) fn take_object_answer(&mut self, now: Instant, id: &str, json: &[u8]) {
         if let Ok(answer) = serde_json::from_slice::<ObjectAnswer>(json) {

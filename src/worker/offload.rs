@@ -136,7 +136,7 @@ impl Offload {
         self.release(if self.calls.in_flight() == 0 { usize::MAX } else { 1 }, instances);
     }
 
-    /// Opens the address's batch, and takes the outcome of its call, if it has one.
+    /// Creates the address's batch if it has none, and takes the outcome of its call, if that has ended.
     pub(super) fn begin_turn(
         &mut self,
         context: &mut CallContext<'_, impl BaseRead>,
@@ -350,5 +350,6 @@ impl Batch {
 /// The most calls to helper processes that one worker has in flight: enough to keep seven boards with four
 /// cores each busy.
 const CALLS_MAX: Limit<usize> = Limit { real: 256, tiny: 4 };
-/// The least room for a response. It holds the effects of about five small invocations.
+/// The fewest bytes reserved for a helper process's response. It holds the effects of about five small
+/// invocations.
 const RESPONSE_BYTES_MIN: usize = 1024;

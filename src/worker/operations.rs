@@ -34,7 +34,7 @@ use super::outputs::Outputs;
 #[derive(Default, Debug)]
 pub(crate) struct Operations {
     pending: BTreeMap<OperationKey, Operation>,
-    /// Operations that no frame holds yet.
+    /// Operations that are not in a log frame yet.
     fresh: Vec<OperationKey>,
     /// Operations in the frame of an uncommitted epoch.
     put: VecDeque<(Epoch, OperationKey)>,
@@ -221,7 +221,7 @@ impl Operation {
     }
 }
 
-/// Why a blocked address gets no further operation.
+/// The error for a new async operation of an address whose earlier ones make no progress.
 pub(crate) const BLOCKED: &str =
     "it was not started: too many operations are waiting, and this id has finished none for a minute";
 const BLOCKED_AFTER: Duration = Duration::from_secs(60);

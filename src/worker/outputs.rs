@@ -46,7 +46,7 @@ impl Outputs {
         }
     }
 
-    /// Emits the answer to an admin request now, if it is still waiting.
+    /// Emits the answer to an admin request now, if it still waits for its epoch's commit.
     pub(super) fn release_answer(&mut self, wanted: u64) {
         let is_it =
             |it: &ShellRequest| matches!(it, ShellRequest::Admin { request, .. } if *request == wanted);
@@ -57,8 +57,8 @@ impl Outputs {
         }
     }
 
-    /// Whether an admin answer is waiting, which requires an immediate cut. Other requests wait for the
-    /// regular cut.
+    /// Whether an admin answer is waiting, which requires ending the epoch at once. Other requests wait for
+    /// its regular end.
     pub(super) fn needs_cut(&self) -> bool {
         self.promised.iter().any(|(_, request)| matches!(request, ShellRequest::Admin { .. }))
     }

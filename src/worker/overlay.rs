@@ -1,4 +1,5 @@
-//! The dead letters, backlogs and remembered data that were written since the last fold.
+//! The dead letters, backlogs and connectors' remembered data written since the log was last folded into
+//! LMDB.
 //!
 //! Reads look here first, then in the base. States, mailboxes and timers have their own structures in memory.
 

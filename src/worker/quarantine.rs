@@ -12,12 +12,12 @@
 
 use embassy_time::{Duration, Instant};
 
-/// The quarantine of one function.
+/// The pauses imposed on one function's calls because they have hung its program.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Quarantine {
     /// How many different messages have hung the program since the function last answered.
     messages: u32,
-    /// How often the quarantine pause has doubled since a quarantined address last got an answer.
+    /// How often the pause after a hung call has doubled since a quarantined address last got an answer.
     pauses: u32,
     of_offenders: Pause,
     of_prime_suspects: Pause,
@@ -56,7 +56,7 @@ impl Quarantine {
         }
     }
 
-    /// Notes that the program has begun to serve.
+    /// Starts the countdown of the pauses that hung calls have caused, now that the restarted program serves.
     pub(crate) fn on_serving(&mut self, now: Instant) {
         for pause in [&mut self.of_offenders, &mut self.of_prime_suspects] {
             if let Pause::AfterStart(length) = *pause {
@@ -106,8 +106,7 @@ const REST_MAX: Duration = Duration::from_secs(30);
 /// How often the pause between calls that hang a program may double. The longest pause leaves four fifths of
 /// the time to other calls, and a longer one would delay the recovery.
 const DOUBLINGS_MAX: u32 = 2;
-/// The longest call timeout from which a quarantine pause is computed. Longer timeouts are capped at this
-/// value.
+/// The longest call timeout from which the pause after a hung call is computed.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Creates the journal entries of an address: its calls, its baselines, and its records that were refused.
+//! Creates the journal entries of an address: its calls, its baselines (snapshots of states), and its refused
+//! records.
 
 use std::ops::Range;
 
@@ -20,12 +21,13 @@ use super::instances::Instance;
 use super::journal_buffer::NextCall;
 use super::{Notes, Worker};
 
-/// The most bytes of states in a baseline (chosen: an address with this much state writes 12 MB a day).
+/// The most bytes of states in a baseline, the journal's snapshot of an address (chosen: an address with this
+/// much state writes 12 MB a day).
 const BASELINE_BYTES_MAX: Limit<usize> = Limit { real: 128 * 1024, tiny: 4 * 1024 };
 /// Looking at this many timers, or bytes of states, takes about as long as recording one byte.
 const LOOKS_PER_BYTE: usize = 4;
-/// A call with a larger value is not recorded once half of the budget is spent (chosen: more than devices
-/// send, and a quarter of one second's budget).
+/// A call with a larger value is not recorded once half of the journal's byte budget is spent (chosen: more
+/// than devices send, and a quarter of one second's budget).
 const LARGE_BYTES: usize = 32 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

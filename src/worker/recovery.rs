@@ -43,8 +43,8 @@ pub(crate) struct Recovery {
     /// backlogs are read from their first live entry on, and all other kinds are read during the start or
     /// keep every delete.
     expects_short_fold: bool,
-    /// The egresses whose records leave their backlog out of order, so that the replay must keep all their
-    /// deletes. It is filled only if `expects_short_fold` is set.
+    /// The egresses whose records leave their backlog out of order, so that the log's replay must keep all
+    /// their deletes. It is filled only if `expects_short_fold` is set.
     backlogs_with_gaps: Vec<String>,
     /// The keys in the LMDB base whose kind is in [`READ_WHOLE`]. They are loaded when the replay meets its
     /// first delete of such a key.
@@ -60,7 +60,7 @@ pub(crate) struct Recovery {
     consumed: BTreeMap<Address, u64>,
 }
 
-/// What a start still has to do after [`Recovery::finish`].
+/// What a starting worker still has to do after [`Recovery::finish`].
 #[derive(Default)]
 pub(super) struct RemainingWork {
     pub(super) connectors: StoredConnectors,

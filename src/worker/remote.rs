@@ -97,7 +97,7 @@ struct RemoteType {
     breaker: usize,
     specs: Specs,
     learning: StateDiscovery,
-    /// Addresses that are held until the states are known.
+    /// Addresses that are held until the function has declared its states.
     held: VecDeque<InstanceIndex>,
     /// Limits the concurrent calls of this type.
     permits: Permits<InstanceIndex>,
@@ -121,7 +121,7 @@ enum StateDiscovery {
     /// The call of the address `leader` will reveal which states the function declares. Other addresses wait
     /// for it until `until`, and then call too.
     Asking { leader: InstanceIndex, until: Option<Instant> },
-    /// A reply has revealed the states.
+    /// A reply has revealed which states the function declares.
     Known,
 }
 
@@ -220,7 +220,7 @@ impl Remote {
         self.types.iter().map(|function| function.held.len()).sum()
     }
 
-    /// Opens an address's batch, and returns its reply if one waits to be applied.
+    /// Creates an address's batch if it has none, and returns its reply if one waits to be applied.
     pub(super) fn reply(
         &mut self,
         now: Instant,
@@ -237,7 +237,7 @@ impl Remote {
         None
     }
 
-    /// Returns an address's permit and its slot at the circuit breaker, and wakes the next in line.
+    /// Gives back an address's permit and its slot at the circuit breaker, and wakes the next in line.
     fn leave(&mut self, context: &mut CallContext<'_, impl BaseRead>) {
         let breaker = self.leave_breaker(context, CallEnd::Unused);
         self.return_permit(context);
@@ -450,7 +450,8 @@ impl Remote {
         }
     }
 
-    /// Forgets the states and the methods of all functions, because their code has changed.
+    /// Forgets the declared states and the method statistics of all functions, because their code has
+    /// changed.
     pub(super) fn outdate_specs(&mut self) {
         for function in &mut self.types {
             function.specs.outdate();
@@ -468,7 +469,7 @@ impl RemoteType {
         self.config.is_program()
     }
 
-    /// The deadline of the addresses that wait for this type's states.
+    /// The deadline of the addresses that wait for this function to declare its states.
     fn held_until(&self) -> Option<Instant> {
         match self.learning {
             StateDiscovery::Asking { until, .. } if !self.held.is_empty() => until,
@@ -477,8 +478,8 @@ impl RemoteType {
     }
 }
 
-/// How long addresses wait while another learns the states. Chosen: an SDK answers at once, and an address
-/// that stops waiting only wastes one call.
+/// How long addresses wait while another's call finds out which states the function declares. Chosen: an SDK
+/// answers at once, and an address that stops waiting only wastes one call.
 const HELD_MAX: Duration = Duration::from_millis(200);
 /// An address whose last call took this long counts as slow. Slow addresses together may use only three
 /// quarters of their function's concurrent calls (chosen).

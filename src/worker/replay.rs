@@ -60,8 +60,8 @@ pub trait ReplayShell {
     /// Receives the next entry of the journal that the new code would have written.
     fn record(&mut self, entry: &Entry);
 
-    /// Returns what the new code's ingress makes of a recorded record for `target`, or why it refuses that.
-    /// `None` leaves the record as it is.
+    /// Converts a recorded input record for `target` as the new code's ingress would, or returns why it is
+    /// refused. `None` leaves the record as it is.
     fn convert(
         &mut self,
         _target: &Address,
@@ -444,8 +444,8 @@ impl<'a, B: BaseRead, N: Notes> Replay<'a, B, N> {
         }
     }
 
-    /// Compares the new code's states with the recorded ones for all addresses in use. Each is loaded from
-    /// the recording again at its next use.
+    /// Compares the new code's states with the recorded ones for each address that the replay has loaded.
+    /// Each is loaded from the recording again at its next use.
     fn compare_states(&mut self) {
         for address in &std::mem::take(&mut self.loaded) {
             self.compare_states_of(address);

@@ -42,7 +42,8 @@ impl ReplayedStates {
         self.groups.take();
         let (number, offset) = self.find(key);
         if let Some(offset) = offset {
-            // Counters keep their length, so overwriting in place stores a frequently written key once.
+            // Values such as counters keep their length, so overwriting in place stores a frequently written
+            // key once.
             let (old, old_value) = self.record(offset);
             if let (Some(value), Some(old_value)) = (value, old_value)
                 && value.len() == old_value.len()
@@ -167,7 +168,7 @@ impl<B: BaseRead> BaseRead for WithLog<B> {
 
 const HEAD_BYTES: usize = 6;
 const DELETED: u32 = u32::MAX;
-/// Bytes per slot of the hash table: a number, an offset, a tag, and an eighth that stays empty.
+/// Bytes per slot of the hash table: a hash, an offset and a control byte, plus its share of the empty slots.
 const SLOT_BYTES: usize = 10;
 
 #[cfg(test)]

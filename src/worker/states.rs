@@ -42,7 +42,8 @@ enum Content {
     Table(Box<Table>),
 }
 
-/// The entries that clears must delete. They are read in advance, so that applying effects cannot fail.
+/// The stored entries that clearing a state must delete. They are read in advance, so that applying effects
+/// cannot fail.
 #[derive(Default)]
 pub(crate) struct Deletes {
     subkeys: Vec<(SmolStr, Vec<Payload>)>,
@@ -241,7 +242,7 @@ pub(crate) struct StateView<'a> {
     pub(crate) base: &'a dyn BaseRead,
     pub(crate) now_ms: u64,
     pub(crate) scratch: &'a mut Vec<u8>,
-    /// The size of the worker's memory account, which bounds a whole read.
+    /// The worker's memory limit, which bounds the read of a whole table.
     pub(crate) account_bytes: usize,
     pub(crate) check: SizeCheck<'a>,
 }

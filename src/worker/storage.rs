@@ -168,7 +168,8 @@ impl<B: BaseRead> Storage<B> {
         self.arrivals[group.index()] = number.max(self.arrivals[group.index()]);
     }
 
-    /// Whether the worker may use a key group. The first call for a group makes the base check it.
+    /// Whether a key group is undamaged, so that the worker may use it. A group's first use verifies its
+    /// checksums.
     #[inline]
     pub(super) fn is_sound(&mut self, group: KeyGroup) -> bool {
         self.check(group);
@@ -178,7 +179,8 @@ impl<B: BaseRead> Storage<B> {
         !self.stopped.contains(group)
     }
 
-    /// Verifies the data that the start read from a group without checks. If the group is damaged, stops it.
+    /// Verifies the checksums of a key group, which recovery has read unverified. If the group is damaged,
+    /// stops it.
     #[inline]
     pub(super) fn check(&mut self, group: KeyGroup) {
         if !self.checked.contains(group) {
@@ -191,7 +193,8 @@ impl<B: BaseRead> Storage<B> {
         self.checked.insert(group);
         if self.base().check(group).is_err() {
             self.stopped.insert(group);
-            // The stored counter may be lost or old, and a number that is used twice overwrites a message.
+            // The damaged group's arrival counter may be lost or old, and a number that is used twice
+            // overwrites a message.
             let highest = self.arrivals.iter().copied().max().unwrap_or(0);
             self.arrivals[group.index()] = highest + ARRIVALS_AHEAD;
         }
@@ -211,6 +214,6 @@ impl<B: BaseRead> Storage<B> {
 /// An upper bound on how far one group's arrival numbers can be ahead of all others: 13 years of 10 messages
 /// a second.
 const ARRIVALS_AHEAD: u64 = 1 << 32;
-/// The most arrival numbers that a start skips. Chosen: two starts rarely skip the same amount, and it takes
-/// 30,000 starts to reach [`ARRIVALS_AHEAD`].
+/// The most arrival numbers that a worker skips at startup, to avoid reusing message ids. Chosen: two starts
+/// rarely skip the same amount, and it takes 30,000 starts to reach [`ARRIVALS_AHEAD`].
 const ARRIVALS_GAP_MAX: u64 = 1 << 18;

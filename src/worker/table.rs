@@ -1,4 +1,5 @@
-//! A table or buffer of any size. Its entries stay in the base, and are read and written one by one.
+//! A table or buffer state of any size. Its entries stay in the LMDB base, and are read and written one by
+//! one.
 //!
 //! Memory holds the changes that the base may lack, which shadow it, and a copy of a small table that a
 //! function has read whole. Only a whole read and a clear need memory for every entry. They fail if the table
@@ -141,7 +142,7 @@ impl Table {
         let mut bytes = 0;
         let mut add = |subkey: &[u8]| {
             subkeys.push(subkey.into());
-            // The frame carries the whole key of each delete.
+            // The log frame carries the whole key of each delete.
             bytes += entry_bytes(subkey, None).max(self.prefix.len() + subkey.len());
             bytes <= bytes_max
         };
@@ -210,7 +211,7 @@ impl Table {
         }
     }
 
-    /// Drops everything that can be read from the base again.
+    /// Evicts the cached entries, which can be read from the LMDB base again.
     pub(super) fn shed(&mut self, folded: Epoch) {
         self.copy = None;
         self.read = None;

@@ -36,5 +36,5 @@ pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Problem> {
 /// `status` warns once an egress's waiting results fill this percentage of its storage. The free space then
 /// lasts nine times as long as the outage has lasted so far.
 const PERCENT_MIN: u64 = 10;
-/// If an egress's storage will be full within this time, `status` warns from 1 % on. Chosen: a weekend away.
+/// If an egress's storage will be full within this time, `status` warns from 1 % full. Chosen: a weekend.
 const SOON_MS: u64 = 3 * 86_400_000;

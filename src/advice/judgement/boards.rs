@@ -1,7 +1,7 @@
 //! Problems of a cluster: boards that are unreachable, differ, or cannot join.
 //!
-//! A member that cannot reach an active board may itself be outdated, so its advice never says to empty
-//! another board's data directory.
+//! A member that cannot reach an active board may itself have an outdated state, so its advice never says to
+//! empty another board's data directory.
 
 use fogfun_core::admin::reasons::{Exclusion, LinkFailure};
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Replacement, TwinStatus};
@@ -123,8 +123,8 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
     Some(problem(advice).with_command("fogfun cluster recover"))
 }
 
-/// Reports boards with differing states or modules, and changes that this board made alone and then set
-/// aside.
+/// Reports boards with differing states or modules, and state changes that this board made outside the
+/// cluster and then moved to a separate directory.
 fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem> {
     if !cluster.disputed.is_empty() && cluster.serves.is_some() {
         let text = format!(

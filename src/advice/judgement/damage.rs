@@ -1,4 +1,4 @@
-//! Reports the ids, ingresses and egresses that are blocked by damaged key groups in the base.
+//! Reports the ids, ingresses and egresses that are blocked by damaged key groups in the LMDB database.
 
 use fogfun_core::admin::{LISTENER_NAME, Status, Stopped};
 use fogfun_core::limits::KEY_GROUPS;

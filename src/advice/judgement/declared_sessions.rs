@@ -1,4 +1,4 @@
-//! Problems of a hub's sites, and of the sessions that its module lists. None of them halts the hub.
+//! Problems of a hub's sites, and of the MQTT sessions in its module.yaml. None of them halts the hub.
 
 use fogfun_core::admin::wording::duration;
 use fogfun_core::admin::{ClientStatus, ListenerStatus, LostResult};
@@ -45,7 +45,8 @@ pub(super) fn of_listed(listener: &ListenerStatus, now_ms: u64) -> Vec<Problem> 
     by_cause("At the listener,", problems.collect())
 }
 
-/// Reports undeclared sessions, except those of sites, which `of_sites` reports.
+/// Reports MQTT sessions that have a site's client id but are missing from module.yaml. Leaves those of a
+/// declared site's user to `of_sites`.
 pub(super) fn of_undeclared(listener: &ListenerStatus) -> Option<Problem> {
     let is_of_site =
         |client: &ClientStatus| listener.declared.iter().any(|it| it.is_site && it.user == client.user);
@@ -90,5 +91,6 @@ fn by_cause(beginning: &str, subjects: Vec<(&str, Vec<SessionProblem>)>) -> Vec<
 /// The most sites or clients that one problem describes. Chosen so that its text fits into a few lines.
 const DESCRIBED_MAX: usize = 3;
 const NAMED_MAX: usize = 10;
-/// How long a lost result is reported. Chosen: a daily loss stays visible, and a single loss clears.
+/// How long a hub's result that reached no receiver is reported. Chosen: a daily loss stays visible, and a
+/// single loss clears.
 const LOST_SHOWN_MS: u64 = 25 * 3_600_000;

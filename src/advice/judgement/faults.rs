@@ -78,7 +78,7 @@ const NO_SOUND_BOARD: &str = "Start an undamaged board, so that the damaged boar
     all boards, restore the snapshot into an empty data directory (`fogfun snapshot restore FILE`), and \
     accept the loss there.";
 
-/// Whether the board reports that it cannot write.
+/// Whether the board reports that it cannot write to its storage.
 pub(crate) fn keeps_no_copy(board: &BoardStatus) -> bool {
     board.faults.iter().any(|fault| fault.kind != FaultKind::Degraded)
 }

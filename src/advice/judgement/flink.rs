@@ -87,8 +87,8 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     problems
 }
 
-/// How long a move waits for Flink's first answer without an alarm (chosen: twice Flink's startup time on two
-/// cores).
+/// How long a migration to Flink waits for its first answer without an alarm (chosen: twice Flink's startup
+/// time on two cores).
 const START_MS: u64 = 90_000;
 const AFTER_DISCARD: &str = "Unless the job is starting already, run `start.sh --from CHECKPOINT` with its last \
     checkpoint before the wrong start. `start.sh --from` alone lists the checkpoints.";

@@ -1,4 +1,4 @@
-//! Sessions that were removed from module.yaml, but still have results to send or remain at the broker.
+//! MQTT sessions that were removed from module.yaml, but still have results to send or remain at the broker.
 
 use fogfun_core::admin::status::{FormerSessionStatus, HostStatus};
 

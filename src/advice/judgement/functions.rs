@@ -21,7 +21,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         if down.is_some() && explains_outage(&status.node, endpoint) {
             continue;
         }
-        // Earlier versions do not list the failing functions, so fall back to the time since which the
+        // Older FogFun versions do not list the failing functions, so fall back to the time since which the
         // endpoint fails.
         let failing =
             if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };

@@ -1,5 +1,5 @@
-//! Problems of the listener: limits that have recently cost records or kept clients out, and boards that
-//! admit no client.
+//! Problems of the listener (the built-in MQTT broker): limits that have recently cost records or kept
+//! clients out, and boards that admit no client.
 
 use fogfun_core::admin::status::ClusterStatus;
 

@@ -1,6 +1,6 @@
-//! What would keep a board of a cluster from serving, and boards that run other code.
+//! What would keep a board of a cluster from serving as the active one, and boards whose code differs.
 //!
-//! Each board sends such obstacles to the other boards, so the status of any board reports them all.
+//! Each board sends its obstacles to a takeover to the others, so the status of any board reports them all.
 
 use std::collections::BTreeMap;
 

@@ -34,7 +34,7 @@ pub(super) fn of_replicas(node: &HostStatus) -> Vec<Problem> {
     urls.into_iter().map(problem).collect()
 }
 
-/// Returns a problem if a proxy in front of the replicas refuses a call.
+/// Returns a problem if a proxy in front of the `fogfun replica` processes refuses a call.
 pub(super) fn of_refused_call(status: &Status) -> Option<Problem> {
     let mut endpoints = status.workers.iter().flat_map(|worker| &worker.endpoints);
     let refused = endpoints.find_map(|endpoint| endpoint.refused.as_ref())?;

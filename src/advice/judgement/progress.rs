@@ -1,7 +1,7 @@
 //! Judges by the outcome, whatever its cause: can clients connect, and are results sent?
 //!
-//! Each other rule looks for one cause. This rule looks only at progress, so an unforeseen fault still
-//! changes the headline. It reads three observations, each taken outside the part that may be at fault:
+//! Each other rule of `status` looks for one cause. This rule looks only at progress, so an unforeseen fault
+//! still changes the headline. It reads three observations, each taken outside the part that may be at fault:
 //!
 //! | observation | taken by | stalled after |
 //! |---|---|---|
@@ -10,7 +10,7 @@
 //! | results wait at an egress, and none leaves or moves along a slow link | the worker | 30 s |
 //!
 //! Invariants:
-//! - Something must wait, or the listener must be closed. An idle node is not stalled.
+//! - A stall needs waiting work, or a listener that is closed. An idle node is not stalled.
 //! - A refused login is an answer, and a record in a subscriber's queue has left its egress. So a wrong
 //!   password and an absent subscriber do not count as stalls.
 //! - A stall that another problem explains is not reported twice.
@@ -23,7 +23,7 @@ use super::{
 
 /// Reports a stall that none of the `reported` problems explains.
 pub(super) fn of_progress(status: &Status, clock: &Clock, reported: &[Problem]) -> Vec<Problem> {
-    // A stalled program does not explain these stalls: it blocks no commit, client or finished result.
+    // A hung function program explains no stall of commits, clients or egresses, since it blocks none.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
@@ -116,8 +116,8 @@ pub(super) fn has_need_of_its_own(connector: &ConnectorStatus, clock: &Clock) ->
     is_away || is_silent || !connector.problems.is_empty() || connector.flink.is_some()
 }
 
-/// How long results may wait while none leaves. Chosen: longer than a connection takes to time out and
-/// reconnect.
+/// How long an egress may send none of its waiting results before it counts as stuck. Chosen: longer than a
+/// connection takes to time out and reconnect.
 const RESULTS_STUCK_AFTER_MS: u64 = 30_000;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Reports failed questions, which other rules miss because they leave no dead letter or waiting result.
+//! Reports failed questions (requests that await an answer), which other rules miss because they leave no
+//! dead letter or waiting result.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use fogfun_core::admin::questions::{FailedQuestions, QuestionFailure};
 
 use super::{AlarmKind, Clock, Problem, Status, because, short_with_remedy};
 
-/// Returns one problem for each egress or function type, and each cause.
+/// Returns one problem per cause of failed requests, and per egress or function type that they were sent to.
 pub(super) fn of_questions(status: &Status, clock: &Clock) -> Vec<Problem> {
     let mut by_asked = BTreeMap::new();
     for failed in recent_failures(status, clock) {
@@ -54,6 +55,6 @@ const OF_OVERLOAD: &str = "The questions were not sent, and their callers were t
     `rate` or `requestsMax` (`requests_max` in Python and Rust). This notice clears after an hour.";
 const OF_UNREAD: &str = "The callers got a failure instead, and `fogfun why` shows each answer. Correct the \
     type of the answer, or ask for less data. This notice clears after an hour, or with a restart.";
-/// How long a failed question is reported. Chosen: a monitor that polls `status` sees it, and one failure
-/// does not stay for days.
+/// How long a failed question (a request that awaits an answer) is reported. Chosen: a monitor that polls
+/// `status` sees it, and one failure does not stay for days.
 const SHOWN_MS: u64 = 3_600_000;

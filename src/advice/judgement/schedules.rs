@@ -1,4 +1,4 @@
-//! Schedules that fire nothing because of the clock.
+//! Schedules that do not fire because the system clock is not set, or was set back.
 
 use super::{AlarmKind, Problem, Status};
 

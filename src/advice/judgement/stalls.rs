@@ -1,4 +1,4 @@
-//! Finds the programs that answer none of several waiting ids, whatever the cause.
+//! Finds the function programs that answer no call although several function ids wait, whatever the cause.
 //!
 //! A single waiting id does not count, because its call may just be slow. Neither do ids whose methods have
 //! taken that long before.
@@ -10,13 +10,13 @@ use fogfun_core::admin::{EndpointStatus, MethodStatus};
 use super::{AlarmKind, Clock, Problem, Status};
 use crate::methods::joined;
 
-/// A program that answers no calls, so that all its ids wait.
+/// A program that serves functions but answers no calls, so that all their ids wait.
 pub(super) struct Stall<'a> {
     pub(super) program: &'a str,
     /// The runtime time since which ids have waited without the program answering any call.
     since_ms: u64,
     waiting: u64,
-    /// The address of the oldest unanswered call.
+    /// The function type and id of the oldest unanswered call.
     oldest: Option<&'a str>,
     has_replicas: bool,
 }

@@ -1,10 +1,10 @@
-//! Reports two symptoms, whatever their cause: work that is late, and work that is mostly refused.
+//! Reports two symptoms, whatever their cause: queues that lag, and messages that are mostly refused.
 //!
-//! Late means a minute behind and not catching up. The owners of the queues, ingresses and egresses measure
-//! both symptoms with [`fogfun_core::watch`].
+//! Late means a minute behind and not catching up. The components that own the queues, ingresses and egresses
+//! measure lateness and refusals with [`fogfun_core::watch`].
 //!
 //! Invariants:
-//! - Neither symptom counts as a stall. So they never fail `--healthy`, and cause no takeover.
+//! - Lateness and refusals do not count as stalls. So they never fail `--healthy`, and cause no takeover.
 //! - A symptom that another problem explains is not reported twice.
 
 use fogfun_core::admin::wording::{duration, grouped};
@@ -16,14 +16,14 @@ use super::{AlarmKind, Clock, Problem, Status, followed_by, short_with_remedy};
 
 /// Reports the symptoms that none of the `reported` problems explains.
 pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Problem]) -> Vec<Problem> {
-    // A stalled program holds up only its functions. Any other stall may explain every symptom.
+    // A hung program holds up only its functions. Any other stall may explain all lateness and refusals.
     if reported.iter().any(|problem| problem.halts && !problem.kind.is_of_remote_functions()) {
         return Vec::new();
     }
     let causes = Causes { status, clock, reported };
     let mut late = status.queues();
     late.retain(|queue| queue.is_behind && !causes.explain_lateness(queue));
-    // Late mailboxes also delay timers, which wait for room in them, so do not report the timers separately.
+    // Backlogged mailboxes also delay timers, which wait for room in them, so the timers are not reported.
     if late.iter().any(|queue| queue.kind == QueueKind::Mailboxes) {
         late.retain(|queue| queue.kind != QueueKind::Timers);
     }
@@ -116,8 +116,8 @@ impl Causes<'_> {
             let kinds = [AlarmKind::PacketTooLarge, AlarmKind::ListenerFull, AlarmKind::ClientsShutOut];
             return self.reported.iter().any(|problem| kinds.contains(&problem.kind));
         }
-        // Ingresses and egresses that share an MQTT session store their dead letters under the name of its
-        // owner.
+        // Ingresses and egresses that share an MQTT session store their dead letters under the name of the
+        // one that owns the session.
         let owner = self.status.connectors().find(|it| it.name == name).and_then(|it| it.shares.as_deref());
         let home = owner.unwrap_or(name);
         self.status
@@ -132,5 +132,5 @@ impl Causes<'_> {
     }
 }
 
-/// The fewest refusals that are reported. With fewer, their percentage means little.
+/// The fewest refused messages that are reported. With fewer, their percentage means little.
 const REFUSALS_MIN: u64 = 10;

@@ -45,7 +45,7 @@ pub(super) struct Account {
     missing: BTreeSet<u64>,
     sum: f64,
     pub(super) statistics: Statistics,
-    /// The number of the last alarm.
+    /// The sequence number of the fridge's last alarm.
     pub(super) alarms: u64,
     /// Whether the last alarm is still active.
     pub(super) is_alarmed: bool,

@@ -77,8 +77,8 @@ impl PackedVersion {
         Ok(packed)
     }
 
-    /// Returns the application, with the `remembered` snapshot directory, broker and peers, which are not
-    /// rolled back.
+    /// Returns this version's application, with the `remembered` snapshot directory, broker and peers, which
+    /// are not rolled back.
     pub(super) fn application(
         &self,
         settings: &Settings,

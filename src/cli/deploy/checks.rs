@@ -37,7 +37,8 @@ pub(super) fn problems(
     checks.problems
 }
 
-/// Checks the variables of the folder, and that `--unset` names nothing that the folder would set again.
+/// Checks the application folder's environment variables, and that `--unset` names nothing that the folder
+/// would set again.
 pub(super) fn of_variables(
     settings: &Settings,
     own: &Variables,
@@ -98,8 +99,8 @@ pub(super) fn of_site(settings: &Settings, has_home: bool, boards: &[Facts]) -> 
     ))
 }
 
-/// Refuses a change of the user at a named broker. At a hub, each user is a site, so the board would take
-/// over another site's sessions.
+/// Refuses a change of the MQTT user with which the node logs in at a named broker. At a hub, each user is a
+/// site, so the board would take over another site's sessions.
 pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -> Option<String> {
     if settings.allows_new_user || settings.site.name.is_some() {
         return None;
@@ -114,7 +115,7 @@ pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -
     ))
 }
 
-/// Collects problems. A back end calls the public checks with its own limits and remedies.
+/// Collects the problems that prevent a deployment. Each back end passes its own limits and remedies.
 pub(crate) struct Checks<'c> {
     pub(crate) settings: &'c Settings,
     pub(crate) application: &'c Application,

@@ -77,7 +77,7 @@ impl Mode {
     }
 }
 
-/// What differs between services and a Swarm. The methods are in the order in which a run calls them.
+/// What differs between systemd services and a Swarm. The methods are in the order of their use by `deploy`.
 pub(crate) trait Backend {
     fn properties(&self) -> &'static Properties;
 
@@ -89,8 +89,7 @@ pub(crate) trait Backend {
         Ok(())
     }
 
-    /// Returns a problem that is reported alone, because the advice of all other checks would be wrong with
-    /// it.
+    /// Returns a problem that is reported alone, because it would make the advice of all other checks wrong.
     fn refusal(&self, _boards: &[Facts]) -> Option<String> {
         None
     }
@@ -135,7 +134,7 @@ pub(crate) trait Backend {
 
     fn check(&self, checks: &mut Checks<'_>);
 
-    /// Completes a bundle that has the folder and the variables, and sets its version.
+    /// Adds this back end's files to a bundle that has the application, and sets the bundle's version.
     fn pack(
         &self,
         bundle: &mut Bundle,
@@ -159,7 +158,7 @@ pub(crate) trait Backend {
         Vec::new()
     }
 
-    /// Returns the steps before the boards return to the old version.
+    /// Returns the steps to run before the boards are rolled back to the old version.
     fn steps_for_return(&self, _plan: &Plan<'_>) -> Vec<Step> {
         Vec::new()
     }
@@ -175,7 +174,7 @@ pub(crate) trait Backend {
     }
 }
 
-/// The differences between the back ends that are plain values.
+/// The constants in which the systemd and Swarm back ends differ.
 pub(crate) struct Properties {
     /// The Bash functions that this back end adds to the shared scripts in `board/`.
     pub(crate) script: &'static str,
@@ -190,7 +189,7 @@ pub(crate) struct Properties {
     pub(crate) is_contained: bool,
     /// Whether the operator may give each board its own snapshot directory.
     pub(crate) has_place_per_board: bool,
-    /// Whether all boards prepare a version at once.
+    /// Whether all boards stage a new version in parallel.
     pub(crate) stages_side_by_side: bool,
     /// Whether a node may start with the staged version before its board's `Switch` step.
     pub(crate) may_start_staged: bool,

@@ -1,7 +1,7 @@
 //! The command `passwd --file NAME --on BOARD`: changes a list of users on all boards of that application,
 //! and in its folder.
 //!
-//! A service reads the file again by itself. A Swarm never changes a secret, so its running version is
+//! A systemd service rereads the file by itself. A Swarm's secrets are immutable, so its running version is
 //! deployed again with the new list.
 
 use std::path::Path;
@@ -71,8 +71,8 @@ pub(crate) fn passwd(board: &str, file: &Path, arguments: &Passwd) -> Result<Exi
     ))
 }
 
-/// Updates the list in the folder too. Snapshots contain no users, so a reinstalled board gets the folder's
-/// list.
+/// Updates the list of users in the application's folder too. Snapshots contain no users, so a reinstalled
+/// board gets the folder's list.
 fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &str) -> Result<(), String> {
     let path = site.path(name);
     if path != site.find(name) && site.find(name).exists() {
@@ -88,7 +88,7 @@ fn update_folder(site: &Site, name: &str, of_boards: &UserList, changed_user: &s
     write().map_err(|error: io::Error| format!("{}: {error}", path.display()))
 }
 
-/// Fails if too few boards answer. For services a majority is enough, because any later majority then
+/// Fails if too few boards answer. For systemd services a majority is enough, because any later majority then
 /// includes a board with the newest list.
 fn require_boards(settings: &Settings, survey: &Survey) -> Result<(), Failure> {
     let count = settings.boards.len();

@@ -1,5 +1,5 @@
 //! Finds the snapshot of `deploy --restore` before any board changes, and keeps a plain `deploy` from
-//! starting empty beside a backup.
+//! starting without state while a board has a snapshot.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,7 +18,7 @@ use crate::cli::snapshot::{describe, names_in};
 
 pub(crate) enum Snapshot {
     Here(PathBuf),
-    /// A file on the first board, or in a bucket. That board verifies it.
+    /// A snapshot on the first board, or in a bucket. The first board verifies it.
     There(String),
 }
 

@@ -1,4 +1,5 @@
-//! The application to deploy, from this folder or from a board, and what the boards add to it.
+//! The application to deploy, from this folder or from a board, and the settings that the boards keep from
+//! earlier deployments.
 
 use std::collections::BTreeSet;
 
@@ -31,8 +32,8 @@ impl Source {
     pub(crate) fn of_folder(settings: &Settings, survey: &Survey) -> Result<Self, Failure> {
         let remembered = Values::remembered(settings.mode, &survey.boards)?;
         let mut of_site = settings.site.own_names()?;
-        // The first run creates the devices' password file. Listing it among the site's own files would
-        // change the version's digest, so that the second run would be an update.
+        // The first `deploy` creates the devices' password file. Listing it among the site's own files would
+        // change the version's digest, so that the second `deploy` would be an update.
         of_site.remove(DEVICES_PASSWORD);
         // Finds the site's own variables and files that are missing from its folder but remain on the boards.
         // They still override shared ones of the same name.

@@ -1,4 +1,5 @@
-//! Asks the boards for their facts, and for the secret files of the version that they run.
+//! Asks the boards over SSH about their system and deployment, and for the secret files of the version that
+//! they run.
 
 use super::Mode;
 use super::application::outline::Outline;
@@ -12,7 +13,7 @@ use crate::cli::Failure;
 pub(crate) struct Survey {
     /// The boards that have answered.
     pub(crate) boards: Vec<Facts>,
-    /// The logins to which ssh has got no connection.
+    /// The SSH logins of the boards that could not be reached.
     pub(crate) dead: Vec<String>,
     /// The error of each board that could not be surveyed, including the unreachable ones.
     pub(crate) problems: Vec<String>,

@@ -1,4 +1,4 @@
-//! One run for the boards of one application: checks them, plans the steps, takes them, and reports.
+//! One `deploy` to the boards of one application: checks them, plans the steps, runs them, and reports.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,10 +28,11 @@ use super::watch::Baseline;
 use crate::cli::arguments::Deploy;
 use crate::cli::{Exit, Failure};
 
-/// Chosen: after a longer build, the boards are surveyed again, because their roles may have changed.
+/// After a build that takes longer (chosen), the boards are queried again, because their roles may have
+/// changed.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The result of a run that did not fail. The [`Exit`] is the exit code of the boards' `status`.
+/// The result of a `deploy` that did not fail. The [`Exit`] is the exit code of the boards' `status`.
 pub(super) enum Outcome {
     Updated(Exit),
     Unchanged(Exit),
@@ -140,7 +141,7 @@ fn run_after(
         Err(Halt::Paused(why)) => Err(why.into()),
         Err(Halt::Failed(why)) => {
             // The boards were rolled back to their old snapshot directory. The new one may have caused the
-            // failure, so it is not saved.
+            // failure, so it is not saved in `deploy.conf`.
             Settings { snapshots: written.snapshots, ..settings.clone() }.write()?;
             Err(why.into())
         }

@@ -1,11 +1,11 @@
-//! Decides which versions a board keeps, and to which it may return. It is pure.
+//! Decides which versions a board keeps, and to which it may roll back. It is pure.
 //!
 //! `survey.sh` reports what each [`Slot`] holds, and the steps in `steps.sh` carry out what is decided here.
 //! Each decision is made from a new report, just before its step.
 //!
-//! A version is *unproven* from its staging until `watch` has seen it work, and `--back` never returns to
-//! such a version. A board never returns to a Rust binary that contains a different FogFun, because that
-//! FogFun may not read the current data.
+//! A version is *unproven* from its upload to a board until `watch` has seen it work, and `--back` never
+//! returns to such a version. A board never returns to a Rust binary that contains a different FogFun,
+//! because that FogFun may not read the current data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ struct Version {
     formats: Option<String>,
 }
 
-/// A version to which `--back` may lead.
+/// A version to which `deploy --back` may roll back.
 #[derive(Clone)]
 pub(crate) struct Candidate {
     pub(crate) slot: Slot,
@@ -165,8 +165,8 @@ impl Versions {
         }
     }
 
-    /// Whether a failed update may return to the previous version, given that the versions in the slots
-    /// `started` may have run.
+    /// Whether a failed update may be rolled back: the previous version must be able to read the data of the
+    /// versions in the slots `started`, which may have run.
     pub(crate) fn may_return(&self, started: &[Slot]) -> bool {
         let Some(previous) = self.slots.get(&Slot::Previous) else { return false };
         let mut versions = started.iter().filter_map(|slot| self.slots.get(slot));

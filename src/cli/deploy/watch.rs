@@ -206,7 +206,8 @@ fn causes(status: &Status, function_type: &str) -> Vec<String> {
     causes
 }
 
-/// Removes the numbers and the quoted values from a cause, but not from the line of Python at its end.
+/// Removes the numbers and the quoted values from an error message, but not from the line of Python code at
+/// its end.
 fn kind(cause: &str) -> String {
     let place = cause.rsplit_once(", line ").and_then(|(_, rest)| rest.split_once(", in "));
     let code = place.map_or("", |(_, code)| code);

@@ -1,4 +1,4 @@
-//! The temporary broker of `dev`: an embedded node that has the listener and nothing else.
+//! The temporary broker of `dev`: an embedded node that runs only its built-in MQTT broker.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! The MQTT client of `fogfun dev`: publishes the records that the developer types, and watches topics.
 //!
-//! It uses the broker and login of one of the module's sessions, with a clean session of its own. It watches
-//! with QoS 0, so it may miss records, and the broker never queues any for it.
+//! It uses the broker and login of one of the module's MQTT sessions, with a clean session of its own. It
+//! watches with QoS 0, so it may miss records, and the broker never queues any for it.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Prints the warnings about an application's code at each reload, and stores its declarations.
+//! Prints the warnings about an application's code at each reload, and stores its declarations (classes,
+//! fields and methods) for comparison with the next edit.
 //!
 //! If an edit endangers stored data, the stored declarations are not replaced until `dev` exits. So the
 //! warning is repeated at each save and in `check`, and disappears as soon as the code is fixed.
@@ -11,7 +12,8 @@ use crate::loading::review::Review;
 
 #[derive(Default)]
 pub(super) struct Edits {
-    /// The review of the running code, while its declarations are not yet stored in the data directory.
+    /// The running code's report on itself, while its declarations (classes, fields and methods) are not yet
+    /// stored in the data directory.
     unkept: Option<Review>,
 }
 

@@ -1,4 +1,4 @@
-//! Detects changes of an application's files. Polling also works on network and container mounts.
+//! Detects changes of an application's files by polling, which also works on network and container mounts.
 //!
 //! A change to a source file, or to a data file that the program reads, causes a reload. A change to a file
 //! that the program writes never does, so that a function with a log or a cache does not reload itself.

@@ -27,7 +27,7 @@ impl KafkaHints {
         let first = all.iter().find_map(|(_, kafka)| Some((kafka, kafka.topics_read().first()?)));
         if mode == Mode::DryRun {
             // In a dry run the egresses print their records. No `kcat` command is suggested, because its
-            // record would reach the real service too.
+            // record would reach the production node too.
             return Self { has_records: first.is_some(), ..Self::default() };
         }
         let kcat = first.map(|(kafka, topic)| {

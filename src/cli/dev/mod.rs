@@ -58,7 +58,7 @@ pub(super) fn dev(module: &Module, arguments: &Dev) -> Result<Exit, Failure> {
     let manifest =
         Some(directory.join("Cargo.toml")).filter(|path| !module.embeds_specification() && path.exists());
     let read = || -> Result<(String, Specification, Review), Failure> {
-        // In a Cargo package the objects come from a fresh build, because this binary's may be outdated.
+        // In a Cargo package the object types come from a fresh build, because this binary's may be outdated.
         let built_in = if manifest.is_some() { cargo::built_in(directory)? } else { module.built_in() };
         let file = ModuleFile::read(&built_in, arguments.module.as_deref())?;
         let review = file.review(&arguments.data)?;
@@ -177,7 +177,7 @@ impl Runner<'_> {
         Ok(true)
     }
 
-    /// Whether the MQTT sessions were probably deleted when the last run exited.
+    /// Whether the MQTT sessions were probably deleted when the previous `dev` exited.
     fn has_ended_sessions(&self) -> bool {
         let data = self.node.data();
         let is_marked = dev_mark::is_set(data);

@@ -1,4 +1,4 @@
-//! Whether `dev` may act on a real broker: the options, the question and the warning.
+//! Whether `dev` may act on a real broker: `--live` and `--dry-run`, the prompt and the warning.
 
 use super::keyboard::Keyboard;
 use crate::cli::arguments::Dev;
@@ -6,8 +6,8 @@ use crate::cli::{Failure, print_error};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Mode {
-    /// Neither option was given. The node runs live until the module names a real broker, and then `dev`
-    /// asks.
+    /// Neither `--live` nor `--dry-run` was given. The node runs live until the module names a real broker,
+    /// and then `dev` asks.
     Undecided,
     Live,
     DryRun,

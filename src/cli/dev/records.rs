@@ -133,7 +133,7 @@ impl Records {
     }
 
     fn prepare_dry_run(&mut self, specification: &Specification) {
-        // No `curl` command is suggested, because its request would reach the real service.
+        // No `curl` command is suggested, because its request would reach the production node.
         self.webhook = None;
         self.dry_ingresses = specification.mqtt().filter(|session| !session.is_egress()).cloned().collect();
     }
@@ -376,7 +376,7 @@ fn can_provide(broker: &Broker) -> bool {
     broker.tls.is_none() && is_this_machine(&broker.host)
 }
 
-/// The module's listener, as a client on this machine reaches it.
+/// The module's built-in MQTT broker (the listener), as a client on this machine reaches it.
 fn listener_as_broker(specification: &Specification) -> Option<Broker> {
     let client = as_client_of(specification.listener.as_ref()?, specification.at_listener.first()?);
     Some(client.broker.clone())

@@ -1,6 +1,7 @@
-//! Ends the broker sessions of a live `dev` when it exits.
+//! Deletes the node's MQTT sessions at the brokers when `dev` exits, unless it was a dry run.
 //!
-//! A broker would otherwise queue the records of the house, and the next `dev` would act on them days later.
+//! A broker would otherwise queue the records of real devices, and the next `dev` would act on them days
+//! later.
 //!
 //! | situation | the sessions |
 //! |---|---|
@@ -25,7 +26,7 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
     if sessions.is_empty() {
         return;
     }
-    // The lock keeps `run` from resuming a session that is about to end.
+    // The lock keeps `run` from resuming an MQTT session that is about to be deleted.
     let lock = FileDisk::open_waiting(&data.join("log"), Duration::ZERO);
     let shown = data.display();
     if lock.is_err() || !dev_mark::is_set(data) {

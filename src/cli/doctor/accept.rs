@@ -1,4 +1,5 @@
-//! The command `doctor --accept`: accepts a loss of data, has a damaged base rebuilt, and lists what is lost.
+//! The command `doctor --accept`: accepts a loss of data, has a damaged database rebuilt, and lists the
+//! losses.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -19,7 +20,8 @@ pub(super) fn accept(data: &Path) -> Result<Exit, Failure> {
         Some(status) => of_running(data, loss_of(status))?,
         None => repair::accept(data, Duration::ZERO)?,
     };
-    // A stopped node cannot accept records lost from a Kafka topic, so such a gap is reported as an error.
+    // A stopped node cannot accept the loss of records from a Kafka topic, so such a gap is reported as an
+    // error.
     let at_rest = running.is_none().then(|| ask::line_and_source(data, &AdminRequest::Status).ok()).flatten();
     if let Some(gap) = at_rest.and_then(|(line, _)| Status::decode(&line).ok()?.gap().cloned()) {
         if let Some(lost) = lost {
@@ -98,5 +100,5 @@ const ON_STANDBY: &str = "this standby's storage has lost nothing. To accept a l
                           shows on the active board, run this command on that board";
 /// How long the command waits for a node to stop, and then to start.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The most lines that are printed from the list of losses. It leaves room for the line of every key group.
+/// The most lines that are printed from the list of losses. It leaves room for one line per key group.
 const LINES_MAX: usize = 2_000;

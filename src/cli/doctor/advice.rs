@@ -1,4 +1,5 @@
-//! The check of `doctor` on whether `--compute` would pay off, from the measured cost of each function.
+//! The check of `doctor` on whether helper processes (`--compute`) would pay off, from the measured time of
+//! each function's calls.
 
 use fogfun_core::admin::Status;
 use fogfun_core::compute::cost::LINE_US;

@@ -1,7 +1,7 @@
 //! Readings of the machine and its brokers for `fogfun doctor`, which judges them.
 //!
-//! Each reading is bounded in time and cleans up: it removes its test file or ends its session at the broker.
-//! Nothing here touches the log or the base.
+//! Each measurement is bounded in time and cleans up: it removes its test file or ends its session at the
+//! broker. Nothing here touches the node's log or database.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -17,7 +17,7 @@ pub(crate) const SYNC_TIME: Duration = Duration::from_secs(2);
 pub(crate) const FILE_BYTES: usize = 8 * 1024 * 1024;
 /// The test ends early after this many syncs, which are enough to judge a fast disk.
 pub(crate) const SYNCS_MAX: usize = 2_000;
-/// Each write of the test is one page, like a small epoch.
+/// Each write of the test is one page, like a small commit of the node.
 const WRITE_BYTES: usize = 4096;
 const FILE_NAME: &str = "doctor.tmp";
 

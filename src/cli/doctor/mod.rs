@@ -215,7 +215,7 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckR
     report
 }
 
-/// Loads the running node's module with its variables and board, and also returns the file's name.
+/// Loads the running node's module with its variables and board profile, and also returns the file's name.
 fn module_of_node(built_in: &BuiltIn, data: &Path) -> Option<Result<(Specification, String), Failure>> {
     let (launch, run) = load::run_of_node(data)?;
     let default = built_in.specification.is_none().then_some(Path::new("module.yaml"));
@@ -248,7 +248,7 @@ const RESTORE: &str = "if the data is damaged, restore a snapshot (docs/referenc
 const NOT_READ: &str =
     "not read by this command: the running node checks it, and reports damage under `node`";
 
-/// Reads the whole base of a stopped node.
+/// Reads the whole database of a stopped node.
 fn base(data: &Path) -> CheckResult {
     let accept = with_data("fogfun doctor --accept", data);
     match repair::examine(data) {
@@ -317,7 +317,7 @@ fn offsets(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     report
 }
 
-/// Finds the results that a start with this module would leave waiting. A stopped node knows no module, so
+/// Finds the unsent results of egresses that this module no longer has. A stopped node knows no module, so
 /// its status lists every egress that has results.
 fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<CheckResult> {
     let connectors = specification.connectors();
@@ -329,8 +329,8 @@ fn removed_egresses(specification: &Specification, at_rest: &Status) -> Option<C
     (!removed.is_empty()).then(|| CheckResult::warn(AlarmKind::EgressRemoved.as_str(), text, advice))
 }
 
-/// Lists the features that Flink cannot run, if the module has a document for Flink. Only a running node
-/// reports whether the application has moved.
+/// Lists the features that Flink cannot run, if the module configures a move to Flink. Only a running node
+/// reports whether that move has happened.
 fn for_flink(specification: &Specification, status: &Status) -> Vec<CheckResult> {
     let has_left = status.flink().is_some_and(FlinkStatus::has_left);
     let obstacles = specification.gateway.iter().flat_map(|_| specification.incompatibilities_in_documents());

@@ -1,7 +1,7 @@
 //! The check of `doctor` on how much a running node writes to its storage.
 //!
-//! The figure is the average since the start, as on the live page, so the start's own writes raise it in the
-//! first minutes. It counts the pages of log and base, and not the journal of the file system.
+//! The write rate is the average since the node started, as on the live page, so the writes at startup raise
+//! it in the first minutes. It counts the pages of log and database, and not the journal of the file system.
 
 use fogfun_core::admin::status::HostStatus;
 

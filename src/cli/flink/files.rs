@@ -79,7 +79,7 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Uses the module from the command line, or else the running node's if that has a document for Flink.
+    /// Uses the module from the command line, or else the running node's if that configures a move to Flink.
     fn find(module: &Module, arguments: &'a FlinkFiles) -> Self {
         let data = &arguments.data;
         let default = if module.embeds_specification() { None } else { Some(PathBuf::from("module.yaml")) };
@@ -265,7 +265,7 @@ fn clock_offset(status: &Status, data: &Path, directory: &Path) -> Result<i64, F
     if ["here", "check"].contains(&gateway(status)?.step.as_str()) {
         return measure_offset(wall_ms, || Ok(active(data)?.node.runtime_ms));
     }
-    // Reuses the old offset. The node's clock may have fallen behind while its board was off, and the
+    // Reuses the old clock offset. The node's clock may have fallen behind while its board was off, and the
     // functions' time must not go back.
     let path = directory.join(MODULE);
     let before = read_small_text(&path).ok().and_then(|text| files::offset_in(&text));
@@ -297,7 +297,7 @@ fn measure_offset(
     Ok(offset_ms)
 }
 
-/// How often the node is asked for its time (chosen).
+/// How many times the node's clock is read to measure its offset (chosen).
 const CLOCK_READINGS: usize = 5;
 
 /// Creates the topic of an egress if it is missing, and otherwise finds out how it is set up.

@@ -1,6 +1,7 @@
 //! The process of `serve`: an HTTP server for Flink in front of the module's functions, on one thread.
 //!
-//! The path of a request ends with the difference between Unix time and runtime time, in milliseconds.
+//! The path of a request ends with the difference between Unix time and runtime time (the functions' clock),
+//! in milliseconds.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;

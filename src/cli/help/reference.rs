@@ -9,7 +9,7 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands
 const BEGIN: &str = "<!-- Generated from `--help`: see src/cli/help/reference.rs. -->\n";
 const END: &str = "\n<!-- End of the generated part. -->";
 
-/// The page explains these options once, so its tables leave them out.
+/// The command reference explains these options once, so its tables leave them out.
 const COMMON_OPTIONS: [&str; 2] = ["--data", "--help, help"];
 
 /// The column at which the description of an argument starts in the output of `--help`.

@@ -1,4 +1,4 @@
-//! Installs an application's folder as the service, or updates the one that runs.
+//! Installs an application's folder as the systemd service, or updates the one that runs.
 //!
 //! ```text
 //! /opt/fogfun/7/app           a copy of the folder, with node_modules
@@ -51,7 +51,7 @@ const SWITCH: &str = include_str!("switch.sh");
 /// The path and the text of each file of the Python module, each ended by a zero byte.
 const PYTHON_MODULE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/python_module.gz"));
 
-/// Prepares a version from `folder`, and makes it the service's.
+/// Prepares a version from `folder`, and switches the systemd service to it.
 pub(super) fn install(root: &Root, folder: &Path, variables: Option<&Path>) -> Result<(), String> {
     let versions = root.path.join(VERSIONS_PATH);
     if !is_step_of_deploy() {
@@ -104,7 +104,7 @@ fn numbers(versions: &Path) -> Vec<u64> {
     entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// Returns the number of the committed version.
+/// Returns the number of the installed version that the service is set to run.
 fn current(root: &Root) -> Option<u64> {
     let drop_in = fs::read_to_string(root.path.join(DROP_IN_PATH)).ok()?;
     drop_in.split_once(VERSIONS_PATH)?.1.split('/').nth(1)?.parse().ok()

@@ -1,7 +1,7 @@
 //! Gives a replayed function each record as its new ingress would read it.
 //!
-//! The journal has a record's value, and not its payload. But the payload can often be rebuilt from the
-//! value:
+//! The journal of calls has a record's decoded value, and not its raw payload. But the payload can often be
+//! rebuilt from the value:
 //!
 //! | the recorded value | its payload |
 //! |---|---|
@@ -57,8 +57,8 @@ impl<'a> Conversion<'a> {
         Self { recording, ingresses, all, recorded_methods: OnceCell::new(), notes: Vec::new() }
     }
 
-    /// Decodes a recorded record again with the new code's ingress settings. Returns `None` if it stays as it
-    /// is.
+    /// Decodes a recorded record again with the new code's ingress settings. Returns `None` if the recorded
+    /// value is used unchanged.
     pub(super) fn convert(&mut self, target: &Address, record: &Envelope) -> Option<ConversionResult> {
         if record.caller.is_some() {
             return None;

@@ -1,4 +1,5 @@
-//! The command `replay`: gets a recording of a journal, and saves it or runs this folder's code over it.
+//! The command `replay`: gets the calls from a node's journal, and saves them or runs this folder's code on
+//! them.
 
 mod conversion;
 mod lines;

@@ -1,6 +1,7 @@
-//! The shell of a [replay](fogfun_worker::replay): an empty base, and the programs of the application.
+//! The I/O around a [replay](fogfun_worker::replay): an empty database, and the application's programs.
 //!
-//! It has no driver and no store, so nothing here can reach a broker, an egress or a data directory.
+//! A replay has no connectors and no store, so nothing here can reach a broker, an egress or a data
+//! directory.
 
 use std::error::Error;
 use std::path::Path;

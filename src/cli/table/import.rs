@@ -1,6 +1,6 @@
 //! Sets fields from a table, in two passes: the class checks every row, and then each object applies its row.
 //!
-//! A row sets values and adds nothing, so an import that was interrupted can be repeated.
+//! Applying a row is idempotent, so an import that was interrupted can be repeated.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::File;
@@ -178,7 +178,7 @@ impl Import<'_> {
         })
     }
 
-    /// Passes on the rows that set something, in batches of about `bytes_max`.
+    /// Calls `take` with the rows that set a field, in batches of about `bytes_max`.
     fn in_batches(
         &self,
         bytes_max: usize,

@@ -15,7 +15,7 @@ pub enum MemberInput {
     Received { from: BoardId, frame: Frame },
     /// An input from the node, the store or the links.
     Replicated(ReplicatedInput),
-    /// A session of this board's node has reached its broker, or lost it.
+    /// An MQTT session of this board's node has reached its broker, or lost it.
     Session { session: usize, is_reached: bool },
     /// The answer to [`MemberOutput::ProbeBrokers`]: the number of sessions whose broker accepts this board.
     Probed { asked_ms: u64, sessions: usize },
@@ -66,14 +66,14 @@ pub enum MemberOutput {
     Broadcast(Frame),
     /// A command for the store or for the copier of databases, or an answer or request for the node.
     Replicated(ReplicatedOutput),
-    /// This board leads. Build node and workers from the entries through `up_to`.
+    /// This board leads. Start the application's node and workers from the log entries through `up_to`.
     Leads {
         up_to: u64,
         handoff: Handoff,
         /// The messages on which other boards have crashed: hash of the address, hash of the message, number
         /// of crashes.
         died_on: Vec<(u64, u64, u64)>,
-        /// Whether another board was active a moment ago.
+        /// Whether another board was the leader a moment ago.
         is_takeover: bool,
     },
     /// The node must not send anything more, and the process must start again.
@@ -88,7 +88,8 @@ pub enum MemberOutput {
     ProbeBrokers {
         asked_ms: u64,
     },
-    /// Probe the module's endpoints, and its brokers if asked. Answer with [`MemberInput::Unreachable`].
+    /// Probe the module's function endpoints, and its brokers if asked. Answer with
+    /// [`MemberInput::Unreachable`].
     Probe {
         with_brokers: bool,
     },
@@ -138,7 +139,7 @@ pub enum Restart {
     Recheck,
 }
 
-/// What the operator should know. The shell adds the boards' names.
+/// An event to report to the operator. The caller adds the boards' names.
 #[derive(Debug)]
 pub enum Notice {
     Malformed {

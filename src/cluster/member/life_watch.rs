@@ -4,7 +4,7 @@
 //! for [`LifeWatch::TIME`], and refuses if a missing member shows up meanwhile, however briefly. Silence for
 //! the whole time does not prove that the members are lost, but the command then trusts the operator.
 //!
-//! The shell keeps the time, and watches the brokers.
+//! The caller times the watch, and also looks for signs of the missing members at the MQTT brokers.
 
 use std::collections::BTreeSet;
 

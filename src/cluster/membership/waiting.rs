@@ -1,8 +1,8 @@
-//! Holds back a board that started with a state which its peers have too, for example after a restore.
+//! Keeps a board from serving if it started with data that its peers have too, for example after a restore.
 //!
-//! Only one side may continue with that state. The operator decides, by restarting the peers with empty
-//! directories or by giving them up. This board waits until all expected peers are connected and none of them
-//! has the state.
+//! Only this board or its peers may continue with the state that both have. The operator decides, by
+//! restarting the peers with empty directories or by declaring the peers lost. This board waits until all
+//! expected peers are connected and none of them has the state.
 
 use std::collections::BTreeMap;
 

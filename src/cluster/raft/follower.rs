@@ -104,8 +104,9 @@ impl Raft {
         }
         let before = self.log.before();
         if previous.index < before.index {
-            // Skip the entries that this board has already folded: they are committed, so they match the
-            // leader's. But terms ascend, so a term above that of the last folded entry proves a conflict.
+            // Skip the entries that this board has already compacted into its database: they are committed,
+            // so they match the leader's. But terms ascend, so a term above that of the last compacted entry
+            // proves a conflict.
             let known = usize::try_from(before.index - previous.index).unwrap_or(usize::MAX);
             let terms = std::iter::once(previous.term).chain(entries.iter().map(|entry| entry.term));
             let mut folded = (previous.index..=before.index).zip(terms);

@@ -198,8 +198,8 @@ impl Raft {
         let Role::Leader(lead) = &mut self.role else { return };
         let Some(peer) = lead.peers.get_mut(&from) else { return };
         if last < synced.max(held) {
-            // The follower has committed entries that a majority has lost. Probe from the end of this log, so
-            // that the follower detects the conflict.
+            // The follower holds entries that were committed, but that a majority has lost. Probe from the
+            // end of this log, so that the follower detects the conflict.
             peer.is_matched = false;
             peer.next = last + 1;
             return;

@@ -1,4 +1,4 @@
-//! How many commands a node serves at a time.
+//! How many admin commands a node serves at a time.
 
 /// The most clients that the node serves at a time. Further clients get the error [`BUSY`].
 pub const CLIENTS_MAX: usize = 16;

@@ -1,4 +1,5 @@
-//! The kinds of faults and obstacles that the boards of a cluster gossip about themselves.
+//! The kinds of storage faults, and of obstacles to serving, that the boards of a cluster gossip about
+//! themselves.
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 

@@ -7,20 +7,21 @@ use super::{FlinkStep, Status};
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FlinkStatus {
-    /// The name of the job and its topics.
+    /// The name of the Flink job and its Kafka topics.
     pub name: String,
     /// Whether module.yaml now sets a different name for the Flink job. The node ignores the new name.
     pub is_renamed: bool,
     pub step: FlinkStep,
-    /// The number of messages and operations that must still run on the node before the move sends the
-    /// states.
+    /// The number of messages and operations that must still run on the node before it sends its states to
+    /// Flink.
     pub messages: u64,
-    /// The state entries and timers that the move has sent.
+    /// The state entries and timers that the move to Flink has sent.
     pub states: u64,
     pub timers: u64,
     /// The number of states and timers that were sent to Flink, and that it has not confirmed yet.
     pub awaited: u64,
-    /// Why the last move was refused or cancelled. After a successful move, the states that were left behind.
+    /// Why the last move to Flink was refused or cancelled. After a successful move, the states that were
+    /// left behind.
     pub findings: Vec<String>,
     /// How long the last hello, a test record, took from the node through Flink and back.
     pub round_trip_ms: Option<u64>,
@@ -37,17 +38,17 @@ pub struct FlinkStatus {
     pub is_outdated: bool,
     /// Whether the application has already moved to Flink, although the node's data is from before that move.
     pub has_missed_move: bool,
-    /// Before a move: the boards that could not continue it after a takeover, each with its reason.
+    /// Before a move to Flink: the boards that could not continue it after a takeover, each with its reason.
     pub lagging_boards: Vec<String>,
     /// The number of messages sent to Flink since the first test record (hello) that it has not answered.
     pub unanswered: u64,
     /// Whether the job whose results are held back is known to have lost the application's state.
     pub has_lost_state: bool,
-    /// Whether the job whose results are held back continued without recomputing the discarded results.
+    /// Whether the restarted Flink job continued without recomputing the results that the operator discarded.
     pub lacks_discarded: bool,
     /// Whether the operator has discarded Flink's held-back results, and no restarted job has answered since.
     pub awaits_start: bool,
-    /// Since when results are held back, in milliseconds of runtime time.
+    /// Since when the node holds back a restarted Flink job's results, in milliseconds of runtime time.
     pub held_since_ms: Option<u64>,
 }
 
@@ -69,7 +70,8 @@ impl FlinkStatus {
         self.has_moved() || self.step == FlinkStep::Timers
     }
 
-    /// What has happened to a job that [has restarted](Self::has_restarted), and what the operator can do.
+    /// What has happened to a Flink job that [has restarted](Self::has_restarted), and what the operator can
+    /// do.
     pub fn restart_words(&self) -> (&'static str, &'static str) {
         if self.has_lost_state {
             (STATE_LOST, AFTER_LOSS)

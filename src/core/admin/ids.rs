@@ -1,8 +1,8 @@
 //! Replies about ids: their state, recent calls, waiting messages and timers.
 //!
-//! Times are runtime time in milliseconds, like `runtime_ms` of the status. Replies with calls or timers also
-//! carry the current time. Runtime time may leave out a downtime, so the journal's times come as Unix time
-//! too.
+//! Times are milliseconds of runtime time, the node's own clock, like `runtime_ms` of the status. Replies
+//! with calls or timers also carry the current time. Runtime time may leave out a downtime, so the call
+//! journal's times come as Unix time too.
 
 use serde::{Deserialize, Serialize};
 
@@ -49,13 +49,13 @@ pub struct IdState {
     pub entries: Option<u64>,
 }
 
-/// Selects the newest calls of the journal that match every field that is set.
+/// Selects the newest recorded function calls that match every field that is set.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallQuery {
     pub since_unix_ms: Option<u64>,
     pub until_unix_ms: Option<u64>,
-    /// Selects the calls up to this runtime time. Unlike the wall clock, runtime time follows the journal's
-    /// order, so it serves as a cursor for paging.
+    /// Selects the calls up to this runtime time. Unlike the wall clock, runtime time follows the order of
+    /// the recorded calls, so it serves as a cursor for paging.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_runtime_ms: Option<u64>,
     /// Text to find in a topic, a value or an error, ignoring case.
@@ -63,25 +63,26 @@ pub struct CallQuery {
     pub calls_max: Option<u32>,
     /// Whether long values are returned in full instead of truncated.
     pub is_whole: bool,
-    /// Whether the reply has the [`Series`] of the id's numeric states.
+    /// Whether the reply should include the [`Series`] of the id's numeric states.
     pub has_series: bool,
 }
 
 impl CallQuery {
     pub const CALLS_BY_DEFAULT: u32 = 100;
 
-    /// Whether the query filters by time or text. A standby answers such a query from its own journal.
+    /// Whether the query filters by time or text. A standby answers such a query from its own call journal.
     pub fn is_search(&self) -> bool {
         self.since_unix_ms.is_some() || self.until_unix_ms.is_some() || self.text.is_some()
     }
 }
 
-/// The reply to `fogfun why`: an id's past calls from the journal, and the messages that wait in its mailbox.
+/// The reply to `fogfun why`: an id's past calls from the call journal, and the messages that wait in its
+/// mailbox.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct IdCalls {
     /// The current time.
     pub now_ms: u64,
-    /// Calls before this time are not remembered; `None` if there is no journal.
+    /// Calls before this time are not remembered; `None` if there is no call journal.
     pub since_ms: Option<u64>,
     pub since_unix_ms: Option<u64>,
     pub last_at_ms: Option<u64>,
@@ -95,7 +96,7 @@ pub struct IdCalls {
     /// The id's states that expired between the listed calls or after them, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<ExpiryEntry>,
-    /// If no call matches: the latest periods in which this board was active, the newest first.
+    /// If no call matches: the latest periods in which this board ran the functions, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub active: Vec<Period>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -160,7 +161,7 @@ pub struct CallEntry {
     pub at_ms: u64,
     /// The wall-clock time of the call. `None` from a node without a journal.
     pub unix_ms: Option<u64>,
-    /// The time of the first call in this entry. It equals `at_ms`, unless a node without a journal has
+    /// The time of the first call in this entry. It equals `at_ms`, unless a node without a call journal has
     /// merged several calls into one entry.
     pub first_at_ms: u64,
     /// The number of merged calls.
@@ -201,7 +202,7 @@ pub struct CallEntry {
     /// Why a Python class called no method for the record. `None` if it called one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<String>,
-    /// Why the function could not read the answer that this call delivered.
+    /// Why the function could not read the answer to its earlier request, which this call delivered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
     /// The call that sent the message, then the call that caused that call, and so on. Their effects are
@@ -233,7 +234,7 @@ pub struct FieldChange {
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct SentEntry {
-    /// An address, an egress or an operation.
+    /// The receiver: a function's address, an egress, or an operation of the node.
     pub to: String,
     pub value: AdminValue,
     pub delay_ms: Option<u64>,

@@ -1,4 +1,4 @@
-//! The listener's part of the status. Counts are since the start.
+//! The status of the listener, the node's own MQTT server. Counts are since the node started.
 
 use serde::{Deserialize, Serialize};
 
@@ -52,8 +52,8 @@ pub struct ListenerStatus {
     pub unheard: u64,
     /// The topic of the last result that `unheard` counts.
     pub unheard_topic: String,
-    /// The number of subscribers that lost their connection through a downtime or at a standby, and have not
-    /// reconnected. The listener keeps results for them for one minute.
+    /// The number of subscribers that have not reconnected since the node, or the standby board that relayed
+    /// their connection, stopped. The listener keeps results for them for one minute.
     pub expected: u64,
     /// The results that are kept in memory for the `expected` clients.
     pub kept_results: u64,
@@ -66,10 +66,11 @@ pub struct ListenerStatus {
     /// The id of a client that publishes with QoS 2 without a persistent session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clean_with_qos_2: Option<String>,
-    /// The sessions that module.yaml lists, in its order, and then those of the sites.
+    /// The client sessions that module.yaml lists, in its order, and then those of the sites (remote nodes).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub declared: Vec<DeclaredStatus>,
-    /// The sessions in use that have the client id of a site but are not declared, so that they can expire.
+    /// The sessions in use whose client id looks like that of a site (a remote node), but that are not
+    /// declared, and so can expire.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undeclared: Vec<ClientStatus>,
     /// The status of the remote sites that connect to this node. Set if the listener has a pattern for their
@@ -98,7 +99,7 @@ pub struct ClientStatus {
 pub struct DeclaredStatus {
     pub id: String,
     pub user: Option<String>,
-    /// Whether the session belongs to the site that `user` identifies.
+    /// Whether the session belongs to the site (remote node) that `user` identifies.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_site: bool,
     /// Whether the client has connected since the session began.

@@ -47,13 +47,14 @@ pub struct SkippedId {
     pub reason: String,
     /// How many of the id's records were skipped in a row.
     pub records: usize,
-    /// Whether the id's latest record came from a site and every method skipped it, so that the node kept it.
+    /// Whether the id's latest record came from a site (a remote node) and every method skipped it, so that
+    /// this node kept it as a dead letter.
     pub is_kept: bool,
 }
 
 impl SkippedId {
-    /// A hub reports a site once this many of its records in a row were skipped. Chosen: a site that sends
-    /// hourly values is reported on the same day.
+    /// A hub warns about a site (a remote node) once this many of its records in a row were skipped. Chosen:
+    /// a site that sends hourly values is noticed on the same day.
     pub const RECORDS_MIN: usize = 10;
 }
 

@@ -116,11 +116,12 @@ impl fmt::Display for Rename {
 pub struct RenameStatus {
     pub rename: Rename,
     /// Whether the module still declares the rename. If not, the data was already renamed, and the function
-    /// does not run because old code would find no state.
+    /// is blocked because code that uses the old name would find no state.
     pub is_declared: bool,
     /// Why a declared rename was refused. If this is `None`, the rename is waiting for the other boards.
     pub problem: Option<String>,
-    /// Whether the program declares the new name. The function does not run until this check has passed.
+    /// Whether the program declares the new name of the state or function. The function does not run until
+    /// this check has passed.
     pub name_check: NameCheck,
 }
 

@@ -83,16 +83,17 @@ pub enum AdminRequest {
     StateList { states: StateFilter, after: Option<String>, entries_max: u32 },
     /// Lists, in key order, the ids that have state or were called recently.
     IdList { ids: StateFilter, after: Option<String>, entries_max: u32 },
-    /// Returns calls from the journal. If the request has an id, it also returns that id's waiting messages.
+    /// Returns past function calls from the call journal. If the request has an id, it also returns that id's
+    /// waiting messages.
     Why {
         function_type: Option<String>,
         id: Option<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         query: Option<CallQuery>,
     },
-    /// Writes the newest entries of the journal to its files.
+    /// Writes the newest entries of the call journal to its files.
     JournalFlush,
-    /// Deletes this board's journal.
+    /// Deletes this board's journal of past function calls.
     JournalErase,
     /// Lists delayed messages by due time, optionally for one function type and id.
     Timers { function_type: Option<String>, id: Option<String>, after: Option<String>, entries_max: u32 },
@@ -114,7 +115,8 @@ pub enum AdminRequest {
     Migrate { migration: Migration },
     /// Returns the migration that is running, or else the last one since the start.
     MigrationProgress,
-    /// Counts a page of ids by function type, and for the functions of programs also by state name.
+    /// Counts one page of the ids that have state, by function type. For functions served by a program that
+    /// the node starts, it also counts by state name.
     StoredStates { after: Option<String> },
     /// Sends an operator's requests, such as setting a field, to objects of a class. Waits some seconds for
     /// their answers.
@@ -125,7 +127,7 @@ pub enum AdminRequest {
     TimerCancel { function_type: String, id: String, key: String },
     /// Returns the count 1 if the function type is bound, and 0 otherwise.
     Binds { function_type: String },
-    /// Passes a record to each ingress that subscribes to its topic, and counts those ingresses.
+    /// Injects a record into each ingress that subscribes to its topic, and counts those ingresses.
     RecordSend { topic: String, payload: String },
     /// Lists dead letters in key order.
     DeadLetterList { letters: DeadLetterFilter, after: Option<String>, entries_max: u32 },
@@ -150,7 +152,7 @@ pub enum AdminRequest {
     /// For each id of this function type, turns the first waiting message into a dead letter if the remote
     /// function has answered it with an error.
     MessageSetAside { function_type: String },
-    /// Puts a message without a caller into an id's mailbox, to try its function.
+    /// Puts a message without a caller into an id's mailbox, to test its function.
     MessageSend { function_type: String, id: String, value: AdminValue },
     /// Fires the schedules of this name now.
     Trigger { ingress: String, name: String },
@@ -174,7 +176,8 @@ impl AdminRequest {
         matches!(self, Self::Recover | Self::AddBoards | Self::RemoveBoards { .. })
     }
 
-    /// Whether the request reads, flushes or erases the journal, so that the workers cannot answer it alone.
+    /// Whether the request reads, flushes or erases the call journal, so that the workers cannot answer it
+    /// alone.
     pub fn is_of_journal(&self) -> bool {
         matches!(self, Self::Why { .. } | Self::JournalFlush | Self::JournalErase)
     }
@@ -295,8 +298,8 @@ pub enum AdminReply {
     Done {
         count: u64,
     },
-    /// The key groups in `groups` are damaged. `rest` is the reply for the other groups, if the request has
-    /// any.
+    /// The key groups in `groups` are damaged. `rest` is the reply for the undamaged groups, if the request
+    /// covers any.
     Damaged {
         #[serde(deserialize_with = "lenient::list")]
         groups: Vec<u16>,
@@ -350,7 +353,7 @@ pub struct NodeStatus {
     pub frames: u64,
     pub syncs: u64,
     pub folds: u64,
-    /// Failed writes, syncs and folds since the start.
+    /// Failed writes, syncs and log compactions (folds) since the start.
     pub store_failures: u64,
     /// Why the store cannot write at present. `None` if it can.
     #[serde(rename = "latched")]
@@ -412,8 +415,8 @@ pub struct WorkerStatus {
     /// The egresses of the records that `records_without_session` counts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egresses_without_session: Vec<String>,
-    /// Each id under which Kafka offsets are stored, with a hash of their topic. `doctor` uses them to find
-    /// out whether another module could start on this data.
+    /// Each ingress id under which Kafka offsets are stored, with a hash of their topic. `doctor` uses them
+    /// to find out whether another module could start on this data.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<(String, u64)>,
     /// Describes records that were lost at ingresses which do not run now, because the node is stopped or the
@@ -428,7 +431,7 @@ pub struct WorkerStatus {
     pub dead_letter_piles: Vec<DeadLetterSummary>,
     pub addresses_retrying: u64,
     pub calls_out: u64,
-    /// Addresses that wait until a call for another address shows which states their function declares.
+    /// Addresses that wait until a call for another address reveals which states their function declares.
     pub addresses_held: u64,
     pub endpoints: Vec<EndpointStatus>,
     pub operations_running: u64,
@@ -469,7 +472,8 @@ pub struct Stopped {
     /// The ingresses and egresses that were not started, because their key group is damaged.
     #[serde(rename = "sessions")]
     pub connectors: Vec<String>,
-    /// A lower bound of the number of records that are stored for the unopened egresses.
+    /// A lower bound of the number of records that are stored for the egresses that damage has kept from
+    /// starting.
     pub results: u64,
 }
 
@@ -488,18 +492,18 @@ pub struct IntakeClosed {
     pub since_ms: u64,
 }
 
-/// The summary of a group of dead letters that share one size limit.
+/// The summary of a group of dead letters that share one storage quota.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct DeadLetterSummary {
     /// What the group's dead letters belong to: their target's function type, or an ingress or egress.
     pub of: String,
-    /// The kind of reason for an ingress or egress; empty for a function.
+    /// The category of failure that the group's dead letters share; empty in a function's group.
     pub kind: String,
     pub letters: u64,
     /// Dead letters dropped to make room since the data directory was created.
     pub dropped: u64,
-    /// Set if the group is full.
+    /// What happens to further dead letters. Set only if this group of dead letters is full.
     pub full: Option<FullGroup>,
     /// When the oldest dead letter in the group failed, in milliseconds of runtime time.
     pub first_at_ms: Option<u64>,
@@ -577,12 +581,13 @@ pub struct EndpointStatus {
     pub failing: Vec<FailingFunction>,
     /// When the oldest unanswered call began, including earlier attempts that timed out.
     pub unanswered_since_ms: Option<u64>,
-    /// The address of the oldest unanswered call.
+    /// The function address of the oldest unanswered call.
     pub unanswered: Option<String>,
-    /// A call that waits because a proxy in front of the replicas refuses it.
+    /// A call that waits because a proxy in front of the `fogfun replica` servers refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<FailedCall>,
-    /// When a program last answered a call that contained messages, in milliseconds of runtime time.
+    /// When one of the endpoint's programs last answered a call that contained messages, in milliseconds of
+    /// runtime time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answered_ms: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -597,7 +602,7 @@ pub struct EndpointStatus {
 #[serde(default)]
 pub struct FailingFunction {
     pub function_type: String,
-    /// In milliseconds of runtime time.
+    /// Since when the function fails, in milliseconds of runtime time.
     pub since_ms: u64,
     pub error: String,
     /// Whether the function succeeds on a call without messages. If so, the messages may be at fault.
@@ -661,7 +666,7 @@ pub struct ConnectorStatus {
     /// `problems`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
-    /// For the schedules: why they trust the wall clock, or a note that they do not trust it.
+    /// For a schedule ingress: why it trusts the wall clock, or a note that it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -697,7 +702,7 @@ pub struct ConnectorProblem {
 pub const LISTENER_NAME: &str = "fogfun/listener";
 
 impl ConnectorProblem {
-    /// Reports that an egress of another kind stored `count` results under this egress's id. `None` if
+    /// Reports that an egress of another kind stored `count` unsent records under this egress's id. `None` if
     /// `count` is 0.
     pub fn of_other_kind(count: u64, since_ms: u64) -> Option<Self> {
         let text = format!("cannot send {count} results that another kind of egress stored under its id");

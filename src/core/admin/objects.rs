@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The texts for some fields, by the names of their states. `None` empties a field.
+/// New values, as text, for some fields of an object, keyed by the fields' state names. `None` empties a
+/// field.
 pub type FieldTexts = BTreeMap<String, Option<String>>;
 
 /// An operator's request to an object of a class. It is encoded like a method call, with a name that no
@@ -61,17 +62,18 @@ pub struct ObjectAnswer {
     pub is_conflict: bool,
     /// Whether the object had no state before.
     pub is_new: bool,
-    /// The states whose value an import changed.
+    /// The names of the object's states whose value an import changed.
     pub changed: Vec<String>,
 }
 
 /// The header that marks a message as an operator's request to an object. Its value is the ticket that
 /// identifies the request.
 pub const OPERATOR_HEADER: &str = "operator";
-/// The type of an [`ObjectAnswer`], which an object sends to `fogfun/http` and its own id.
+/// The type of an [`ObjectAnswer`], which an object sends to the function type `fogfun/http` under its own
+/// id.
 pub const OBJECT_ANSWER_TYPENAME: &str = "fogfun.types/object-answer";
-/// Cancelling this token removes the calling object. The node deletes the timers that the object has set, and
-/// all its states except those that the same call writes.
+/// An object removes itself by cancelling this delayed-message token. The node deletes the timers that the
+/// object has set, and all its states except those that the same call writes.
 pub const FORGET_TOKEN: &str = "fogfun.forget";
 /// A value of this type tells an MQTT egress to clear the sender's topic, and to withdraw the topic's Home
 /// Assistant entities.
@@ -92,11 +94,11 @@ pub struct Declarations {
 #[derive(Serialize, Deserialize, Debug, Default, Clone)]
 #[serde(default)]
 pub struct Class {
-    /// The id that the class's topics and schedules have by default.
+    /// The object id that the class's topics and schedules have by default.
     pub id: Option<String>,
     pub fields: Vec<Field>,
-    /// The retained topics that are cleared when an object is removed, and those that cannot be cleared.
-    /// `{id}` stands for the object's id.
+    /// The retained topics that are cleared when an object is removed; `other_topics` are those that cannot
+    /// be. `{id}` stands for the object's id.
     pub own_topics: Vec<String>,
     pub other_topics: Vec<String>,
 }
@@ -108,12 +110,12 @@ pub struct Field {
     pub state: String,
     /// The type of the stored value.
     pub typename: String,
-    /// The kind of the annotated type, such as `int`, `Decimal` or `date`.
+    /// The kind of the field's declared type, such as `int`, `Decimal` or `date`.
     pub kind: String,
-    /// The stored bytes of the default in base64; `None` if the default is no value.
+    /// The stored bytes of the field's default in base64; `None` if the field is empty by default.
     pub default: Option<String>,
     pub topic: Option<String>,
-    /// Whether the field names the broker on which its topic is published.
+    /// Whether the field declares explicitly on which broker its topic is published.
     pub has_broker: bool,
 }
 

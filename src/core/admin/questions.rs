@@ -14,7 +14,7 @@ pub const CONTINUATION_TYPENAME: &str = "fogfun.types/continuation";
 /// The prefix of the cancellation tokens of the timers that time out questions.
 pub const TOKEN_PREFIX: &str = "fogfun.question:";
 
-/// The questions to one egress or function type that recently failed.
+/// The recently failed questions (requests that await an answer) to one egress or function type.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct FailedQuestions {
@@ -22,7 +22,7 @@ pub struct FailedQuestions {
     pub count: u64,
     /// Why the last question failed.
     pub reason: String,
-    /// In milliseconds of runtime time.
+    /// When the last question failed, in milliseconds of runtime time.
     pub last_ms: u64,
     pub cause: QuestionFailure,
     /// Whether the last failed question timed out although its server was answering other questions.
@@ -93,7 +93,7 @@ fn answer(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// Reads an answer that was truncated within its last field.
+/// Reads a question's JSON answer that was truncated within its last field.
 fn beginning_of_answer(bytes: &[u8]) -> Option<RawAnswer> {
     let text = std::str::from_utf8(bytes).ok()?;
     let splits = [r#""body":""#, r#""base64":""#, r#""value":"#].map(|key| text.split_once(key));

@@ -1,4 +1,5 @@
-//! The ages of a node's queues, and the share of records that its ingresses, egresses and listener refuse.
+//! How long items have waited in a node's queues, and the share of records that its ingresses, egresses and
+//! listener refuse.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! Typed reasons on which code branches, and the sentence that represents each in JSON and in stored data.
 //!
 //! The status, the marker files and the dead letters of released versions have no field for the kind of a
-//! reason, so its sentence is a format and must keep its wording. Producers build these types, and only
-//! [`sentences`](super::sentences) reads them back.
+//! reason, so the kind is parsed from the sentence, which must keep its wording. Producers build these types,
+//! and only [`sentences`](super::sentences) reads them back.
 
 use std::fmt;
 

@@ -13,7 +13,7 @@ pub struct ReplicaStatus {
     pub oldest_call_ms: Option<u64>,
     /// Whether the replica fails its probes.
     pub is_down: bool,
-    /// Why this `fogfun replica` gets no calls, or why the node does not blame messages for its failures.
+    /// Why this `fogfun replica` is down, or the error with which it fails calls that other replicas handle.
     /// `None` if it is healthy.
     pub trouble: Option<String>,
     /// How long the trouble has lasted.

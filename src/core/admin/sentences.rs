@@ -1,6 +1,6 @@
-//! Extracts facts from the sentences that released formats contain instead of typed fields.
+//! Extracts facts from the sentences that the data formats of released versions hold instead of typed fields.
 //!
-//! The status, gossip, the receipts of Flink, marker files and dead letters hold some facts only as text.
+//! The status, gossip, Flink's acknowledgements, marker files and dead letters hold some facts only as text.
 //! Boards of earlier versions write that text too, so its wording is fixed. The tests below pin it.
 //!
 //! Only text that comes from another process or from storage belongs here. Within a process, the producer

@@ -1,4 +1,5 @@
-//! What a site reports to its hub, and what the hub's status says about its sites.
+//! What a site, a node that connects to the MQTT listener of another node, reports to that node, its hub; and
+//! what the hub's status says about its sites.
 //!
 //! A report is sent as JSON. Site and hub may run different versions, so it is read leniently, like a status.
 
@@ -14,7 +15,7 @@ pub struct SiteReport {
     pub headline: String,
     /// The problems that need attention, the worst first.
     pub alarms: Vec<ReportedAlarm>,
-    /// Identifies a method of the site that has skipped all its recent records.
+    /// Names a method of the site's application that has skipped all the records it recently received.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipping: Option<String>,
     pub fogfun_version: String,
@@ -37,10 +38,11 @@ pub struct SitesStatus {
     /// How long a site may be disconnected before `status` reports it as a problem.
     pub away_max_ms: u64,
     pub left_out: Vec<LeftOutSite>,
-    /// The latest topics on which the hub published a result that nothing received, and to which no declared
-    /// session subscribes yet, the newest first.
+    /// The latest topics on which the hub published a result that nothing received, newest first. A topic is
+    /// left out once a session declared in the module subscribes to it.
     pub lost_results: Vec<LostResult>,
-    /// The topic of a result that will be lost, unless a subscriber returns within the minute after a start.
+    /// The topic of a buffered result that is lost unless a subscriber reconnects within a minute of the
+    /// node's start.
     pub awaited_topic: Option<String>,
     /// Whether the listener has no `accessFile`, so that one site can impersonate another.
     pub lacks_access_list: bool,
@@ -52,11 +54,11 @@ pub struct SitesStatus {
 #[serde(default)]
 pub struct LostResult {
     pub topic: String,
-    /// In milliseconds of runtime time.
+    /// When the result was lost, in milliseconds of runtime time.
     pub at_ms: u64,
 }
 
-/// A site for which the listener has not created all sessions.
+/// A site (a downstream node) for which the MQTT listener could not create all its sessions.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct LeftOutSite {
@@ -70,11 +72,11 @@ pub struct LeftOutSite {
 #[serde(default)]
 pub struct RivalStatus {
     pub address: String,
-    /// The address of the first client, which held the session.
+    /// The network address of the first client, which held the session.
     pub holder_address: String,
     pub first_refused_ms: u64,
     pub last_refused_ms: u64,
-    /// When the session last passed from one of the two clients to the other.
+    /// When the site's MQTT session last passed between the two clients that compete for it.
     pub taken_ms: Option<u64>,
 }
 
@@ -122,7 +124,7 @@ impl RivalStatus {
         self.last_refused_ms.saturating_sub(self.first_refused_ms) >= RIVAL_GRACE_MS && !self.has_left(now_ms)
     }
 
-    /// Whether the session recently passed from one of the two clients to the other.
+    /// Whether the site's MQTT session recently passed between the two clients that compete for it.
     pub fn has_taken(&self, now_ms: u64) -> bool {
         self.taken_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < TAKEN_SHOWN_MS)
     }
@@ -159,7 +161,7 @@ const RIVAL_GRACE_MS: u64 = 5_000;
 /// A second client that wanted a site's session counts as gone after this long without an attempt. Chosen:
 /// FogFun retries within 30 s.
 const RIVAL_SILENCE_MS: u64 = 45_000;
-/// How long `status` reports that a site's session passed between two boards (chosen).
+/// How long `status` reports that a site's MQTT session passed between two boards. Chosen, not measured.
 const TAKEN_SHOWN_MS: u64 = 600_000;
 
 #[cfg(test)]

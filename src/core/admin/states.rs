@@ -16,7 +16,7 @@ keywords! {
 }
 
 keywords! {
-    /// The process of a program that the node starts.
+    /// The state of the process of a program that the node starts.
     pub enum ProgramState {
         Starting = "starting",
         Serving = "serving",

@@ -92,8 +92,7 @@ impl Status {
         running.or_else(|| self.workers.iter().find_map(|worker| worker.gaps.first()))
     }
 
-    /// Returns the first problem that reports a Kafka partition which has lost records after the node had
-    /// read them.
+    /// Returns the first report of a Kafka partition that has lost records which the node had already read.
     pub fn shrinkage(&self) -> Option<&String> {
         self.first_problem(AlarmKind::KafkaShrunk)
     }
@@ -139,7 +138,7 @@ impl Status {
         of_workers.chain(&self.node.http.served.refusals)
     }
 
-    /// Records that the ingresses and the listener have accepted since the start.
+    /// Records that the ingresses and the MQTT listener have accepted since the start.
     pub fn records_in(&self) -> u64 {
         let served = &self.node.http.served;
         let without_ingress = self.listener().map_or(0, |listener| listener.without_ingress);
@@ -223,7 +222,7 @@ pub struct HostStatus {
     /// Whether the node is still searching for stored states that no function uses.
     pub is_surveying_states: bool,
     pub http: HttpStatus,
-    /// Set while clients cannot connect to the listener.
+    /// Set while MQTT clients cannot connect to the built-in listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shut_out: Option<ShutOut>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -239,9 +238,9 @@ pub struct HostStatus {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct JournalStatus {
     pub stored_bytes: u64,
-    /// The bytes of the journal entries that are not written to disk yet.
+    /// The bytes of the call journal's entries that are not written to disk yet.
     pub waiting_bytes: u64,
-    /// Why new journal entries are not written to disk. `None` if they are.
+    /// Why new entries of the call journal are not written to disk. `None` if they are.
     pub not_stored: Option<String>,
 }
 
@@ -296,7 +295,8 @@ pub struct StoreSummary {
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct ShutOut {
-    /// The time between the first and the last sign of the problem. No CONNECT was answered during that time.
+    /// The time between the first and the last sign that clients cannot connect. No CONNECT was answered
+    /// during that time.
     pub for_ms: u64,
     /// The listener has not started to accept connections.
     pub is_closed: bool,
@@ -309,7 +309,7 @@ pub struct ShutOut {
 #[serde(default)]
 pub struct SnapshotsStatus {
     pub every_ms: u64,
-    /// Time since the last success.
+    /// Time since the last successful snapshot.
     pub age_ms: u64,
     pub error: Option<String>,
 }
@@ -347,12 +347,12 @@ pub struct ProgramStatus {
     pub hangs_in_a_row: u32,
     /// Why the program last exited.
     pub ended: Option<String>,
-    /// The delay between that exit and the restart.
+    /// The delay between the program's last exit and its restart.
     pub pause_ms: Option<u64>,
     /// Why the program last exited, if it keeps exiting soon after it has begun to serve.
     pub keeps_ending: Option<String>,
-    /// How many of the program's processes exited after they were sent messages, since the program last
-    /// answered a message.
+    /// How often, since the program last answered a message, a process of it has exited after being sent
+    /// messages.
     pub ends_without_answer: u32,
     /// Set during the first restart after an exit or a hang that a message may have caused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -442,7 +442,7 @@ pub struct HttpRelayStatus {
     /// The connections that the standby could not pass on: it answered them with 503, or closed them because
     /// their data waited too long.
     pub not_passed: u64,
-    /// Where and why the last connection was not passed on; empty if all were.
+    /// Where and why relaying a connection to the active board last failed; empty if it never did.
     pub last_refusal: String,
     pub last_refusal_age_ms: u64,
     /// Each port that the standby keeps closed, with the reason.
@@ -516,11 +516,11 @@ pub struct ClusterStatus {
     /// Boards that are shut out, because they run with a copy of a member's data directory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub twins: Vec<TwinStatus>,
-    /// The number of takeovers that followed each other within seconds. Set only if there were too many.
+    /// How often in a row the active board has changed, only seconds apart. Set only if there were too many.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub takeovers: Option<u64>,
-    /// Directories that hold this board's discarded changes, made after a `cluster recover` while the rest of
-    /// the cluster was still active.
+    /// Directories that hold the changes that this board made on its own after a `cluster recover`, and that
+    /// were set aside because the rest of the cluster was still active.
     pub set_aside: Vec<String>,
     /// On a standby: the number of MQTT client connections that it is relaying to the active board's
     /// listener.
@@ -578,7 +578,8 @@ pub struct BoardStatus {
     /// The boards that still reach this member, if the reporting board does not.
     pub heard_by: Option<Vec<String>>,
     pub synced: Option<u64>,
-    /// On a standby: the number of committed entries that this board is missing, as the active board sees it.
+    /// On a standby: the number of committed log entries that this standby is missing, as the active board
+    /// sees it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lacks: Option<u64>,
     /// Set if this member is missing committed entries, and has stored none for a long time although it is
@@ -588,13 +589,14 @@ pub struct BoardStatus {
     pub folded: Option<u64>,
     pub version: Option<String>,
     pub faults: Vec<FaultStatus>,
-    /// How many committed entries this member discarded because the other boards had lost them.
+    /// How many committed log entries this member discarded because the other boards had lost them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub given_up: Option<u64>,
     /// What would keep this board from serving.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<FaultStatus>,
-    /// The binary and the programs in which this member differs from the reporting board.
+    /// Names the code (the binary, or a function program) that differs between this member and the reporting
+    /// board.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_code: Vec<String>,
     /// Set if the reporting board's module uses the MQTT listener, and this member's version is not known to
@@ -604,10 +606,10 @@ pub struct BoardStatus {
     /// Set if this member's version is too old to continue a state migration after a takeover.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_migrations: bool,
-    /// Set if this member's version is too old to continue the rename of a state that holds windows.
+    /// Set if this member's version is too old to continue the rename of a state that holds time windows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_window_renames: bool,
-    /// Set if this member's users file for the listener differs from the reporting board's.
+    /// Set if this member's file of the MQTT listener's users differs from the reporting board's.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_other_users: bool,
     /// Why this member cannot reach the active board's listener, or one of its HTTP ports.
@@ -671,7 +673,7 @@ pub struct TwinStatus {
     pub of: String,
 }
 
-/// The last comparison of the boards' copies.
+/// The last comparison of the boards' copies of the data.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct Comparison {

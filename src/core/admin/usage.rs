@@ -17,7 +17,7 @@ pub struct StoredStates {
 #[serde(default)]
 pub struct UnusedStates {
     pub function_type: String,
-    /// The state that the function does not declare. `None` if there is no such function.
+    /// The name of the stored state that the function does not declare. `None` if there is no such function.
     pub name: Option<String>,
     pub ids: u64,
     /// The program that reported the state or function as unknown. `None` if the module does not bind the

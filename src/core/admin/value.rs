@@ -1,5 +1,5 @@
-//! A value as admin answers carry it: its type's name, and its bytes in base64. The secrets of a
-//! request are masked.
+//! A value as admin answers carry it: its type's name, and its bytes in base64. Secrets in a value that is an
+//! HTTP request are masked.
 
 use std::borrow::Cow;
 

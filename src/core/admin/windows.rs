@@ -1,14 +1,15 @@
-//! Describes the state and the messages of windows as text, without their internal fields.
+//! Describes the state and the messages of time windows (aggregations) as text, without their internal
+//! fields.
 
 use serde_json::Value;
 
 pub const STATE_TYPENAME: &str = "fogfun.types/windows";
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
-/// The prefix of the cancellation tokens of the timers that close windows.
+/// The prefix of the cancellation tokens of the timers that close time windows.
 pub const TOKEN_PREFIX: &str = "windows-";
 
-/// Describes the state or an internal message of windows for the operator. Returns `None` for a value of any
-/// other type. `time` formats Unix milliseconds.
+/// Describes the state or an internal message of time windows for the operator. Returns `None` for a value of
+/// any other type. `time` formats Unix milliseconds.
 pub fn text(typename: &str, bytes: &[u8], time: &dyn Fn(u64) -> String) -> Option<String> {
     // A long value may have been truncated.
     let json = || serde_json::from_slice::<Value>(bytes).ok();

@@ -6,8 +6,8 @@ use super::{AdminReply, AdminRequest, DeadLetterGroup, MIGRATION_ID, StateFilter
 use crate::value::key_group::{KeyGroup, Placement, WorkerIndex, named};
 
 impl AdminRequest {
-    /// Returns the workers that must answer the request: the owner of the id if it has one, or else all
-    /// workers. A page of `StoredStates` goes only to the owner of its cursor.
+    /// Returns the workers that must answer the request: the owner of the id if the request names one, or
+    /// else all workers. A page of `StoredStates` goes only to the owner of its cursor.
     pub fn workers(&self, placement: Placement) -> Vec<WorkerIndex> {
         if let Self::StoredStates { after } = self {
             return vec![

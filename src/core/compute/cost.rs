@@ -11,8 +11,8 @@ pub struct Cost {
 
 impl Cost {
     pub fn observe(&mut self, took_us: u64) {
-        // Caps the sample, so that one invocation during a suspension of the process cannot make the cost
-        // high.
+        // Caps the sample, so that one invocation during which the process was suspended cannot make the
+        // function count as slow.
         let took_us = took_us.min(LINE_US * WINDOW / 2 + 4 * self.average_us());
         self.sum_us = (self.sum_us - self.sum_us.div_ceil(WINDOW)).saturating_add(took_us);
         self.samples += 1;

@@ -162,11 +162,11 @@ fn unpack(request: Request) -> Option<(Address, Vec<Envelope>, StateCopy, usize)
     Some((address, envelopes, state, request.response_bytes_max))
 }
 
-/// The part of an address's state that a request carries.
+/// The part of an address's state that a request to a helper process carries.
 #[derive(Clone)]
 pub struct StateCopy {
     pub now_ms: u64,
-    /// The wall clock of the call, in Unix milliseconds.
+    /// The wall-clock time that the call's invocations see, in Unix milliseconds.
     pub wall_ms: u64,
     sizes: SizeLimits,
     /// Whether the copy contains all states of the address.

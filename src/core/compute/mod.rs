@@ -5,8 +5,8 @@
 //!  worker ── request ──▶ dispatcher ── Call ──▶ link ──▶ runner ──▶ helper: invokes on a copy of the state
 //!         ◀─ response ──            ◀─ Reply ──      ◀──        ◀──
 //! ```
-//! A request carries an address's first messages and the state that they read. The response carries their
-//! effects, which the worker applies as if it had invoked the function itself.
+//! A request carries an address's oldest waiting messages and the state that they read. The response carries
+//! their effects, which the worker applies as if it had invoked the function itself.
 //!
 //! Invariants:
 //! - A helper changes nothing, so a call may be lost, repeated or given to another board at any time.
@@ -15,7 +15,7 @@
 //!
 //! The worker builds requests and applies responses (`worker::offload`). The dispatcher and the runner
 //! are in `cluster::scheduler`. The shell starts the helpers and carries the messages.
-//! docs/internals/protocols/compute.md has the crash schedules.
+//! docs/internals/protocols/compute.md lists the crash scenarios.
 
 pub mod cost;
 pub mod helper;
@@ -26,7 +26,7 @@ pub mod response;
 /// Where embedded functions run: the option `--compute`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Mode {
-    /// On the leader's workers, so functions may share the memory, files and pins of one process.
+    /// On the leader's workers, so functions may share the memory, files and GPIO pins of one process.
     #[default]
     Leader,
     /// In helper processes on all boards.

@@ -1,4 +1,5 @@
-//! Tracks the age of an egress's waiting results, to enforce `giveUpAfter` and the timeouts of questions.
+//! Tracks the age of an egress's unsent records (results), to enforce `giveUpAfter` and the timeouts of
+//! requests that await an answer (questions).
 //!
 //! Runtime time never jumps, but it misses a downtime if the board starts without a clock. The wall clock
 //! includes that downtime once it is trusted. So a result expires as soon as it is too old by either clock,
@@ -25,8 +26,8 @@ pub struct Expiry {
     /// When the waiting results are next checked for expiry. No result expires earlier, apart from those in
     /// flight.
     due: Instant,
-    /// Whether an expiry check has left an expired result in place, because its sender had a request in
-    /// flight.
+    /// Whether an expiry check has left an expired result in place, because a request of the same sending
+    /// function was in flight.
     has_spared: bool,
 }
 
@@ -60,7 +61,8 @@ impl SentAt {
 #[derive(Clone, Copy)]
 pub struct Age {
     pub sent: Option<SentAt>,
-    /// The timeout, if the record is a question. `None` for any other result.
+    /// The timeout, if the record is a question, a request that awaits an answer. `None` for any other
+    /// result.
     pub timeout_ms: Option<u64>,
 }
 
@@ -118,8 +120,8 @@ impl Expiry {
         self.clock.is_none() && age.sent.is_some_and(|sent| sent.unix_ms.is_some())
     }
 
-    /// Until this time, the egress holds back results, and questions that may have expired, to wait for a
-    /// trusted clock.
+    /// Until this time, the egress waits for a trusted wall clock. It holds back all plain results, and those
+    /// questions that may have expired.
     pub fn held_until(&self) -> Instant {
         if self.needs_clock { self.start + CLOCK_WAIT_MAX } else { Instant::MIN }
     }
@@ -148,8 +150,8 @@ impl Expiry {
         has_expired
     }
 
-    /// Notes that an expiry check has left an expired result in place. The result stays until its sender's
-    /// request has finished, because the server may be accepting it.
+    /// Notes that an expiry check has left an expired result in place. The result stays until the request in
+    /// flight for its sending function has finished, because the server may be accepting it.
     pub fn spare(&mut self) {
         self.has_spared = true;
     }

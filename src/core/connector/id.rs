@@ -52,7 +52,7 @@ pub struct RepeatKey {
     /// The id is unique within this scope.
     pub scope: Vec<u8>,
     pub id: Vec<u8>,
-    /// How many ids the scope remembers.
+    /// How many recent message ids are remembered per scope, to detect duplicates.
     pub remembered: u16,
 }
 

@@ -55,7 +55,8 @@ pub enum ConnectorInput {
     /// The worker tells the connector whether it may accept new records. It may until the first such input.
     Intake(Intake),
     /// Tells this session to stay disconnected too: another session of this node at the same broker has found
-    /// that another node uses its client id. It applies only to a new session.
+    /// that another node uses its client id. It applies only to a session that has not had a lasting
+    /// connection.
     GiveWay {
         until: Instant,
     },
@@ -171,16 +172,16 @@ pub enum Notice {
     Clock(WallClock),
     /// The operator has accepted a loss of data with `doctor --accept`.
     LossAccepted,
-    /// Passes between the listener and the connector `of`. An ingress reports that it has stopped or resumed
-    /// accepting records. The listener tells an egress that one of its held-back results now has a
-    /// subscriber.
+    /// A flow-control notice between the MQTT listener and the connector `of`. An ingress reports that it has
+    /// stopped or resumed accepting records. The listener tells an egress that one of its held-back results
+    /// now has a subscriber.
     Intake { of: ConnectorIndex, is_closed: bool },
     /// The [listener](super::ConnectorRole::Listener) has begun to admit clients.
     ExchangeServes,
     /// Flink, to which the functions have moved, stopped answering or answers again.
     Functions { are_away: bool },
-    /// The worker started or finished catching up after a downtime. Only that worker's connectors get this
-    /// notice.
+    /// A worker's catch-up after a downtime has changed which timers and ticks are held back. Only that
+    /// worker's connectors get this notice.
     Hold(Hold),
     /// The worker's thread was stalled for seconds, so the records in its sockets may be old. Only that
     /// worker's connectors get this notice.
@@ -192,7 +193,7 @@ pub enum Notice {
 pub enum Hold {
     #[default]
     Nothing,
-    /// All timers and ticks wait until the records from the downtime are handled.
+    /// All timers and schedule ticks wait until the records queued during the node's downtime are handled.
     Everything,
     /// Timers and ticks wait if they were due after this runtime time, in milliseconds. It is negative for a
     /// tick that was due before runtime time began.
@@ -248,8 +249,8 @@ pub enum Ids {
     /// The ids that have state, after this cursor. The cursor is the `next` of the previous page, or empty
     /// for the first page. It stays valid across restarts.
     After(Vec<u8>),
-    /// Lists nothing: the connector has already sent its message to this single id. The answer is an empty
-    /// page.
+    /// Lists nothing: the connector has already sent its message to this single id, and asks only for flow
+    /// control. The answer is an empty page.
     Only(SmolStr),
 }
 
@@ -284,8 +285,8 @@ pub enum SessionStart {
     /// client id is about to stop, so the session always reconnects instead of leaving the id to that user.
     TakeOver,
     /// The store has lost state that brokers have seen. So an egress starts a clean session, the ids of
-    /// accepted records are forgotten, and duplicates are possible. This is logged before the first epoch is
-    /// written; otherwise a crash after that epoch would hide the loss.
+    /// accepted records are forgotten, and duplicates are possible. This decision is written to the store's
+    /// log before the first epoch is written; otherwise a crash after that epoch would hide the loss.
     Clean,
     /// The board continues without the rest of its cluster. The other boards may still be active with the
     /// same client ids, so the session changes nothing at the broker until it has seen that no other client

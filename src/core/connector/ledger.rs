@@ -4,8 +4,8 @@
 //! number      first ……………… committed ……………… cut ……………… next
 //!             may be sent     in a frame       in the working epoch
 //! ```
-//! The frame of the epoch that pushes an entry stores it, under a key of kind `Outbox` or `Accepted`. A
-//! record that needs no stored entry is *passed*: only its commit is tracked.
+//! An entry is stored in the log record (frame) of the epoch that pushed it, under a key of kind `Outbox` or
+//! `Accepted`. A record that needs no stored entry is *passed*: only its commit is tracked.
 //!
 //! - Numbers have no gaps, and ascend from the first number, which the connector chooses. A connector
 //!   whose peer cannot lose a session has only incarnation 0.
@@ -25,12 +25,13 @@ pub struct Ledger<T> {
     /// Index `i` holds entry number `first + i`.
     entries: VecDeque<T>,
     first: u64,
-    /// Entries below this number belong to epochs that have ended, and so were written to their frames.
+    /// Entries below this number belong to epochs that have ended, and so were written to those epochs' log
+    /// records (frames).
     cut: u64,
     /// Entries below this number are durable.
     committed: u64,
-    /// The number of records added by `pass`, which are not stored but wait for a commit. `passed_cut` is its
-    /// value at the end of the last epoch.
+    /// The number of records added by `pass`, which are not stored but wait for a commit. `passed_cut` is
+    /// this count at the end of the last epoch.
     passed: u64,
     passed_cut: u64,
     cuts: VecDeque<Cut>,
@@ -49,7 +50,7 @@ struct Cut {
 #[derive(Debug)]
 pub struct Committed {
     pub entries: Range<u64>,
-    /// The total number of records without a stored entry, up to this commit.
+    /// The running total, up to this commit, of the records that waited for a commit without being stored.
     pub passed: u64,
 }
 
@@ -69,7 +70,7 @@ impl<T> Ledger<T> {
         }
     }
 
-    /// Adds a record to the working epoch, and returns its number.
+    /// Adds a record to the queue in the current (working) epoch, and returns its sequence number.
     pub fn push(&mut self, entry: T) -> u64 {
         grow(&mut self.entries);
         self.entries.push_back(entry);
@@ -99,8 +100,8 @@ impl<T> Ledger<T> {
         self.cut = self.cut.max(self.first);
     }
 
-    /// Schedules these stored entries for deletion in the next frame. Each is given as incarnation and
-    /// number.
+    /// Schedules these stored entries for deletion in the next epoch's log record. Each is given as session
+    /// incarnation and entry number.
     pub fn delete(&mut self, entries: impl IntoIterator<Item = (u64, u64)>) {
         self.deleted.extend(entries);
     }
@@ -134,7 +135,7 @@ impl<T> Ledger<T> {
     }
 
     /// Takes the oldest epoch that was waiting for its commit, if it is `epoch` or earlier. Returns which
-    /// records it has made durable.
+    /// records that commit has made durable.
     pub fn pop_committed(&mut self, epoch: Epoch) -> Option<Committed> {
         let cut = self.cuts.pop_front_if(|cut| cut.epoch <= epoch)?;
         let from = self.committed.max(self.first);
@@ -168,13 +169,13 @@ impl<T> Ledger<T> {
         entries
     }
 
-    /// Returns whether the working epoch has records.
+    /// Returns whether the current (working) epoch has added records.
     pub fn is_dirty(&self) -> bool {
         self.cut < self.next() || self.passed_cut < self.passed
     }
 
-    /// Returns whether the next epoch's frame deletes stored entries. A crash before its commit brings those
-    /// entries back.
+    /// Returns whether the next epoch's log record (frame) deletes stored entries. A crash before its commit
+    /// brings those entries back.
     pub fn has_deletes(&self) -> bool {
         !self.deleted.is_empty()
     }

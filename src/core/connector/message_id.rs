@@ -1,4 +1,5 @@
-//! The id by which a consumer detects repeats: data directory identity, key group and arrival number.
+//! The id by which a consumer detects repeats: data directory identity, key group and the message's sequence
+//! number in that group.
 //!
 //! The id is stored inline, so it costs an outgoing record no allocation.
 
@@ -29,7 +30,8 @@ impl MessageId {
         id
     }
 
-    /// Appends the arrival number, formatted as `{:x}`, to a [`stem`](Self::stem).
+    /// Appends the message's sequence number in its key group, formatted as `{:x}`, to a
+    /// [`stem`](Self::stem).
     pub fn with(mut self, arrival: u64) -> Self {
         self.push_hexadecimal(arrival, 1);
         self

@@ -82,7 +82,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Residence::Owner
     }
 
-    /// The id of the connector's address, which decides its key group.
+    /// The id under which the connector stores its keys and receives messages. It decides the key group.
     fn home_id(&self) -> &str {
         self.name().as_str()
     }
@@ -122,8 +122,9 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress's peer may drop repeats by their message ids. Each start then skips some ids at
-    /// random, so that a copy of the data directory does not reuse the original's ids for new results.
+    /// Whether the egress's peer may drop repeats by their message ids. Each start of the node then skips
+    /// some ids at random, so that a copy of the data directory does not reuse the original's ids for new
+    /// results.
     fn skips_message_ids(&self) -> bool {
         false
     }
@@ -156,7 +157,7 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         None
     }
 
-    /// The addresses for which an undecoded record was meant, as far as they can be read from it.
+    /// The function addresses for which an undecoded record was meant, as far as they can be read from it.
     fn addressees(&self, _undecoded: &Envelope) -> Vec<Address> {
         Vec::new()
     }
@@ -204,8 +205,8 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         0
     }
 
-    /// The ingress's topics and their decoding settings, if its records have the header `offset`. `replay`
-    /// uses them to decode recorded payloads again.
+    /// The ingress's topics and their decoding settings, if it gives its records the header `offset`, as
+    /// Kafka's ingress does. `replay` uses them to decode recorded payloads again.
     fn sources(&self) -> Vec<Source<'_>> {
         Vec::new()
     }
@@ -215,8 +216,8 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         Vec::new()
     }
 
-    /// A text that identifies the peer and the user, by which the boards of a cluster compare which of them
-    /// can log in there with their [probes](Self::probes). A connector that returns one must report
+    /// Identifies the peer and the user name, so that the boards of a cluster can compare whose
+    /// [probes](Self::probes) succeed at that login. A connector that returns one must report
     /// [`Reached`](io::SocketRequest::Reached).
     fn login(&self) -> Option<String> {
         None
@@ -275,7 +276,7 @@ pub struct Opening<'a> {
     pub start: SessionStart,
     /// A number that is unique to the data directory.
     pub identity: u64,
-    /// The size of the worker's memory account, in bytes.
+    /// The worker's memory budget, in bytes.
     pub memory_bytes: usize,
     /// Seeds the connector's jitter.
     pub seed: u64,

@@ -6,8 +6,8 @@
 //! workers ── RELAYED, TIMER ──▶ gateway                     messages and timers for the functions
 //! gateway ── results, replies, OPERATION, FAILED ──▶ workers
 //! ```
-//! The gateway stores the [`Phase`], and each worker reads it at a start. A change reaches the other workers
-//! over their channels, so none of them acts on it in an earlier epoch than the one that stores it.
+//! The gateway stores the [`Phase`], and each worker reads it when the node starts. A change of phase reaches
+//! the other workers over their channels, so none acts on it in an earlier epoch than the one that stores it.
 
 use crate::admin::AdminRequest;
 use crate::state::key::Key;
@@ -18,13 +18,13 @@ use crate::value::TypeName;
 pub const GATEWAY: TypeName = TypeName::from_static(NAME);
 const NAME: &str = "fogfun/flink";
 
-/// The key under which the gateway stores the [`Phase`] of the move to Flink, at the start of the value. If
+/// The key under which the gateway stores the [`Phase`] of the move to Flink, in the value's first byte. If
 /// the key is missing, the phase is `Here`.
 pub const PHASE_KEY: Key<'static> = Key::Accepted { id: NAME, incarnation: u64::MAX, number: u64::MAX };
 
 /// A key that is stored once a move to Flink has begun, to keep older versions of FogFun from running the
-/// functions on outdated state. They read the key as an operation of an invalid function type, so their start
-/// fails with an error that quotes it.
+/// functions on outdated state. They read the key as an async operation of an invalid function type, so their
+/// start fails with an error that quotes that type.
 pub const FENCE_KEY: Key<'static> =
     Key::AsyncOperation { id: NAME, function_type: " has moved to Flink: run a newer FogFun ", number: 0 };
 
@@ -119,11 +119,12 @@ pub enum Report {
 /// The messages and timers that remain on the node during a move to Flink, summed over all workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Census {
-    /// Messages and operations that have yet to run.
+    /// Messages and async operations that have yet to run.
     pub waiting: u64,
     /// Timers, and messages that have not reached the gateway's outbox or their worker.
     pub undelivered: u64,
-    /// The messages that have entered and left the channels between workers since the start.
+    /// How many messages have entered the channels between workers since the start; `received` have left
+    /// them.
     pub sent: u64,
     pub received: u64,
 }
@@ -137,7 +138,8 @@ pub struct LaggingBoards(pub Vec<String>);
 pub struct FunctionsLeft;
 
 /// The type name of a message that is redirected to the gateway, to be forwarded to Flink. Its original
-/// target is stored as the caller, and its bytes are encoded as under an `Unsent` key.
+/// target is stored as the caller, and its bytes have the encoding that storage uses for `Unsent` keys'
+/// values.
 pub const RELAYED: &str = "fogfun.types/relayed";
 /// The type name of a timer that is handed to the gateway for Flink. Its bytes are the due time (u64 BE),
 /// then the encoded delayed message.

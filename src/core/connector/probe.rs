@@ -6,7 +6,8 @@ use crate::admin::Status;
 /// A state machine that logs in at a peer and changes nothing there. The I/O shell runs it on real sockets,
 /// and answers each `Transmit` with the next bytes of the peer.
 pub trait PeerProbe {
-    /// Returns the pending socket requests. The probe is finished when it has none, and awaits no answer.
+    /// Returns the pending socket requests. The probe is finished once it neither has requests nor awaits an
+    /// answer.
     fn take_requests(&mut self) -> Vec<SocketRequest>;
 
     fn handle_input(&mut self, input: ConnectorInput);

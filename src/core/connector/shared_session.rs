@@ -1,13 +1,14 @@
 //! What the connectors of a *shared session* tell each other.
 //!
-//! One ingress, the *owner*, has the connection and the outbox. The other ingresses and egresses of its peer,
-//! the *members*, may run on other workers.
+//! One ingress, the *owner*, has the connection and the outbox. The other ingresses and egresses that use the
+//! same broker, the *members*, may run on other workers.
 //!
 //! ```text
 //! function ─▶ member: backlog ── results, posted at once ─▶ owner: outbox ─▶ peer
 //!                             ◀─ refusals, and news ───────
 //! ```
-//! Posts are messages, which a crash does not lose. [`News`] is never stored: each start sends it again.
+//! What connectors post to each other survives a crash, like any message. [`News`] is never stored, and is
+//! sent again after each restart.
 
 use super::io::ConnectorIndex;
 

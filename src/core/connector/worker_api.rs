@@ -24,15 +24,15 @@ use crate::value::{Address, TypeName, TypedValue};
 
 /// A worker, as one of its connectors sees it. All changes belong to the working epoch.
 ///
-/// A simple connector needs only the first eight methods. Each of the others returns the interface for one
-/// role.
+/// A simple connector needs only the first eight methods. Each of the others returns a further interface that
+/// only some connectors need, such as `PeerApi`.
 pub trait WorkerApi {
     /// Routes a record that its sender will not send again. If that fails, `undecoded` becomes a dead letter.
-    /// The worker never refuses it, so the connector itself must hold records back while the
+    /// The worker never refuses the record, so the connector itself must hold records back while the
     /// [intake](super::io::Intake) is not open.
     fn accept(&mut self, record: Result<Decoded<'_>, Undecodable>, undecoded: &dyn Fn() -> Envelope);
 
-    /// Accepts a record that is never acknowledged. Its commit may come late, so a crash may lose it.
+    /// Accepts a record that is never acknowledged. Its commit may be postponed, so a crash may lose it.
     fn accept_at_most_once(
         &mut self,
         record: Result<Decoded<'_>, Undecodable>,
@@ -45,8 +45,8 @@ pub trait WorkerApi {
     fn offer(&mut self, record: Decoded<'_>) -> Taken;
 
     /// Stores a dead letter for this ingress or egress. A [refused](DeadLetterKind::Refused) result never
-    /// displaces another dead letter. If its group is full, the worker holds the result, and later passes it
-    /// to the egress again as a new value.
+    /// displaces another dead letter. If its dead-letter group is full, the worker holds the result, and
+    /// later passes it to the egress again as a new value.
     fn dead_letter(&mut self, letter: Envelope, reason: Reason);
 
     /// Counts an event under `kind`, a short kebab-case name, and logs it at a limited rate.
@@ -94,8 +94,8 @@ pub trait PeerApi {
     /// [of its topic](super::Connector::topic_of) wait behind it.
     fn refuse_topic(&mut self, letter: Envelope, reason: Reason, topic: RefusedTopic<'_>);
 
-    /// Tells all connectors of the node that have the same peer as this one to stay disconnected, by passing
-    /// them `GiveWay`.
+    /// Tells all connectors of the node that have the same peer as this one to stay disconnected, because
+    /// another node uses this one's client id. They get `GiveWay`.
     fn give_way(&mut self, until: Instant);
 
     /// Asks the I/O shell to delete sessions that the module no longer uses at their brokers. The connector
@@ -106,8 +106,8 @@ pub trait PeerApi {
 /// The worker's interface for a connector that stores more than it can hold in memory, and reads its keys
 /// when it needs them.
 pub trait KeyApi {
-    /// Stores `data` under a key that expires after a month without use. Returns what the key held before, if
-    /// anything.
+    /// Stores `data` under `key`, which expires after a month without use. Returns what the key held before,
+    /// if anything.
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8>;
 
     /// Returns the first `count` keys, of those stored by `remember`, that have `prefix` and are greater than
@@ -133,7 +133,7 @@ pub trait KeyApi {
 /// functions, and for an egress that answers the functions' questions.
 pub trait FunctionApi {
     /// Asks for the next page of a function type's addresses. It arrives as the input `Ids`, but only when
-    /// the functions have handled most of the messages that were sent to the previous page.
+    /// the functions have handled most of the messages that were sent to the addresses of the previous page.
     fn list_ids(&mut self, query: IdQuery);
 
     /// The number of messages that wait for the worker's functions, in memory or on storage.
@@ -142,8 +142,8 @@ pub trait FunctionApi {
     /// Sends a function the answer to its question. The connector deletes the question in the same epoch.
     fn answer(&mut self, asker: Address, answer: &RawAnswer, end: QuestionEnd);
 
-    /// Whether functions can receive answers. It is false while the states are being moved to Flink. The
-    /// connector gets an `Intake` input whenever this changes.
+    /// Whether functions can receive answers to their questions. It is false while the states are being moved
+    /// to Flink. The connector gets an `Intake` input whenever this changes.
     fn takes_answers(&self) -> bool;
 }
 
@@ -235,7 +235,7 @@ impl From<DecodeError> for Undecodable {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Taken {
     Accepted,
-    /// The record is a repeat: its repeat key was seen before.
+    /// The record is a duplicate: its message id (`RepeatKey`) was seen before.
     Repeated,
     /// The record was refused for this reason. A retry may succeed.
     Refused(String),
@@ -254,7 +254,7 @@ impl Reason {
     }
 }
 
-/// A topic that the peer refuses, and the result at which the peer refused it.
+/// A topic that the peer refuses, and the message id of the outgoing record that got the refusal.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedTopic<'a> {
     pub name: &'a str,

@@ -65,8 +65,8 @@ impl<T: DeserializeOwned> Answer<T> {
     }
 }
 
-/// Lets a handler return a failed question's error with `?`. The message then becomes a dead letter without a
-/// retry, because a retry would get the same answer.
+/// Lets a handler return the error of a failed question (`ask`) with `?`. The message then becomes a dead
+/// letter without a retry, because a retry would get the same answer.
 impl From<Failed> for FunctionError {
     fn from(failed: Failed) -> Self {
         Self::terminal(failed.reason)

@@ -4,7 +4,7 @@
 //! Invariants:
 //! - Effects keep the order in which the function requested them.
 //! - An invocation reads its own writes: a read checks staged changes, newest first, before stored state.
-//! - An effect that cannot be delivered or stored fails at the call, not after the invocation.
+//! - An effect that cannot be delivered or stored fails when it is requested, not after the invocation.
 //! - In steady state an invocation allocates nothing: names are static, short values inline, buffers reused.
 //!
 //! Reads scan the staged changes linearly, so n changes cost n² / 2 name comparisons. Typical invocations
@@ -85,13 +85,13 @@ pub struct Context<'a> {
     remark: Option<Remark>,
 }
 
-/// A function's note on how it handled its message. It appears in the journal and `status`, and does not
-/// change the call's effects.
+/// A function's note on how it handled its message. It appears in the call journal and `fogfun status`, and
+/// does not change the call's effects.
 #[doc(hidden)]
 pub enum Remark {
     /// The function could not decode the answer that it got from `asked`, an egress or a function type.
     Unread { asked: String, reason: String },
-    /// The task `asked` failed, or did not finish in time.
+    /// The background task (blocking Rust code) named `asked` failed, or did not finish in time.
     Unanswered { asked: String, reason: String },
     /// The function skipped the message, for this reason.
     Skipped(String),
@@ -289,7 +289,7 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Sends `value` out through `egress`, once the epoch is committed and not before.
+    /// Sends `value` out through `egress`, but only once this invocation's effects are durably committed.
     ///
     /// # Errors
     /// If there is no such egress or the value is too long.
@@ -324,8 +324,8 @@ impl<'a> Context<'a> {
         self.egress(egress, question.map_err(|error| FunctionError::terminal(error.to_string()))?.to_value())
     }
 
-    /// Starts an async operation once the epoch is committed. This address receives exactly one
-    /// [`OperationResult`](crate::function::OperationResult), which contains `request`.
+    /// Starts an async operation once this invocation's effects are durably committed. This address receives
+    /// exactly one [`OperationResult`](crate::function::OperationResult), which contains `request`.
     ///
     /// # Errors
     /// If the module binds no such operation or the value is too long.
@@ -527,7 +527,7 @@ impl Context<'_> {
         Ok(last_staged.max(last_before))
     }
 
-    /// Encodes and stages one entry, with the expiry time that its expiration gives it.
+    /// Encodes one state entry, and adds its write to the invocation's effects, with a new expiry time.
     pub(crate) fn put(
         &mut self,
         name: &SmolStr,
@@ -551,7 +551,7 @@ impl Context<'_> {
         self.put_value(name, subkey, value)
     }
 
-    /// Stages one encoded entry.
+    /// Adds the write of one encoded state entry to the invocation's effects.
     pub(crate) fn put_value(
         &mut self,
         name: &SmolStr,

@@ -26,7 +26,7 @@ pub struct Effects {
     pub delayed: Vec<DelayedEffect>,
     /// Records to send out, in order.
     pub egress: Vec<EgressRecord>,
-    /// Operations to begin, in order, once the epoch is committed.
+    /// Async operations to start, in order, once these effects are durably committed.
     pub operations: Vec<OperationEffect>,
     /// State changes, in order. The last change of a (name, subkey) wins.
     pub mutations: Vec<Mutation>,
@@ -123,7 +123,7 @@ impl DelayedEffect {
     }
 }
 
-/// A change of one entry of one persisted state, or of all of them.
+/// A change of one persisted state: of one of its entries, or of all its entries.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mutation {
     /// The name under which the function declares the state.

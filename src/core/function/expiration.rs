@@ -6,9 +6,9 @@ use crate::function::effects::StateValue;
 
 /// When a persisted state expires. Each table entry and each buffer element expires separately.
 ///
-/// Expiration uses runtime time, which includes downtime if a synchronised clock can measure it. An expired
-/// entry reads as absent, even while it is still on storage. A changed expiration applies from the next write
-/// on, or with `AfterCall` from the next read.
+/// Expiration uses the node's monotonic runtime time, which includes downtime if a synchronised wall clock
+/// can measure it. An expired entry reads as absent, even while it is still on storage. A changed expiration
+/// applies from the next write on, or with `AfterCall` from the next read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Expiration {
     /// The state lives until the function clears it.

@@ -56,7 +56,7 @@ pub use windows::{Summary, Window, WindowError, Windows};
 
 use crate::value::TypedValue;
 
-/// A function that is written by hand. Most functions are simpler as [`Handlers`].
+/// A function that gets all its messages in one method. Most functions are simpler as [`Handlers`].
 ///
 /// Its provider creates one per worker, which stays on that worker's thread. Closures implement this trait.
 ///

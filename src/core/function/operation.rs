@@ -50,7 +50,7 @@ pub struct OperationResult {
     pub outcome: OperationOutcome,
 }
 
-/// Says how the operation ended, as `fogfun why` and the live page show it.
+/// Says how the operation ended, as `fogfun why` and the node's live web page show it.
 impl fmt::Display for OperationResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let operation = &self.operation;

@@ -92,7 +92,7 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
         context.stage(name, Change::Delete { subkey })
     }
 
-    /// All keys, in order. Reads the whole table, and counts as a read of every entry.
+    /// All keys, in order. Reads the whole table, which for expiration counts as a read of every entry.
     ///
     /// # Errors
     /// As [`get`](Self::get), and if the table is larger than a worker's memory.
@@ -102,7 +102,8 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
         entries.keys().map(|key| self.decode_key(key)).collect()
     }
 
-    /// All values, in the order of their keys. Reads the whole table, and counts as a read of every entry.
+    /// All values, in the order of their keys. Reads the whole table, which for expiration counts as a read
+    /// of every entry.
     ///
     /// # Errors
     /// As [`get`](Self::get), and if the table is larger than a worker's memory.
@@ -112,7 +113,8 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
         entries.values().map(|value| decode_state(name, value)).collect()
     }
 
-    /// All entries, in the order of their keys. Reads the whole table, and counts as a read of every entry.
+    /// All entries, in the order of their keys. Reads the whole table, which for expiration counts as a read
+    /// of every entry.
     ///
     /// # Errors
     /// As [`get`](Self::get), and if the table is larger than a worker's memory.

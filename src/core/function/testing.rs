@@ -90,9 +90,9 @@ impl<F: StatefulFunction> Harness<F> {
         self.deliver(&Tick::message(target.clone(), schedule, &time.to_zoned_datetime(self.zone.clone()))?)
     }
 
-    /// Invokes the function at `target` with the answer of an egress to the question with this ticket.
-    /// `response` has the status and the body, or is `None` for a timeout. Any status but 2xx rejects the
-    /// question.
+    /// Invokes the function at `target` with an HTTP egress's answer to the request that it sent with
+    /// `Context::ask` under this ticket. `response` has the status and the body, or is `None` for a timeout.
+    /// Any status but 2xx is a rejection.
     ///
     /// # Errors
     /// If the function fails; state is then unchanged.

@@ -46,7 +46,7 @@ use crate::value::{TypedValue, json};
 /// The type name of the timers and closed windows that an id sends to itself.
 pub const MESSAGE_TYPENAME: &str = "fogfun.types/windows-message";
 
-/// The upper limit of a window's size, step and lateness. Chosen.
+/// The upper limit (chosen) of a window's size, slide step and allowed lateness.
 const DURATION_MS_MAX: i64 = 366 * DAY_MS;
 
 /// The earliest valid time of a reading: the beginning of 2001. A clock that was never set shows 1970 or
@@ -440,7 +440,7 @@ impl From<WindowError> for FunctionError {
     }
 }
 
-/// Returns the name of the windows that have sent a message of the type [`MESSAGE_TYPENAME`].
+/// Returns the name of the `Windows` that sent a message of the type [`MESSAGE_TYPENAME`].
 pub fn sender_of(message: &TypedValue) -> Result<String, FunctionError> {
     Ok(serde_json::from_slice::<Message<serde::de::IgnoredAny>>(message.bytes())?.windows)
 }

@@ -79,7 +79,7 @@ pub const MODULE_DEPTH_MAX: usize = 32;
 pub const MODULE_NODES_MAX: usize = 100_000;
 /// Bytes of text in a `module.yaml` after variables are replaced, counting each use of an alias.
 pub const MODULE_TEXT_BYTES_MAX: usize = 4 * MODULE_BYTES_MAX;
-/// Errors that one load reports; further ones are only counted.
+/// Errors that one load of a configuration file reports; further ones are only counted.
 pub const LOAD_ERRORS_MAX: usize = 50;
 /// Topics of one ingress: every pair of them is checked for overlap.
 pub const INGRESS_TOPICS_MAX: usize = 256;
@@ -89,7 +89,7 @@ const _: () = assert!(2 + 1 + 1 + FUNCTION_TYPE_BYTES_MAX + SCOPE_BYTES_MAX <= B
 /// Longest delay of a delayed message, in milliseconds (100 years). With it no due time can overflow.
 pub const DELAY_MS_MAX: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
-/// Concurrent operations of one worker, each on a thread. Further ones wait, and `status` shows them.
+/// Concurrent async operations of one worker, each on a thread. Further ones wait, and `status` shows them.
 pub const OPERATIONS_RUNNING_MAX: Limit<usize> = Limit { real: 16, tiny: 4 };
 /// How far the log fills a new segment with zeros ahead of its entries, in bytes. An append into written
 /// blocks changes no file metadata, so its sync costs one flush instead of two. A recycled segment needs no
@@ -110,7 +110,7 @@ pub const STATES_PER_FUNCTION_TYPE_MAX: usize = 1_024;
 /// Invocations per request to an endpoint, whatever `module.yaml` says. An SDK holds all their effects at
 /// once.
 pub const BATCH_INVOCATIONS_MAX: u32 = 10_000;
-/// Header fields that an endpoint's document may add to requests; sent with each.
+/// Extra HTTP headers that `module.yaml` may set for an endpoint; sent with each request.
 pub const ENDPOINT_HEADERS_MAX: usize = 16;
 /// Longest value of an endpoint's header field, in bytes. A token has a few hundred; servers accept 8 KiB in
 /// all.
@@ -121,15 +121,16 @@ pub const PLAYGROUND_TOPICS_MAX: usize = 256;
 /// this, the first [`DEAD_LETTERS_FIRST`] and the newest stay. It is more than an operator reads, and costs
 /// about 100 KB of memory, and 500 KB of storage at 500 bytes each.
 pub const DEAD_LETTERS_MAX: usize = 1_000;
-/// Stored bytes of the dead letters that one worker keeps per group. Enforced like [`DEAD_LETTERS_MAX`]. A
-/// dead letter counts with at most [`VALUE_BYTES_DEFAULT`], so that the bound does not depend on the board.
+/// Stored bytes of the dead letters that one worker keeps per function type, or per ingress and kind of
+/// reason. Enforced like [`DEAD_LETTERS_MAX`]. A dead letter counts with at most [`VALUE_BYTES_DEFAULT`], so
+/// that the bound does not depend on the board.
 pub const DEAD_LETTER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How many of a group's oldest dead letters are never displaced by newer ones. They show how the problem
-/// began.
+/// How many of the oldest dead letters of a function type or ingress are never displaced by newer ones. They
+/// show how the problem began.
 pub const DEAD_LETTERS_FIRST: usize = 10;
 
 // The byte limit must hold the oldest dead letters, the newest one, and one more.
 const _: () = assert!((DEAD_LETTERS_FIRST + 2) * VALUE_BYTES_DEFAULT <= DEAD_LETTER_BYTES_MAX);
 
-/// A board that is missing at most this many committed log entries counts as up to date.
+/// A cluster member that lacks at most this many committed Raft log entries counts as up to date.
 pub const ENTRIES_UNDER_WAY: u64 = 100;

@@ -1,13 +1,13 @@
 //! The limits on sizes, which follow from the memory of a worker.
 //!
-//! | memory of a worker | a value | a body, and the states of a remote id | the effects of a call |
+//! | memory of a worker | a value | a remote reply, or all states of a remote id | the effects of a call |
 //! |---|---|---|---|
 //! | below 128 MiB | 256 KiB | 512 KiB | 4 MiB |
 //! | 128 MiB to 1 GiB | a 128th of it | a 32nd of it | a 16th of it |
 //! | above 1 GiB | 8 MiB | 32 MiB | 64 MiB |
 //!
-//! A limit is checked when data is written. Data that was stored under a higher limit stays intact, but its
-//! address is blocked until the limit is raised.
+//! A limit is checked when data is written. Data that was stored under a higher limit stays intact, but the
+//! address that holds it is not invoked until the limit is raised.
 
 use std::fmt;
 
@@ -127,7 +127,8 @@ const MEMORY_BYTES_RAISING: u64 = 128 * 1024 * 1024;
 /// The memory per worker at which the size limits stop growing. A remote function's reply may then have 32
 /// MiB, which is StateFun's default.
 const MEMORY_BYTES_HIGHEST: usize = 1024 * 1024 * 1024;
-/// An upper bound of the bytes that a text's encoding, or an operation's result, adds to a value.
+/// An upper bound of the bytes that are added to a value by encoding it as a string, or by wrapping it in an
+/// async operation's result.
 const WRAPPING_BYTES: usize = 4096;
 
 #[cfg(test)]

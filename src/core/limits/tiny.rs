@@ -16,7 +16,7 @@ pub struct Limit<T> {
 }
 
 impl<T: Copy> Limit<T> {
-    /// The value that holds in this process.
+    /// The tiny value in a unit test's process, otherwise the real one.
     #[inline]
     pub fn get(&self) -> T {
         if ARE_TINY.load(Ordering::Relaxed) { self.tiny } else { self.real }

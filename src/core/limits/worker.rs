@@ -10,16 +10,17 @@ pub struct WorkerLimits {
     /// Bytes of memory for everything that is queued or cached. As they run out, the worker first moves
     /// waiting messages to storage, then stops accepting records, and then stops invoking addresses.
     pub memory_bytes: usize,
-    /// Bytes that an epoch may write. At this bound the worker ends the epoch, and accepts no records until
-    /// it has ended. If the previous epoch is not committed yet, invocations pause until it is.
+    /// Bytes that an epoch (the work committed in one write) may store. At this bound the worker ends the
+    /// epoch, and accepts no records until it has ended. If the previous epoch is not committed yet,
+    /// invocations pause until it is.
     pub epoch_bytes: usize,
     /// The size limits of values, replies and effects. In a cluster, they are those of the member with the
     /// least memory.
     pub sizes: SizeLimits,
     /// Bytes of memory for all of this worker's calls to remote functions together.
     pub calls_bytes: usize,
-    /// Bytes that each remote call reserves for its reply, in addition to the size of its request. A longer
-    /// reply may require a second call.
+    /// Bytes of memory that each remote call reserves for its reply, in addition to the size of its request.
+    /// A longer reply may force the call to be repeated with more room.
     pub usual_reply_bytes: usize,
     /// The bytes that the queue from one worker to another may hold. All such channels into one worker
     /// together hold at most 12 % of `memory_bytes`.
@@ -30,10 +31,11 @@ pub struct WorkerLimits {
     /// happens at the bound: either the worker keeps the first and the newest and counts the rest, or it
     /// stops accepting records and keeps retrying the failed messages.
     pub dead_letters_max: usize,
-    /// Bytes of keys and values in one dead-letter group, with the policy of `dead_letters_max`.
+    /// Bytes of keys and values of the dead letters per function type, or per ingress and kind of reason,
+    /// with the policy of `dead_letters_max`.
     pub dead_letter_bytes_max: usize,
-    /// Bytes of storage for records that wait for a peer, divided among all egresses. A worker with
-    /// a full backlog accepts and invokes nothing.
+    /// Bytes of storage for outgoing records that are not delivered yet, divided among all egresses. A worker
+    /// with a full backlog accepts and invokes nothing.
     pub backlog_bytes_max: u64,
     /// Failed invocations after which a message becomes a dead letter.
     pub attempts_max: u32,

@@ -1,4 +1,4 @@
-//! The calls to remote functions that a worker asks the I/O shell to make, and their outcomes.
+//! The calls to remote functions that a worker asks the node's I/O layer to make, and their outcomes.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use super::url::Url;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EndpointIndex(pub usize);
 
-/// Identifies a call among those of its worker since the start.
+/// Identifies a call among those of its worker since the node started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CallNumber(pub u64);
 
-/// One attempt to send a request to a remote function. The I/O shell reports its outcome exactly once, within
-/// the endpoint's `call` timeout. For a program, that time starts when the request is sent, and again
-/// whenever it is resent.
+/// One attempt to send a request to a remote function. The node's I/O layer reports its outcome exactly once,
+/// within the endpoint's `call` timeout. For a program that the node runs, that time starts when the request
+/// is sent, and again whenever it is resent.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub number: CallNumber,
@@ -25,7 +25,7 @@ pub struct Call {
     /// A `ToFunction` message.
     pub body: Bytes,
     pub kind: CallKind,
-    /// The longest response body, if it is not the transport's `payload_bytes_max`.
+    /// This call's size limit for the response body, if it overrides the transport's `payload_bytes_max`.
     pub reply_bytes_max: Option<usize>,
 }
 
@@ -76,7 +76,8 @@ pub enum CallOutcome {
 pub enum CallFailure {
     /// Connecting failed, or the response has a status which says that the endpoint is down.
     Unreachable,
-    /// A proxy in front of the replicas refused this request, for example for its size, but forwards others.
+    /// A proxy in front of the function servers (`fogfun replica`) refused this request, for example for its
+    /// size, but forwards others.
     Refused,
     /// The response was not complete in time.
     TimedOut,

@@ -35,8 +35,7 @@ impl Declaration {
     }
 
     /// Decodes a program's answer to the request for a function's states. Returns `None` if the reply
-    /// declares nothing, as from a program without an SDK that asks for its states only when it gets a
-    /// message.
+    /// declares nothing, as when a program uses no SDK and asks for its states only once it gets a message.
     pub fn decode(reply: &[u8]) -> Option<Self> {
         let mut fields = Reader::new(reply);
         let field = fields.next()?.ok()?;

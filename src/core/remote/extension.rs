@@ -33,14 +33,14 @@ pub struct NamedZone {
 /// an endpoint. It is empty by default.
 #[derive(Clone, Default, Debug)]
 pub struct Extension {
-    /// The fields that never change.
+    /// The encoded protobuf fields that are the same in every request.
     fields: Vec<u8>,
     limits: Option<StateLimits>,
     encoded: Vec<u8>,
 }
 
-/// The most bytes of one state, and of all states of an id together. A Python class needs them to limit the
-/// unanswered questions that it stores.
+/// The most bytes of one state, and of all states of an id together. A Python class needs them to limit how
+/// many of its unanswered requests it stores.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StateLimits {
     pub value_bytes: usize,
@@ -48,7 +48,8 @@ pub struct StateLimits {
 }
 
 impl Extension {
-    /// The extension for a program. It allows partial replies, and passes the time zone.
+    /// The extension for a program that the node runs. It allows replies that cover only part of a batch, and
+    /// passes the time zone.
     pub fn for_program(zone: Option<&NamedZone>) -> Self {
         let mut fields = Vec::new();
         put_bool(TAKES_PARTIAL_REPLY, true, &mut fields);
@@ -163,12 +164,14 @@ pub fn skipped(body: &[u8], handled: u32) -> u32 {
 pub struct Skip {
     pub method: SmolStr,
     pub reason: SmolStr,
-    /// Whether the record came from a site, and every method skipped it. The node then keeps the record.
+    /// Whether the record came from a site (another node that connects to this one), and every method skipped
+    /// it. The node then keeps it as a dead letter.
     pub is_kept: bool,
 }
 
 /// Reads for each of the `handled` messages whether and why it was skipped. The list is empty if the reply
-/// lists no skipped message. An older Python module lists none, and reports only how many it has [`skipped`].
+/// lists no skipped message. An older version of the Python package lists none, and reports only how many it
+/// has [`skipped`].
 pub fn skips(body: &[u8], handled: u32) -> Vec<Option<Skip>> {
     let mut skips = Vec::new();
     for encoded in repeats(body, SKIP) {
@@ -192,7 +195,7 @@ pub fn unused_attributes(body: &[u8]) -> impl Iterator<Item = (String, String)> 
     repeats(body, UNUSED_ATTRIBUTE).map(|encoded| (text(encoded, STATE), text(encoded, ATTRIBUTE)))
 }
 
-/// An answer to a function's question that arrived but could not be decoded, so the function got a failure
+/// An answer to a function's request. It arrived but could not be decoded, so the function got a failure
 /// instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unread {

@@ -1,4 +1,4 @@
-//! The message with which a Python class calls a method, at once or as a timer.
+//! The message that invokes a method of a function written as a Python class, at once or as a timer.
 //!
 //! ```json
 //! {"method": "remind", "args": [3], "kwargs": {"loud": true}}
@@ -26,7 +26,7 @@ pub fn of_record(record: &Envelope) -> Option<&str> {
 }
 
 /// Returns the name of the Python method that a message is for. The message may be a record, a schedule's
-/// tick, a method call, a timer or a question.
+/// tick, a method call, a timer or a question (a method call that expects an answer).
 pub fn of_message(message: &Envelope) -> Option<SmolStr> {
     #[derive(Deserialize)]
     struct Call {

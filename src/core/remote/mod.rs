@@ -1,7 +1,7 @@
 //! StateFun's request–reply protocol for remote functions: encodes requests, and turns replies into effects.
 //!
 //! ```text
-//! messages + states ─ request ─→ (the shell calls) ─→ outcome ─ reply ─→ Effects, as of an embedded function
+//! messages + states ─ request ─→ (the node's call) ─→ outcome ─ reply ─→ Effects, as of an embedded function
 //!                                                        └─ missing states: registered, request repeated
 //! ```
 //! - Each address has at most one request in flight. Its messages stay in the mailbox until the reply is

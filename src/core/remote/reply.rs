@@ -215,7 +215,7 @@ fn egress(message: &[u8], context: &mut Context<'_>) -> Result<(), ReplyError> {
         .map_err(|source| ReplyError::Egress { egress: egress.as_str().into(), source })
 }
 
-/// Renews the expiry time of the states that expire after a call.
+/// Renews the expiry time of the states with the expiration `AfterCall`.
 fn refresh(specs: &Specs, context: &mut Context<'_>) -> Result<(), ReplyError> {
     for spec in specs.iter().filter(|spec| matches!(spec.expiration, Expiration::AfterCall(_))) {
         let refreshed = context.read(&spec.name, &Payload::EMPTY, spec.expiration, |_| Ok(()));

@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct BatchSize {
     most: u32,
     now: u32,
-    /// Consecutive full batches whose responses fit.
+    /// How many batches in a row had the current maximum size and a response within the size limit.
     fitting: u32,
 }
 
@@ -34,7 +34,7 @@ impl BatchSize {
         self.fitting = 0;
     }
 
-    /// Records that the response to a batch of this size fit.
+    /// Records that the response to a batch of this size was within the size limit.
     pub fn fits(&mut self, messages: u32) {
         if messages < self.now || self.now == self.most {
             return;

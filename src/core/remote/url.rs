@@ -24,7 +24,7 @@ pub enum Server {
     /// A UNIX socket (`http+unix`, `https+unix`). Its path ends with the URL's first element that ends in
     /// `.sock`.
     Unix { path: PathBuf },
-    /// The socket of a process that the node starts. The I/O shell chooses its path.
+    /// The socket of a process that the node starts. The node's I/O layer chooses its path.
     Program(Process),
 }
 

@@ -76,7 +76,8 @@ pub enum BaseError {
     Full(String),
     #[error("the base failed: {0}")]
     Failed(String),
-    /// The stored data is intact, but the module cannot start on it.
+    /// The stored data is intact, but conflicts with the application's configuration, so the node cannot
+    /// start.
     #[error("{0}")]
     Conflict(String),
 }

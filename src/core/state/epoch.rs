@@ -1,4 +1,4 @@
-//! Epoch numbers and the time stamps of frames. An epoch is the work between two cuts.
+//! The numbers and time stamps of epochs. An epoch is the work that a node commits as one log entry.
 
 use std::fmt;
 

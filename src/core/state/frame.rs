@@ -1,8 +1,8 @@
-//! An epoch's durable result: sorted puts and deletes in the base's key layout, in sections by key group.
+//! A frame is what one epoch commits: sorted puts and deletes in LMDB's key layout, in sections by key group.
 //!
-//! A worker collects its part in a [`FrameBuilder`] in any order, and finishes it when every barrier has
-//! arrived. Workers own disjoint, ascending ranges of groups, so the frame is the concatenation of their
-//! parts. Applying a frame is idempotent.
+//! A worker collects its writes of an epoch in a [`FrameBuilder`] in any order, and finishes it when the
+//! other workers' end-of-epoch barriers have arrived. Workers own disjoint, ascending ranges of key groups,
+//! so the frame is the concatenation of their parts. Applying a frame is idempotent.
 //!
 //! ```text
 //! section  group u16 LE │ byte length of the records u32 LE │ record …   groups ascend, each at most once

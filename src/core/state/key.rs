@@ -1,7 +1,7 @@
 //! The layout of keys: which bytes name a state, a waiting message, an outbox entry.
 //!
-//! Frames, overlay and base share one layout, so recovery, fold, spill and snapshot share one code path. Keys
-//! sort by key group, then by kind, then by id.
+//! Log entries, their in-memory overlay and the LMDB base share one key layout, so recovery, log compaction,
+//! spilling to disk and snapshots share one code path. Keys sort by key group, then by kind, then by id.
 //!
 //! ```text
 //! group u16 BE │ kind u8 │ rest
@@ -108,7 +108,7 @@ pub enum Key<'a> {
     Listener { kind: Kind, rest: &'a [u8] },
 }
 
-/// Which way a connector's records, or a session's handshakes, go.
+/// Which way a connector's records, or an MQTT session's QoS handshakes, go.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum Direction {
@@ -122,11 +122,11 @@ pub enum Direction {
 /// uses a separate range of the key's `incarnation` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writer {
-    /// A connector whose peer cannot lose a session, such as a schedule. Its keys have the incarnation number
-    /// 0.
+    /// An ingress or egress without a remote session that could be lost, such as a schedule. Its storage keys
+    /// have the incarnation number 0.
     Plain,
-    /// An MQTT session. It writes the keys with incarnation numbers from 1 on, and those of kind `Session`
-    /// and `Progress`.
+    /// An MQTT session. It writes the keys of kind `Session` and `Progress`, and those with incarnation
+    /// numbers from 1 on. The number grows whenever the broker has lost the session.
     Mqtt,
     /// A Kafka connector. Its keys have incarnation numbers from [`HASHED_INCARNATIONS`] on.
     Kafka,
@@ -278,8 +278,8 @@ impl<'a> Key<'a> {
         session.or_else(|| self.address().map(of_address))
     }
 
-    /// The kind of connector that wrote the key. `None` unless the key is one that a connector is given at
-    /// its start: `Session`, `Progress`, `Outbox` or `Accepted`.
+    /// The kind of connector that wrote the key. `None` unless the key is of a kind from which a connector is
+    /// restored at startup: `Session`, `Progress`, `Outbox` or `Accepted`.
     pub fn writer(&self) -> Option<Writer> {
         match *self {
             Key::Session { .. } | Key::Progress { .. } => Some(Writer::Mqtt),
@@ -298,7 +298,7 @@ impl<'a> Key<'a> {
         matches!(self, Key::Accepted { .. }) && self.writer() == Some(Writer::Kafka)
     }
 
-    /// The name of the session to which the key belongs.
+    /// The name of the connector (MQTT session, other ingress or egress) to which the key belongs.
     pub fn session(&self) -> Option<&'a str> {
         match *self {
             Key::Session { id }
@@ -409,7 +409,7 @@ pub fn lasting_prefix(id: &str) -> Vec<u8> {
     id_prefix(Kind::Accepted, id, Some(HASHED_INCARNATIONS))
 }
 
-/// A key of one of the listener's kinds, or a prefix of such keys.
+/// A storage key of the node's own MQTT server (the listener), or a prefix of such keys.
 pub fn listener_key(kind: Kind, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::with_capacity(PREFIX_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
     head(&mut out, KeyGroup::FIRST, kind);
@@ -484,9 +484,10 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The function type of connectors. Each has an address, so that workers can send it messages.
+/// The pseudo function type of ingress and egress connectors. Each has an address, so that workers can send
+/// it messages.
 pub const SESSION_TYPE: TypeName = TypeName::from_static("fogfun/session");
-/// Bytes of the key group and the kind.
+/// The length of every storage key's prefix: key group and kind.
 pub const PREFIX_BYTES: usize = 3;
 
 #[cfg(test)]

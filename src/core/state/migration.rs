@@ -35,7 +35,8 @@ pub fn is_migration_key(key: &[u8]) -> bool {
 #[derive(Encode, Decode, Clone, Copy, PartialEq, Eq, Debug)]
 #[cbor(index_only)]
 pub enum Stage {
-    /// Counts the states and their conflicts. This stage changes nothing, and is never stored.
+    /// Counts the states to migrate, and those whose new name is taken. This stage changes nothing, and is
+    /// never stored.
     #[n(0)]
     Check,
     /// Deletes the states under the new name if the rename replaces them, and redirects timers to the new

@@ -1,4 +1,4 @@
-//! Durable data as keys and values, in one format for frames, log, base and snapshots.
+//! Durable data as keys and values, in one format for log entries, the LMDB base and snapshots.
 //!
 //! - [`key`] defines the layout of keys: key group, kind, id, function type, name.
 //! - [`frame`] holds the puts and deletes of one epoch, in sections by key group.

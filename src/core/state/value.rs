@@ -1,7 +1,7 @@
 //! The layout of the value under each kind of key.
 //!
 //! Values are CBOR arrays with numbered fields (minicbor), so that later versions can append fields. User
-//! data is an opaque byte string. Frames, log and base hold the same bytes.
+//! data is an opaque byte string. The log and the LMDB base hold the same bytes.
 //!
 //! ```text
 //! Counter         uint
@@ -37,7 +37,7 @@ use crate::value::{Address, TypeName, TypedValue, UnknownFields};
 pub struct StateValue {
     pub typename: SmolStr,
     pub value: Payload,
-    /// When the value expires, in milliseconds of runtime time. `None` means never.
+    /// When the value expires, in milliseconds of the node's monotonic runtime time. `None` means never.
     pub expires_at_ms: Option<u64>,
     /// Unknown protobuf fields that a remote function sent with the value.
     pub unknown_fields: UnknownFields,
@@ -101,7 +101,7 @@ impl TimerMark {
 pub struct DeadLetter {
     pub letter: Envelope,
     pub reason: String,
-    /// The category of the reason, in one word.
+    /// The category of the reason for the failure, in one word.
     pub kind: SmolStr,
     pub attempts: u32,
     /// When the message became a dead letter, in milliseconds of runtime time.
@@ -213,8 +213,8 @@ pub fn decode_remembered(bytes: &[u8]) -> (Option<u64>, &[u8]) {
     marked.map_or((None, bytes), |(time, data)| (Some(u64::from_be_bytes(*time)), data))
 }
 
-/// These bytes follow the expiry time at the start of a `Seen` or `Announced` value; values of released
-/// versions have neither. Those versions read the 16 bytes as two old message ids or as an outdated
+/// These bytes follow the expiry time at the start of a `Seen` or `Announced` value; values written by older
+/// releases have neither. Those releases read the 16 bytes as two old message ids or as an outdated
 /// announcement, so they can share a cluster with this version.
 const EXPIRY_MARK: [u8; 8] = [0xFF; 8];
 

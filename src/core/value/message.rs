@@ -69,9 +69,10 @@ impl Headers {
         self.0.iter().map(|(name, value)| (name.as_str(), &**value))
     }
 
-    /// Whether the record waited at its broker, in Kafka or in its client while the node was disconnected.
+    /// Whether the record waited at its broker, in Kafka or in the client that sent it while the node was
+    /// disconnected.
     ///
-    /// MQTT does not mark the end of a queue, so the first live records after it count as queued too.
+    /// MQTT does not mark where such a backlog ends, so the first live records after it count as queued too.
     #[must_use]
     pub fn is_queued(&self) -> bool {
         self.text(QUEUED) == Some("true")
@@ -132,7 +133,7 @@ const TIME: &str = "time";
 pub const QUEUED: &str = "queued";
 #[doc(hidden)]
 pub const METHOD: &str = "method";
-/// The header that marks a record which a hub received from one of its sites.
+/// The header that marks a record which a hub received from one of its sites (the nodes that connect to it).
 #[doc(hidden)]
 pub const OF_SITE: &str = "site";
 

@@ -22,7 +22,7 @@ pub const ANSWER_TYPENAME: &str = "fogfun.types/answer";
 /// The size limit for the body of a web service's answer. Chosen: escaping it in JSON may double its size,
 /// and it must still fit into a message on the smallest board.
 pub const BODY_BYTES_MAX: usize = 120 * 1024;
-/// An answer quotes at most this many bytes of its question, and of the reason for a failure.
+/// An answer quotes at most this many bytes of the question that it answers.
 const QUOTE_BYTES_MAX: usize = 120;
 const FAILURE_BYTES_MAX: usize = 1_000;
 /// The most bytes that an answer's JSON needs for its ticket, its quote of the question and its failure text.
@@ -34,7 +34,7 @@ const _: () = assert!(2 * BODY_BYTES_MAX + TEXTS_BYTES_MAX + 1024 < VALUE_BYTES_
 pub struct Question {
     /// The identifier that the asking function gave the question. The answer repeats it.
     pub ticket: String,
-    /// How long the egress may try to get an answer. `None` in a question to an object.
+    /// How long the egress may try to get an answer. `None` if the question is a method call on an object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
     /// How the node decodes the body of the answer. The default is text.
@@ -92,7 +92,7 @@ impl Question {
         Self::parse(value.bytes()).filter(|question| question.ticket.len() <= TOKEN_BYTES_MAX)
     }
 
-    /// Parses a question. If its request is malformed, the request is left out.
+    /// Parses a question's JSON. If the HTTP request in it is malformed, that request is left empty.
     pub fn parse(json: &[u8]) -> Option<Self> {
         let question: Self = serde_json::from_slice(json).ok()?;
         Some(Self { request: HttpRequest::parse(json).unwrap_or_default(), ..question })
@@ -141,7 +141,7 @@ impl Question {
 #[serde(default)]
 pub struct RawAnswer {
     pub ticket: String,
-    /// The beginning of the question's text, for `why`.
+    /// The beginning of the question's text, which `fogfun why` shows.
     pub question: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
@@ -159,7 +159,7 @@ pub struct RawAnswer {
     /// state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub egress: Option<String>,
-    /// The size of an answer that was too large for the object's state.
+    /// The size of an answer that was too large to be stored in the asking object's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<usize>,
     /// What the method of an object has returned.

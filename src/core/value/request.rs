@@ -3,8 +3,8 @@
 //! ```json
 //! {"parameters": {"page": 2}, "secrets": {"token": "abc"}, "value": {"cents": 990}}
 //! ```
-//! A question has the same fields beside its own. Invariant: only a secret fills a header, and no admin
-//! answer has a secret.
+//! A question (a request whose response goes back to the function) has these fields too. Invariant: only
+//! `secrets` fill placeholders in headers, and no reply to an admin request shows them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -77,7 +77,8 @@ impl HttpRequest {
         self
     }
 
-    /// Fills a placeholder in a header, the path or the query. `fogfun why` and the page mask the value.
+    /// Fills a placeholder in a header, the path or the query. `fogfun why` and the node's web page mask the
+    /// value.
     pub fn with_secret(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.secrets.insert(name.to_owned(), value.into());
         self

@@ -1,4 +1,5 @@
-//! Measures the symptoms by which `status` judges a node: how late a queue is, and what share is refused.
+//! Measures the symptoms by which `fogfun status` judges a node: how long items wait in a queue, and what
+//! share of items is refused.
 //!
 //! Each queue, ingress and egress has one of these monitors. They use only counts and times, so they detect a
 //! problem whatever its cause. docs/reference/alarms.md describes the rules for users.

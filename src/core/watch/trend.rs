@@ -71,7 +71,8 @@ impl Trend {
         current.last >= length_then
     }
 
-    /// Returns the queue's entry for `status`. `oldest` is when its oldest item arrived, if it has one.
+    /// Returns the queue's entry for `fogfun status`. `oldest` is when its oldest item arrived, if it has
+    /// one.
     pub fn status(
         &self,
         now: Instant,

@@ -13,8 +13,8 @@
 //! - The first write waits for a *survey*: every group has been checked, and the free list names no page that
 //!   is in use.
 //!
-//! Damage that occurs while a group is trusted may reach functions. The check that finds it cannot tell
-//! whether it occurred before or after a read. So the node logs a warning, and raises no lasting alarm.
+//! Damage that occurs between two checks of a key group may reach functions. The check that finds it cannot
+//! tell whether it occurred before or after a read. So the node logs a warning, and raises no lasting alarm.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};

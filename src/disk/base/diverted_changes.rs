@@ -1,4 +1,4 @@
-//! Changes that a fold writes beside a damaged `values` tree instead of into it.
+//! Changes that a log compaction (a fold) writes to LMDB's `meta` database because `values` is damaged.
 //!
 //! If LMDB changes a damaged tree, it may crash the process or overwrite good pages, and a delete also
 //! changes neighbouring pages. So once any damage is known, the tree is *frozen* until the base is repaired.

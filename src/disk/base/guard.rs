@@ -5,11 +5,11 @@
 //! can raise SIGBUS. The process cannot continue after either signal, but it can report why it exits. The
 //! next start checks the pages again.
 //!
-//! The base is blamed if any thread is using it. Elsewhere, safe code faults only by a stack overflow, and
-//! the handler of std reports that first.
+//! A fault is reported as database damage if any thread is using LMDB. Elsewhere, safe code faults only by a
+//! stack overflow, and the handler of std reports that first.
 //!
-//! In a debug build LMDB has assertions, which abort at some of those pages. An abort has other causes too,
-//! so the base is blamed for it only if the aborting thread is using the base.
+//! In a debug build LMDB has assertions, which abort at some damaged pages. An abort has other causes too, so
+//! it is reported as database damage only if the aborting thread is using LMDB.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};

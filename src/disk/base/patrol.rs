@@ -1,8 +1,8 @@
 //! A background thread that finds damage in the LMDB base, also in key groups that no function reads.
 //!
-//! After a start or a takeover it checks all groups in one pass, and sleeps for as long as each check took.
-//! From then on it spreads the checks of all groups over a day, and reads the storage instead of the page
-//! cache.
+//! After a start or a failover, the thread checks all key groups in one pass, and sleeps for as long as each
+//! check took. From then on it spreads the checks of all groups over a day, and reads the storage instead of
+//! the page cache.
 
 use std::collections::VecDeque;
 use std::io;

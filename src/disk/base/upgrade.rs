@@ -2,8 +2,8 @@
 //!
 //! - An upgrade reports its progress to the log output, to the service manager, and to a file that
 //!   `fogfun status` reads while the starting node holds the directory.
-//! - The default client ids of the first released version lacked the identity. Its directories keep those
-//!   ids, because records that wait at the broker would otherwise be lost.
+//! - In the first released version, default MQTT client ids lacked the data directory's identity. That
+//!   version's directories keep those ids, because records that wait at the broker would otherwise be lost.
 
 use std::io;
 use std::path::{Path, PathBuf};

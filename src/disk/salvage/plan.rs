@@ -1,15 +1,16 @@
 //! Decides for each key group which leaf pages of a damaged LMDB file hold its committed entries.
 //!
 //! The file holds more than its newest commit: LMDB leaves the pages of earlier commits in place until it
-//! needs them. The sums tell the right pages from the others.
+//! needs them. Each key group's stored sum of entry hashes tells the right pages from the others.
 //!
-//! 1. A *record* is the mark and the sums of one commit. It is usable if the log reaches back to its mark.
+//! 1. A *record* is the log position and the sums of one commit. It is usable if the log reaches back to that
+//!    position.
 //! 2. A *view* is a set of leaves: the tree of one commit, or all leaves that the free list does not name.
 //!    The newest commit's diverted changes apply to each view.
 //! 3. A group is *proven* if its entries add up to the record's sum, in a view or with one further leaf.
 //!
-//! The plan uses the record that proves the most groups. A group that is not proven keeps the entries that
-//! the newest tree has for it.
+//! The plan uses the record whose sums prove the most key groups intact. Any other group keeps the entries
+//! that the newest tree has for it.
 
 use fogfun_core::limits::KEY_GROUPS;
 use fogfun_core::state::key::group_number;
@@ -22,8 +23,8 @@ use crate::page::{Header, Kind};
 
 pub(super) struct Plan {
     pub(super) mark: Mark,
-    /// Whether the file has the sums of any commit from which the log can continue. If not, no key group can
-    /// be proven intact.
+    /// Whether the file has the key groups' hash sums of any commit from which the log can continue. If not,
+    /// no key group can be proven intact.
     pub(super) has_record: bool,
     /// For each key group, the leaf pages whose entries add up to its stored sum, which proves it intact;
     /// `None` if none were found.
@@ -53,7 +54,7 @@ struct FileContents {
 
 impl Plan {
     /// Plans which pages a repair copies. Returns `None` if the database is undamaged and the log continues
-    /// it.
+    /// from the database's log position.
     pub(super) fn make<D: Disk>(
         pages: &Pages,
         log: &mut LogCoverage<'_, D>,
@@ -156,9 +157,9 @@ impl FileContents {
                 leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
             }
         }
-        // Keep a commit's log position and sums that no meta page leads to only if their page is in use, or
-        // if a later fold wrote them. Others may stem from a restore, whose commits share one position and
-        // each hold only a part of the state.
+        // Keep a stray record (a log position and sums, found by scanning all pages) only if its page is in
+        // use, or its position is above the lowest one found. Others may stem from a restore, whose commits
+        // share one position and each hold only a part of the state.
         let lowest = strays.iter().map(|(_, record)| record.mark.entry).min().unwrap_or(0);
         strays.retain(|(page, record)| {
             record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
@@ -233,7 +234,8 @@ impl FileContents {
     }
 }
 
-/// The digest of a base with these sums ([`Base::digest`](fogfun_store::Base::digest)).
+/// The digest of a database whose key groups have these hash sums
+/// ([`Base::digest`](fogfun_store::Base::digest)).
 fn digest(sums: &Sums) -> u64 {
     xxhash_rust::xxh3::xxh3_64(sums.map(u64::to_le_bytes).as_flattened())
 }

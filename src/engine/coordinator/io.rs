@@ -8,10 +8,10 @@ use fogfun_worker::io::{Activity, Broadcast, ConnectorIndex, WorkerIndex};
 
 #[derive(Debug)]
 pub enum CoordinatorInput {
-    /// A worker's report of how busy it is, sent at each change. The coordinator uses it to time the next
-    /// cut.
+    /// A worker's report of how busy it is, sent at each change. The coordinator uses it to decide when to
+    /// end the epoch.
     Activity { worker: WorkerIndex, activity: Activity },
-    /// A worker's part of the epoch that was cut; it may be empty.
+    /// A worker's encoded changes in the epoch that has just ended; they may be empty.
     Section { worker: WorkerIndex, epoch: Epoch, sections: Vec<u8> },
     /// A change of a connector's session, to be appended to the log and synced by `deadline`. An empty value
     /// deletes the key.
@@ -27,18 +27,19 @@ pub enum CoordinatorInput {
     Store(StoreEvent),
     /// The kernel reports its clock as synchronised. `wall_ms` is the Unix time at `now`.
     ClockProven { wall_ms: u64 },
-    /// A worker is short of memory and asks for a fold, after which it can evict the folded data.
+    /// A worker is short of memory and asks for a compaction of the log into the database, after which it can
+    /// evict that data.
     FoldWanted { worker: WorkerIndex },
     /// A worker has finished its shutdown. A new message wakes it again.
     Stopped { worker: WorkerIndex },
-    /// Begins shutdown: the coordinator commits without pauses until
+    /// Begins shutdown: the coordinator commits each epoch without delay until
     /// [`is_stopped`](super::EpochCoordinator::is_stopped). Workers wait for brokers until `deadline`.
     Stop { deadline: Instant },
 }
 
 #[derive(Debug)]
 pub enum CoordinatorOutput {
-    /// Asks worker 0 to cut this epoch.
+    /// Asks worker 0 to end this epoch, so that it can be committed.
     Cut { epoch: Epoch },
     /// A notification to deliver to every worker.
     Broadcast(Broadcast),

@@ -1,8 +1,8 @@
-//! How long the coordinator waits between two cuts, to spare storage that wears.
+//! How long the coordinator waits between two cuts (ends of epochs), to spare flash storage.
 //!
 //! An SD card's wear depends on the number of syncs per day, not on the gaps between them. So if clients wait
-//! for commits, a *budget* replaces the fixed pause. It is a token bucket that gains one token per pause, and
-//! holds one minute's worth of tokens:
+//! for commits, a *budget* replaces the fixed pause between commits. It is a token bucket that gains one
+//! token per pause, and holds one minute's worth of tokens:
 //!
 //! | the bucket is | the coordinator waits |
 //! |---|---|
@@ -10,7 +10,8 @@
 //! | a quarter full, as under steady load | one pause |
 //! | empty | two pauses |
 //!
-//! Invariant: in any span of time, there are at most as many cuts as with the fixed pause, plus one bucket.
+//! Invariant: in any span of time, there are at most as many epochs as with the fixed pause, plus one
+//! bucket's worth of tokens.
 //!
 //! Epochs that nothing waits for have a second bucket, [`LateCuts`].
 
@@ -18,7 +19,7 @@ use embassy_time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pacing {
-    /// Each cut is at least one pause after the one before.
+    /// Each epoch ends at least the configured `pause` after the one before.
     Fixed,
     Budget,
 }
@@ -39,7 +40,7 @@ impl Pace {
         self.bucket.take(now);
     }
 
-    /// The earliest time of the cut that follows one at `last_cut`.
+    /// The earliest time at which the next epoch may end, if the last one ended at `last_cut`.
     pub(super) fn next_cut(&self, last_cut: Instant) -> Instant {
         if self.pacing == Pacing::Fixed {
             return last_cut + self.pause;
@@ -52,9 +53,9 @@ impl Pace {
 }
 
 /// A token bucket that limits how often deferrable epochs (those that nothing waits for) are written. Every
-/// frame takes a token, but only deferrable epochs wait for one.
+/// epoch that is written takes a token, but only deferrable epochs wait for one.
 ///
-/// Invariant: there is a token at most one period after the last frame.
+/// Invariant: there is a token at most one period after the last epoch was written.
 #[derive(Debug)]
 pub(super) struct LateCuts(Bucket);
 
@@ -92,10 +93,11 @@ impl Bucket {
     }
 }
 
-/// The size of the token bucket for deferrable epochs: after an idle period, this many frames are written
-/// without being deferred (chosen: enough for a scene that switches a whole home).
+/// The size of the token bucket for deferrable epochs: after an idle period, this many are written without
+/// being deferred (chosen: enough for a smart-home scene that switches all devices).
 const BURST_FRAMES: u32 = 30;
-/// The time in which an empty bucket fills (chosen: enough for a device that sends its stored readings).
+/// The time in which the token bucket that paces commits refills from empty (chosen: enough for the burst of
+/// a device that sends its stored readings).
 const BUCKET: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

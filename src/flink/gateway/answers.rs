@@ -31,18 +31,18 @@ pub(super) struct Answers {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
     InOrder,
-    /// The job has answered this hello before, so it has gone back to an older checkpoint.
+    /// Flink's job has answered this hello (test record) before, so it has gone back to an older checkpoint.
     Repeated,
-    /// The job has not read the hello by which this move claimed it. After a move, this means that the job
-    /// started without state and is reading its topic again.
+    /// Flink's job has not read the hello (test record) by which this move claimed it. After a move, this
+    /// means that the job started without state and is reading its topic again.
     Unclaimed,
-    /// The job started without state, at an offset after the hello by which this move claimed it. So it has
-    /// not read the states that were moved either.
+    /// Flink's job started without state, at an offset after the hello (test record) by which this move
+    /// claimed it. So it has not read the states that were moved either.
     StateLost,
 }
 
 impl Answers {
-    /// Returns a timestamp for a new hello that is later than those of all earlier hellos.
+    /// Returns a timestamp for a new hello (test record) that is later than those of all earlier hellos.
     pub(super) fn stamp(&mut self, now: Instant) -> u64 {
         let least_ms = self.asked_ms.map_or(0, |asked_ms| asked_ms + 1);
         *self.asked_ms.insert(now.as_millis().max(least_ms))
@@ -62,7 +62,8 @@ impl Answers {
         Answer::InOrder
     }
 
-    /// Records `hello` as answered, so that from now on only answers to later hellos are in order.
+    /// Records `hello` (a test record) as answered by Flink, so that from now on only answers to later hellos
+    /// are in order.
     pub(super) fn continue_from(&mut self, hello: &Hello) {
         self.claimed_ms.get_or_insert(hello.sent_ms);
         self.answered_ms = Some(hello.sent_ms);

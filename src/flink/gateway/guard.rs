@@ -5,8 +5,8 @@
 //!                                     └──── the results are discarded ─────────────────────▶ Open
 //! ```
 //! Invariants:
-//! - M7: once a hello or a mark is answered again, or by a job that has lost its state, no result passes
-//!   until the operator has decided.
+//! - M7: once a test record (a hello or a mark) is answered again, or by a job that has lost its state, no
+//!   result passes until the operator has decided.
 //! - M8: a mark that follows a missing one is reported until the operator accepts the loss.
 //! - M9: results are also held once a job continues after a mark whose answer was discarded.
 //!
@@ -32,8 +32,8 @@ pub(super) struct Guard {
     answers: Answers,
     #[n(1)]
     marks: Marks,
-    /// Whether Flink's job runs without the application's state. Cleared when the job has caught up after a
-    /// release, or when its results are discarded.
+    /// Whether Flink's job runs without the application's state. Cleared when the job has caught up after the
+    /// operator released its held-back results, or when they are discarded.
     #[n(2)]
     has_lost_state: bool,
     /// Whether Flink's results are held back because the job continued without recomputing results that the
@@ -115,20 +115,20 @@ impl Guard {
         self.marks.on_discarded();
     }
 
-    /// Returns a timestamp for a new hello that is later than those of all earlier hellos.
+    /// Returns a timestamp for a new hello (test record) that is later than those of all earlier hellos.
     pub(super) fn stamp_hello(&mut self, now: Instant) -> u64 {
         self.answers.stamp(now)
     }
 
-    /// Whether the next hello must claim Flink's job for this move again, after the operator has released its
-    /// results. That is needed if the job lost its state, so that a further loss is noticed too, and if no
-    /// claim is on record, because earlier versions did not store it.
+    /// Whether the next hello (test record) must claim Flink's job for this move again, after the operator
+    /// has released its results. That is needed if the job lost its state, so that a further loss is noticed
+    /// too, and if no claim is on record, because earlier versions did not store it.
     pub(super) fn wants_claim(&self) -> bool {
         self.released_ms().is_some() && (self.has_lost_state || !self.answers.has_seen_claim())
     }
 
-    /// Checks what Flink's answer to `hello` shows about its job, and stops allowing repeated results once
-    /// the job has caught up. `owner` is the number of the move that has claimed the job.
+    /// Checks what Flink's answer to `hello` (a test record) shows about its job, and stops allowing repeated
+    /// results once the job has caught up. `owner` is the number of the move that has claimed the job.
     pub(super) fn judge_hello(&mut self, hello: &Hello, owner: Option<u64>) -> JobCheck {
         let is_after_release = self.released_ms().is_some_and(|at_ms| at_ms <= hello.sent_ms);
         let has_caught_up = is_after_release && self.answers.is_last(hello);
@@ -160,11 +160,11 @@ impl Guard {
         self.marks.send(now, partitions)
     }
 
-    /// Checks what Flink's answer to the mark numbered `trial` shows about its job. `first_mark` is the first
-    /// mark that the job remembers in that partition; an older `serve` omits it.
+    /// Checks what Flink's answer to the mark (test record) numbered `trial` shows about its job.
+    /// `first_mark` is the first mark that the job remembers in that partition; an older `serve` omits it.
     pub(super) fn judge_mark(&mut self, now: Instant, trial: u64, first_mark: Option<u64>) -> JobCheck {
-        // If the job has forgotten its first mark, it has lost its state. Do not record its answer, because
-        // the right job will send it again.
+        // If Flink's job has forgotten its first mark (test record), it has lost its state. Do not record its
+        // answer, because the right job will send it again.
         if first_mark.is_some_and(|first_mark| self.marks.has_forgotten(first_mark)) {
             return self.on_lost_state();
         }
@@ -226,8 +226,8 @@ impl Guard {
     }
 
     fn on_lost_state(&mut self) -> JobCheck {
-        // Hold the results again at a new loss of state, even after a release: the operator has agreed to
-        // repeats, but not to this loss.
+        // Hold Flink's results again at a new loss of state, even if the operator has released them: that was
+        // consent to repeats, but not to this loss.
         if !self.has_lost_state {
             self.has_lost_state = true;
             self.end_release();

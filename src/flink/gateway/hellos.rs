@@ -1,19 +1,20 @@
 //! Decides when the gateway sends a hello (a test record) to Flink, and tracks how quickly Flink answers.
 //!
-//! Each hello is a write to storage, so an idle node sends few.
+//! Each hello costs the node a disk write, so an idle node sends few.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::FlinkStatus;
 
 #[derive(Default)]
 pub(super) struct Hellos {
-    /// When the last hello was sent. `None` makes the next hello due at once.
+    /// When the last hello (test record) was sent to Flink. `None` makes the next hello due at once.
     sent: Option<Instant>,
-    /// Whether a message was sent to Flink since the last hello.
+    /// Whether a message was sent to Flink since the last hello (test record).
     pub(super) has_traffic: bool,
-    /// Since when a hello has been waiting for an answer. `None` once the last hello is answered.
+    /// Since when a hello (test record) has been waiting for Flink's answer. `None` once the last hello is
+    /// answered.
     pub(super) silent_since: Option<Instant>,
-    /// The number of messages that were sent to Flink while a hello was waiting for an answer.
+    /// The number of messages that were sent to Flink while a hello (test record) was waiting for an answer.
     pub(super) unanswered: u64,
     pub(super) round_trip_ms: Option<u64>,
     /// When a record of any kind last arrived from Flink.

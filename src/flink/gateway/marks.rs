@@ -26,19 +26,19 @@ pub(super) struct Marks {
     /// The number of the last round of marks that was sent. A round has one test record for each partition.
     #[n(0)]
     sent: u64,
-    /// The first round of marks whose answers are checked. Answers to earlier rounds may repeat or be
-    /// missing.
+    /// The first round of marks (test records) whose answers from Flink are checked. Answers to earlier
+    /// rounds may repeat or be missing.
     #[n(1)]
     checked_from: u64,
-    /// For each partition, the highest round of marks that Flink has answered.
+    /// For each partition, the highest round of marks (test records) that Flink has answered.
     #[n(2)]
     answered: Vec<u64>,
-    /// The first round of marks sent after the operator last discarded results. Flink has caught up in a
-    /// partition once it answers this round there.
+    /// The first round of marks (test records) sent after the operator last discarded Flink's results. Flink
+    /// has caught up in a partition once it answers this round there.
     #[n(3)]
     after_discard: Option<u64>,
-    /// For each partition, the first round of marks that the state of Flink's job remembers; `None` until an
-    /// answer has reported it.
+    /// For each partition, the first round of marks (test records) that the state of Flink's job remembers;
+    /// `None` until an answer has reported it.
     #[n(4)]
     remembered: Vec<Option<u64>>,
     /// When the last round of marks was sent. `None` makes the next round due at once.
@@ -53,10 +53,10 @@ pub(super) struct Marks {
 pub(super) enum Mark {
     InOrder,
     Repeated,
-    /// Flink has not answered an earlier mark of this partition, so it has skipped records.
+    /// Flink has not answered an earlier mark (test record) of this partition, so it has skipped records.
     AfterGap,
-    /// The answer to an earlier mark of this partition was discarded with the held results, and the job has
-    /// not repeated it. So the job continued from too late a checkpoint.
+    /// The answer to an earlier mark (test record) of this partition was discarded with the held results, and
+    /// the job has not repeated it. So the job continued from too late a checkpoint.
     AfterDiscarded,
 }
 
@@ -111,8 +111,8 @@ impl Marks {
         let is_returning = self.after_discard.is_some_and(|first| first > before);
         let has_gap = round > self.checked_from.max(before + 1);
         if has_gap && is_returning {
-            // Do not record this answer: it is from a job with the wrong checkpoint, and the right job will
-            // continue after round `before`.
+            // Do not record this answer: it is from a Flink job that resumed from the wrong checkpoint, and
+            // the right job will continue after round `before`.
             return Mark::AfterDiscarded;
         }
         *answered = before.max(round);
@@ -138,15 +138,15 @@ impl Marks {
         self.hasten();
     }
 
-    /// Whether results were discarded, and some partition has not yet answered a mark that was sent after
-    /// that.
+    /// Whether the operator has discarded Flink's results, and some partition has not yet answered a mark
+    /// (test record) that was sent after that.
     pub(super) fn is_returning(&self) -> bool {
         self.after_discard.is_some_and(|first| self.answered.iter().any(|round| *round < first))
     }
 
-    /// Stops checking the answers to the marks sent so far, and makes a new round of marks due. Its number is
-    /// at least the current time in milliseconds, so it also exceeds rounds that were sent after a restored
-    /// snapshot was taken.
+    /// Stops checking the answers to the marks (test records) sent so far, and makes a new round of marks
+    /// due. Its number is at least the current time in milliseconds, so it also exceeds rounds that were sent
+    /// after a restored snapshot was taken.
     pub(super) fn begin_anew(&mut self, now: Instant) {
         self.sent = self.answered.iter().copied().fold(self.sent.max(now.as_millis()), u64::max);
         self.checked_from = self.sent + 1;

@@ -5,11 +5,11 @@
 //!   ▲───────┴───────┴────────┘  a refusal, or `--cancel`
 //! ```
 //! Invariants:
-//! - One frame has the [`Progress`], the parcels that it counts as sent, and the offsets of the receipts that
-//!   it counts as arrived. So a start continues where the last commit was. Only the check begins again.
+//! - One commit stores the [`Progress`], the records that it counts as sent, and the offsets of the receipts
+//!   that it counts as arrived. So a restarted node continues from there. Only the check begins again.
 //! - M1: nothing runs on Flink before every state has its receipt.
-//! - A move leaves the check only while every board could go on with it.
-//! - M4: no waiting message moves. All of them have run on the node before the first state leaves.
+//! - A move gets past the step `Check` only if every board could continue the move as the leader.
+//! - M4: no queued message moves to Flink. All of them have run on the node before the first state leaves.
 //!
 //! Once the application has moved, the [guard](super::guard) decides whether Flink's results may pass.
 //!
@@ -52,8 +52,8 @@ pub(super) struct Move {
     hellos: Hellos,
     /// The problem with Flink or `serve` that the answer to the last hello (test record) revealed, if any.
     trouble: Option<String>,
-    /// Why other boards could not continue a move if they took over, one text per board. `None` until the
-    /// host has reported that.
+    /// Why other boards could not continue a move to Flink if they became the leader, one text per board.
+    /// `None` until the host has reported that.
     pub(super) lagging: Option<Vec<String>>,
     /// Whether Flink has written results although this node's application has not moved.
     pub(super) has_missed_move: bool,
@@ -465,8 +465,8 @@ impl Move {
 
     fn on_census(&mut self, now: Instant, census: Census) {
         let before = self.step.census.replace(census);
-        // Workers count at different times. Only two equal counts prove that no message was in transit
-        // between workers.
+        // Workers count their messages at different times. Only two equal counts in a row prove that no
+        // message was in transit between workers.
         let is_at_rest = before == Some(census) && census.waiting == 0 && census.sent == census.received;
         match self.progress.step {
             Step::Rest if is_at_rest => self.enter(now, Step::States),
@@ -599,8 +599,8 @@ const PAGE_PAUSE: Duration = Duration::from_millis(1);
 const CENSUS_PAUSE: Duration = Duration::from_millis(20);
 /// How far the clock of `serve` may be from the node's. A timer that moves fires early or late by as much.
 const SKEW_MS_MAX: u64 = 2_000;
-/// The id used to test whether a function exists on Flink, without sending a state. Messages for the operator
-/// leave it out.
+/// The id used to test whether a function exists on Flink, without sending a state. It is removed from error
+/// texts for the operator.
 const TRIAL_ID: &str = "fogfun-trial";
 /// The most problems found by a move's check that are stored and shown to the operator.
 const FINDINGS_MAX: usize = 20;

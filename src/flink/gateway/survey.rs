@@ -1,4 +1,4 @@
-//! Turns pages of the node's state into records for Flink: test entries before a move, the real ones in it.
+//! Turns pages of the node's state into records for Flink: test entries for the check, then the real ones.
 //!
 //! A *kind* of entry is a function type, a state's name, a value's type, and whether the entry has a subkey.
 //! A function accepts all entries of a kind or none, so one trial per kind shows what would stay behind (M5).

@@ -98,8 +98,8 @@ impl Answer {
             let Ok(target) = Address::new(SESSION_TYPE, egress.as_str()) else { continue };
             let mut record = from_sender(value);
             if record.value.typename == QUESTION_TYPENAME {
-                // Record when the question was asked, so that its timeout counts from now, however long it
-                // waits in Kafka.
+                // Record when this request to a web service was made, so that its timeout counts from now,
+                // however long it waits in Kafka.
                 Headers::stamp(&mut record.headers, wall_ms);
             }
             self.egress(sender.id(), &target, record);

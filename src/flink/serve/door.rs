@@ -1,7 +1,8 @@
-//! FogFun's own functions on Flink: the door forwards the node's records, the reception answers its hellos.
+//! FogFun's own functions on Flink: `door` forwards the node's records, `reception` answers its test records.
 //!
-//! The door remembers only the first mark of each partition, by which the node notices a loss of state (M7).
-//! The reception has one address, which answers hellos and remembers which move has claimed the job (M6).
+//! The door remembers only the first mark (numbered test record) of each partition, by which the node notices
+//! a loss of state (M7). The reception has one address, which answers hellos and remembers which move has
+//! claimed the job (M6).
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 

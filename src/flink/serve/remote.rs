@@ -1,4 +1,4 @@
-//! Calls a function in a program or at a URL for Flink.
+//! Handles Flink's requests for a remote function, which runs in a child process or at a URL.
 //!
 //! A failure is judged by the rule in [`blame`], as on a node: a probe shows whether the endpoint works, and
 //! other addresses show whether the function does. Only then is a message to blame.
@@ -103,8 +103,8 @@ impl Remotes {
     }
 
     /// Chooses the function with which to probe an endpoint after `failed` has failed: one that has answered
-    /// before, if possible. An SDK refuses all requests for a function that it does not know, so any other
-    /// says nothing about the endpoint.
+    /// before, if possible. An SDK refuses all requests for a function that it does not know, so one that has
+    /// never answered says nothing about the endpoint.
     fn witness(&self, failed: &TypeName, endpoint: EndpointIndex) -> TypeName {
         let sound = self.0.iter().filter(|known| known.endpoint == endpoint && known.has_answered);
         let witness = sound.max_by_key(|known| known.function_type == *failed);

@@ -1,8 +1,9 @@
 //! The state of an address on Flink: one value with all its entries and their expiry times.
 //!
-//! The protocol knows no tables, and Flink fails its job for good if a state's type or expiry changes. So
-//! Flink is never told which states a function declares. An expired entry reads as absent, and the next write
-//! deletes it. A delayed message triggers that write if the address gets no other message.
+//! StateFun's protocol has no map-valued states (tables), and Flink fails its job for good if a state's type
+//! or expiry changes. So Flink is never told which states a function declares. An expired entry reads as
+//! absent, and the next write deletes it. A delayed message triggers that write if the address gets no other
+//! message.
 //!
 //! docs/internals/protocols/flink.md has the numbered rules that the comments here cite.
 

@@ -10,9 +10,9 @@
 //! the bases. The old base stays until then, so a board never has a partial one.
 //!
 //! - One part is in flight at a time, so Raft's votes never wait long behind a part.
-//! - The sender keeps folding, so a part may have values that are newer than the first part's mark. Replaying
-//!   the log after that mark writes them again. The copy's mark records how new its values may be; the copy
-//!   is comparable with other bases only from that entry on.
+//! - The sender keeps applying its log to its base, so a part may have values that are newer than the first
+//!   part's mark (log position). Replaying the log after that mark writes them again. The copy's mark records
+//!   how new its values may be; the copy is comparable with other bases only from that entry on.
 //! - Copying runs on its own thread, because disks are slow.
 
 use std::io;
@@ -240,7 +240,7 @@ pub fn settle(data: &Path, map_bytes: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends the alarm about a damaged base once [`settle`] has replaced that base.
+/// Ends the alarm about a damaged LMDB base once [`settle`] has replaced that base.
 pub fn end_alarm<D: Disk, B: Base>(data: &Path, store: &mut Store<D, B>) -> io::Result<()> {
     let base = data.join("base");
     if base.join(FRESH).try_exists()? {
@@ -251,7 +251,7 @@ pub fn end_alarm<D: Disk, B: Base>(data: &Path, store: &mut Store<D, B>) -> io::
     Ok(())
 }
 
-/// Reads the file [`REPAIRED`]: the time of the last repair, and how many there were in a row.
+/// Reads the file [`REPAIRED`]: when a damaged LMDB base was last replaced, and how many times in a row.
 pub fn repairs(data: &Path) -> Repairs {
     let text = std::fs::read_to_string(data.join(REPAIRED)).unwrap_or_default();
     let (at_ms, in_a_row) = text.split_once(' ').unwrap_or((&text, "1"));

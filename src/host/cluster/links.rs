@@ -152,7 +152,7 @@ enum Stage {
     /// Waiting for the peer's handshake, until this deadline.
     Handshake(Instant),
     /// Waiting for the peer to close the connection: either the peer has the lower id and dials back, or it
-    /// is shut out.
+    /// is barred as a duplicate of another board.
     AwaitsClose(Instant),
     Linked(u64),
 }

@@ -97,7 +97,7 @@ pub enum Report {
     /// One line that says which board is active and which are unreachable, sent shortly after that changes.
     Summary(String),
     /// The addresses to which a follower forwards clients. Sent whenever they change, if the module has the
-    /// listener or an HTTP port.
+    /// MQTT listener or an HTTP port.
     Routes(Routes),
     /// The features and size limits that all members support. Sent when they change, and before this board
     /// becomes the leader.

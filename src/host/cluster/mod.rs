@@ -1,7 +1,7 @@
 //! The shell around the cluster's state machines. None of it runs without `--peers`.
 //!
 //! - [`key`] authenticates boards, and [`links`] finds them and carries frames between them.
-//! - [`member`] is the thread that drives the state machines, and [`copy`] transfers a base.
+//! - [`member`] is the thread that drives the state machines, and [`copy`] transfers an LMDB base.
 //! - [`replace`] re-executes a deposed leader, and [`outside`] marks data that must not be served.
 
 mod connection;

@@ -1,9 +1,9 @@
 //! Marker files for a data directory that no longer belongs to the cluster. They live in the log's directory,
 //! so they move with that directory.
 //!
-//! A board that was recovered while the other boards were still active [gives way](GIVES_WAY): its next start
-//! sets its data aside and continues with an empty directory. The data that was set aside is an ordinary data
-//! directory.
+//! A board on which `cluster recover` ran while the other boards were still active [gives way](GIVES_WAY):
+//! its next start sets its data aside and continues with an empty directory. The data that was set aside is
+//! an ordinary data directory.
 
 use std::io;
 use std::path::{Path, PathBuf};

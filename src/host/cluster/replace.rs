@@ -38,8 +38,8 @@ pub fn served() -> Vec<(u64, u64)> {
     std::env::var(VARIABLE).unwrap_or_default().split(',').filter_map(span).collect()
 }
 
-/// Saves the text of the functions' failure, so that the process still knows it after it re-executes itself.
-/// A restart by the operator forgets it.
+/// Saves the error with which functions keep failing on this board, so that the process still knows it after
+/// it re-executes itself. A restart by the operator forgets it.
 pub fn keep_failure(text: Option<&str>) {
     *FAILURE.lock().unwrap_or_else(PoisonError::into_inner) = text.unwrap_or_default().replace('\0', " ");
 }
@@ -49,7 +49,7 @@ pub fn failure() -> Option<String> {
     std::env::var(FAILURE_VARIABLE).ok().filter(|text| !text.is_empty())
 }
 
-/// Saves the number of takeovers that followed each other within seconds, for the re-executed process.
+/// Saves the number of leader changes that followed each other within seconds, for the re-executed process.
 pub fn keep_takeovers(count: u64) {
     *TAKEOVERS.lock().unwrap_or_else(PoisonError::into_inner) = count.to_string();
 }

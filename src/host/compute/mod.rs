@@ -40,7 +40,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 pub struct Options {
     pub mode: Mode,
     /// The text of module.yaml. A helper process must not read the file, which may have changed since the
-    /// start.
+    /// node started.
     pub module_text: String,
 }
 

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use embassy_time::{Duration, Instant};
 
-/// The time of the handshake, by the clock `now`. The stream must not have been written to.
+/// The time of the TCP handshake, by the clock `now`. The stream must not have been written to.
 pub(super) fn established_at(stream: &TcpStream, now: &dyn Fn() -> Instant) -> Instant {
     let mut attempts = 0;
     loop {

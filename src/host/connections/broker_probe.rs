@@ -1,7 +1,8 @@
 //! Examines a broker, with the module's settings and a separate client id.
 //!
-//! `doctor` connects as the session would, to see what the broker grants, and reads `$SYS` if allowed. For an
-//! ingress it sends itself two records. Finally it connects with a clean start, which removes its session.
+//! `doctor` connects as the node's MQTT session would, to see what the broker grants, and reads `$SYS` if
+//! allowed. For an ingress it sends itself two records, to test whether the broker queues QoS 0. Finally it
+//! connects with a clean start, which removes its session.
 //!
 //! The client id is new, so the broker has no session for it. If the broker reports a session anyway, it has
 //! replaced the client id with the user name, and the session belongs to the node. `doctor` then disconnects

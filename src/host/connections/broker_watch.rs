@@ -3,8 +3,8 @@
 //! The active board uses the cluster's client ids, and a broker gives an id to the client that connected
 //! last. So the watch connects with each id, neither publishes nor acknowledges anything, and waits. An
 //! active session takes its id back as soon as its board runs. The broker's session is unchanged, but records
-//! with QoS 0 that arrive during the watch are lost. A hub instead refuses the watch's connection while its
-//! site is alive.
+//! with QoS 0 that arrive during the watch are lost. A broker that is a FogFun hub instead refuses the
+//! watch's connection while the node that uses the id is alive.
 
 use std::time::{Duration, Instant};
 
@@ -104,13 +104,13 @@ async fn is_taken_back(
     Ok(client.wait_for_takeover(left.max(HOLD_MIN)).await)
 }
 
-/// The minimum time to hold a client id (chosen). A disconnected session reconnects within 300 ms, and its
-/// handshake takes as long again on a small board.
+/// The minimum time to stay connected under one of the cluster's client ids (chosen). An active board that
+/// was disconnected by that reconnects within 300 ms, and its handshake takes as long again on a small board.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 /// The pause after a failed attempt to reach a broker.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long to wait after the end of the watch for a connection attempt that is still running. The operator's
-/// command waits as long.
+/// How long to wait for a connection attempt that is still running when the watch for an active board ends.
+/// `cluster recover` waits as long.
 const OVERTIME_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

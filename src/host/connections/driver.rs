@@ -1,8 +1,9 @@
 //! The driver trait: the code on thread 0 that owns the sockets of one kind of ingress or egress.
 //!
-//! A driver and its [connectors](fogfun_core::connector) exchange parcels. The driver pushes
-//! [`Event::Parcel`] into the inbox, or returns a parcel from [`ConnectorDriver::receive`]. It gets those
-//! that a connector passes to [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit) or
+//! A driver and its [connectors](fogfun_core::connector) exchange parcels (in-memory values of any type). The
+//! driver pushes [`Event::Parcel`] into the inbox, or returns a parcel from [`ConnectorDriver::receive`]. It
+//! gets those that a connector passes to
+//! [`send_after_commit`](fogfun_core::connector::WorkerApi::send_after_commit) or
 //! [`send_now`](fogfun_core::connector::WorkerApi::send_now).
 
 use std::net::{SocketAddr, TcpListener};
@@ -25,9 +26,9 @@ use crate::event::Event;
 /// What a driver is created with.
 pub struct DriverStart<'a> {
     pub application: &'a Arc<Application>,
-    /// This board's limits. The worker enforces those of a smaller board in the cluster.
+    /// This board's size limits. If another board in the cluster has lower ones, the worker enforces those.
     pub sizes: SizeLimits,
-    /// A random number that identifies this start.
+    /// A random number that identifies this run of the node.
     pub boot: u64,
     /// Runs the driver's tasks.
     pub executor: &'a Rc<LocalExecutor<'static>>,

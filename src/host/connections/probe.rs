@@ -1,4 +1,4 @@
-//! Runs the probe of a connector on real sockets, one exchange at a time.
+//! Runs a connector's test of its server on real sockets, one request and response at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

@@ -1,4 +1,4 @@
-//! Finds the place of the failpoints `before-pubrec` and `after-pubrec`.
+//! Detects a PUBREC in outgoing bytes, for the failpoints `before-pubrec` and `after-pubrec`.
 
 use fogfun_mqtt::codec::fixed_header;
 

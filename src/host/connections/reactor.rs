@@ -1,12 +1,13 @@
-//! Thread 0's own wait: one `ppoll` for the broker sockets, the listener's epoll, the programs' links, a
+//! Thread 0's own reactor: one `ppoll` for the broker sockets, the listener's epoll, the programs' sockets, a
 //! wake-up by another thread, and the next timeout.
 //!
 //! smol's reactor needs about six system calls for the same wait: it re-arms each socket, its timerfd and its
 //! eventfd. While thread 0 waits here, smol's background thread watches all other sockets and timers, and
-//! wakes their tasks through the bell. That costs a thread switch per event, so the shell uses this reactor
-//! only if no record or call travels over HTTP.
+//! wakes their tasks through an eventfd (the bell). That costs a thread switch per event, so the shell uses
+//! this reactor only if no record or call travels over HTTP.
 //!
-//! After [`Reactor::defer_input`] the thread parks instead, and looks at the sockets when it wakes.
+//! After [`Reactor::defer_input`] the thread parks instead of calling `ppoll`, and polls the sockets when it
+//! wakes.
 //!
 //! Invariants:
 //! - No wake-up is lost: the thread sleeps only if no waker has fired since it began to poll its future.

@@ -36,7 +36,8 @@ use crate::event::Event;
 const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
 /// The timeout from opening the socket to CONNACK.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long to wait for another client to take the id back. A disconnected session reconnects much sooner.
+/// How long to wait for another client to take the MQTT client id back. A displaced client reconnects much
+/// sooner.
 const TAKEN_BACK_WITHIN: Limit<Duration> =
     Limit { real: Duration::from_millis(10_000), tiny: Duration::from_millis(200) };
 /// The waits between attempts (chosen to suit a restarting broker and a removed one).
@@ -164,7 +165,8 @@ async fn end(
     }
 }
 
-/// Whether the broker's address now leads to the listener, on this board or on one that has a link to it.
+/// Whether the broker's address now leads to FogFun's MQTT listener, on this board or a connected cluster
+/// peer.
 async fn is_listener(broker: &Broker, listener: &ListenerConfig, relay: Option<&Relay>) -> bool {
     if broker.port != listener.port {
         return false;
@@ -182,7 +184,8 @@ async fn is_listener(broker: &Broker, listener: &ListenerConfig, relay: Option<&
 /// of a socket. Connecting a UDP socket sends nothing.
 ///
 /// Binding alone proves nothing with `ip_nonlocal_bind`, which is common with keepalived. With IPv6 the
-/// kernel chooses that source by itself; with IPv4 it would choose the first address of the subnet.
+/// kernel chooses a local destination as the source by itself; with IPv4 it would choose the first address of
+/// the subnet.
 fn is_of_this_board(at: SocketAddr) -> bool {
     let from: IpAddr = if at.is_ipv4() { at.ip() } else { [0_u8; 16].into() };
     let source = UdpSocket::bind(SocketAddr::new(from, 0))

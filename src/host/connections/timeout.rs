@@ -1,4 +1,4 @@
-//! A time limit for a future, and the timer of a state machine.
+//! A time limit for a future, and a reusable timer for a state machine's next timeout.
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};

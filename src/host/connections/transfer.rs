@@ -3,8 +3,8 @@
 //! A successful write does not show that the link works, because the socket's buffer holds minutes of a slow
 //! link's traffic. So the owner of a socket samples it, from a large write until all is acknowledged.
 //!
-//! Only bytes that have waited for a whole interval count. The kernel of a frozen peer acknowledges new bytes
-//! at once, and that must not count as progress.
+//! Only bytes that have waited for a whole sampling interval count. The kernel of a frozen peer acknowledges
+//! new bytes at once, and that must not count as progress.
 
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;

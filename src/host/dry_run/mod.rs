@@ -9,7 +9,7 @@
 //! | an HTTP egress | the egress, whose server prints each request instead of performing it |
 //! | a listener, metrics, a gateway to Flink | nothing |
 //!
-//! Apart from MQTT, each connector chooses its own [`StandIn`].
+//! Apart from MQTT, each connector chooses its own [`StandIn`], which replaces it in a dry run.
 //!
 //! Invariant: no part that could publish a record, store a session or report an offset is opened.
 

@@ -1,7 +1,7 @@
 //! The connector that replaces an ingress or egress in a dry run.
 //!
-//! It converts records as the real connector does, so a record that does not fit becomes a dead letter here
-//! too. It stores nothing, and has the server print each record.
+//! The stand-in converts records as the real connector does, so one that cannot be converted becomes a dead
+//! letter here too. It stores nothing, and has the dry run's driver print each record.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) enum StandInConfig {
 }
 
 /// The state of the MQTT client that receives real records for an ingress of a dry run. The client sends it
-/// as a parcel; all its other parcels are a [`Publish`].
+/// to the ingress as a parcel; every other parcel from it is a [`Publish`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Connection {
     /// The first attempt to connect and subscribe is still in progress.
@@ -44,8 +44,7 @@ pub(super) enum Connection {
 #[derive(Debug)]
 pub(super) struct Line(pub(super) String);
 
-/// Encodes a record that the user has typed in a dry run as the name of a trigger, which carries it to the
-/// ingress.
+/// Encodes a record from a dry run's keyboard as a trigger name. The trigger carries it to the ingress.
 pub fn typed_record(topic: &str, payload: &str) -> String {
     format!("{topic}{END_OF_TOPIC}{payload}")
 }
@@ -202,5 +201,5 @@ fn show(label: &str, topic: &str, payload: &[u8], worker: &mut dyn WorkerApi) {
 /// The most records that may wait while the worker accepts none (chosen: at most 20 MiB). Beyond that, the
 /// oldest is dropped.
 const HELD_MAX: usize = 64;
-/// Separates topic and payload of a typed record. MQTT does not allow this character in a topic.
+/// Separates topic and payload of a record from the keyboard. MQTT forbids this character in a topic.
 const END_OF_TOPIC: char = '\0';

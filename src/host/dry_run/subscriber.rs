@@ -73,7 +73,8 @@ impl Subscriber {
         // Pass retained records on only at the first connection. The real ingress keeps its subscription, so
         // it does not get them again after a reconnect.
         let takes_retained = !self.has_subscribed;
-        // An ingress that only holds a broker's shared session may have no topics, so no SUBACK will arrive.
+        // An ingress that exists only to own the MQTT session that a broker's connectors share may have no
+        // topics, so no SUBACK will arrive.
         if filters.is_empty() {
             self.on_subscribed();
         }

@@ -1,10 +1,11 @@
 //! Performs the requests of the HTTP egresses, on thread 0. [`fogfun_http::egress`] decides what is sent.
 //!
 //! Invariants:
-//! - Unless it is abandoned, every request is answered by exactly one parcel, within the egress's timeout and
-//!   the time for the body. A question is answered by its own timeout at the latest.
-//! - No byte of a question leaves after that parcel, be it a repeat, a redirect or the kernel's
-//!   retransmission.
+//! - Unless it is abandoned, every request is answered by exactly one parcel to its connector, within the
+//!   egress's timeout and the time for the body. A question (a request whose response a function awaits) is
+//!   answered by its own timeout at the latest.
+//! - Once a question's outcome is reported, none of its bytes are sent any more, be it by a retry, a redirect
+//!   or the kernel's retransmission.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -8,9 +8,10 @@
 //! - Connections, heads and the bytes of bodies are bounded. Each server counts them separately.
 //! - A slow client cannot hold a connection: sending the head, sending the body and reading the response each
 //!   have a timeout.
-//! - Idle clients cannot take all connections: a nearly full server closes each after its response.
+//! - Idle clients cannot take all connections: a nearly full server closes each connection after its
+//!   response.
 //!
-//! Routes and logins are the handler's. TLS is left to a proxy, and HTTP/2 is not supported.
+//! Routing and authentication are left to the handler. TLS is left to a proxy, and HTTP/2 is not supported.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::convert::Infallible;

@@ -1,15 +1,16 @@
 //! Moves aside the data that a member can no longer use, before its store opens. Nothing is deleted.
 //!
 //! If the leader is missing committed entries that a member has, that member has the only copy of them. The
-//! member writes a marker file and restarts. The next start moves base and segments to `given-up-TIME/`,
-//! which is then an ordinary data directory that never serves. The member keeps its manifest, and with it its
-//! identity. It continues like a member that has lost its log, and reports the loss until the operator
-//! accepts it.
+//! member writes a marker file and restarts. The next start moves the LMDB base and the log segments to
+//! `given-up-TIME/`, which is then an ordinary data directory that never serves. The member keeps its
+//! manifest, and with it its identity. It continues like a member that has lost its log, and reports the loss
+//! until the operator accepts it.
 //!
 //! ```text
 //! log/gives-up ─▶ copy the manifest ─▶ move base and segments ─▶ loss on record ─▶ remove the marker
 //! ```
-//! The marker names the directory, so a start after a power cut repeats the steps with the same one.
+//! The marker file names the target directory, so a start after a power cut repeats the steps with the same
+//! one.
 
 use std::fs;
 use std::io;
@@ -76,7 +77,7 @@ fn move_state(data: &Path, aside: &Path, log: &mut FileDisk) -> io::Result<()> {
     [&new_log, aside, &old_log, data].into_iter().try_for_each(sync_directory)
 }
 
-/// Empties the directory of a member that has lost its identity with its log, so that it joins as a new
+/// Empties the directory of a member that has lost both its log and its identity, so that it joins as a new
 /// board. The caller must hold the directory's lock.
 pub(super) fn begin_anew(data: &Path) -> io::Result<()> {
     let aside = data.join(unused_name(data, "damaged"));

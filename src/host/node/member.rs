@@ -206,7 +206,8 @@ impl Board {
         })
     }
 
-    /// Opens the admin socket and watches for signals. The member decides when the board may stop.
+    /// Opens the admin socket and watches for signals. The member (Raft) thread decides when the board may
+    /// stop.
     fn listen_to_operator(&self, services: &Services, reload: Option<&Reload>) -> Result<(), RunError> {
         let orders = Arc::clone(&self.orders);
         let supervisor = services.supervisor.clone();

@@ -18,8 +18,8 @@ use crate::event::Event;
 use crate::programs::Programs;
 use crate::programs::declaration::check_name;
 
-/// The handle of the task that checks whether the programs declare the new names of renames. Dropping it
-/// stops the task.
+/// The handle of the task that checks whether the programs declare the new names that renames in module.yaml
+/// introduce. Dropping it stops the task.
 pub(super) struct NameChecks {
     wake: Sender<()>,
     _task: Task<()>,

@@ -1,8 +1,8 @@
 //! A single board releases its data directory to `fogfun doctor --accept`, which rebuilds a damaged base.
 //!
 //! LMDB's file cannot be replaced under the workers that read it. So the node stops as after SIGTERM, waits
-//! until the command has locked the directory, and re-executes itself. The new start waits for the command.
-//! The process id stays, so the service manager and a container do not see the process exit.
+//! until `doctor --accept` has locked the directory, and re-executes itself. The restarted node waits for
+//! that lock. The process id stays, so the service manager and a container do not see the process exit.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ pub enum DamagedBaseReply {
     /// The node runs inside another program, so it cannot stop and restart itself. The operator must stop
     /// that program first.
     CannotPause,
-    /// The board belongs to a cluster, so it copies another board's base instead. A rebuilt base would lack
-    /// data that the other boards still have.
+    /// The board belongs to a cluster, so it copies another board's LMDB base instead of rebuilding its own.
+    /// A rebuilt base would lack data that the other boards still have.
     GetsCopy,
 }
 

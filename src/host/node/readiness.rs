@@ -1,5 +1,5 @@
-//! Tells the member thread which code and users this board has, and whether its functions work. Tells the
-//! listener and the gateway to Flink which boards run older code.
+//! Tells the member thread which code and MQTT users files this board has, and whether its functions work.
+//! Tells the listener and the gateway to Flink which boards run older code.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub(super) fn watch(
 }
 
 /// Starts a task that tells the listener and the Flink gateway which members run an older version, and so may
-/// not understand what they store.
+/// not understand the data that these two store.
 pub(super) fn watch_versions(
     module: &Application,
     executor: &LocalExecutor<'static>,
@@ -92,8 +92,8 @@ pub(super) fn watch_versions(
     let main = Arc::clone(main);
     let orders = Arc::clone(orders);
     let task = async move {
-        // The listener needs this report only until it has started. The gateway always needs it, because a
-        // move to Flink may begin at any time.
+        // The listener needs the list of outdated boards only until it has started. The gateway always needs
+        // it, because a move to Flink may begin at any time.
         let is_done = Arc::new(AtomicBool::new(listener.is_none()));
         while gateway.is_some() || !is_done.load(Ordering::Relaxed) {
             let main = Arc::clone(&main);
@@ -118,8 +118,8 @@ pub(super) fn watch_versions(
     executor.spawn(task).detach();
 }
 
-/// If the module has renames, starts a task that notifies the workers as soon as all members run this same
-/// module.
+/// If module.yaml renames states or function types, starts a task that notifies the workers as soon as all
+/// members run this same module.
 pub(super) fn watch_modules(
     module: &Application,
     executor: &LocalExecutor<'static>,
@@ -157,5 +157,6 @@ fn lagging_boards(cluster: &ClusterStatus) -> LaggingBoards {
     LaggingBoards(away.chain(other).collect())
 }
 
-/// The interval between requests for the board's own status. Each request visits every address in memory.
+/// The interval between requests for the board's own status. Each request visits every function instance in
+/// memory.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Carries out `cluster recover`: watches the other boards and the brokers, and recovers if all stay silent.
 //!
-//! The watch runs on a separate thread, so the board keeps answering `status` and its peers. If the operator
-//! interrupts the command, the watch stops and changes nothing.
+//! The watch for other running boards has its own thread, so the board keeps answering `status` and its
+//! peers. If the operator interrupts the command, the watch stops and changes nothing.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -19,7 +19,7 @@ use crate::cluster::member::Order;
 use crate::connections::broker_watch::{BrokerWatch, WatchResult};
 use crate::operator::admin;
 
-/// Begins the watch, and returns at once.
+/// Starts `cluster recover` by watching for other running boards, and returns at once.
 pub(super) fn begin(orders: &Arc<Inbox<Order>>, application: &Arc<Application>, answer: Sender<AdminAnswer>) {
     let recovery = Recovery { orders: Arc::clone(orders), application: Arc::clone(application), answer };
     let asked = move |cluster: ClusterStatus| {
@@ -36,7 +36,7 @@ struct Recovery {
 }
 
 impl Recovery {
-    /// Watches for other running boards, and then either starts the recovery or answers with a refusal.
+    /// Watches for other running boards, and then either starts `cluster recover` or answers with a refusal.
     /// `cluster` is the identity in the cluster's client ids.
     fn run(self, cluster: Option<u64>) {
         let watched = self.watch(cluster);
@@ -47,8 +47,8 @@ impl Recovery {
         }
     }
 
-    /// Watches the links and the brokers for signs that another board is running. Fails at the first sign,
-    /// with the reason for refusing `cluster recover`.
+    /// Watches the peer links and the brokers for signs that another board is running. Fails at the first
+    /// sign, with the reason for refusing `cluster recover`.
     fn watch(&self, cluster: Option<u64>) -> Result<(), String> {
         let boards = self.check_boards(None)?;
         let until = Instant::now() + watch_time();
@@ -73,7 +73,8 @@ impl Recovery {
         }
     }
 
-    /// Asks the member thread for signs of life since `watch` began. Without a watch, begins one.
+    /// Asks the member thread for other boards' signs of life since `watch` began. Without a watch, begins
+    /// one.
     fn check_boards(&self, watch: Option<LifeWatch>) -> Result<LifeWatch, String> {
         let (answer, answered) = sync_channel(1);
         self.orders.push(Order::WatchForLife { watch, answer });

@@ -5,11 +5,11 @@
 //! or differs to publish that field again.
 //!
 //! Invariants:
-//! - A republished value can act as a command. So the task never republishes an `Output`, a field at a named
-//!   broker, or a topic that the module subscribes to.
-//! - The object publishes its current value when it handles the request, so an old value never overwrites a
-//!   newer one. A wrong comparison only causes an unnecessary publish.
-//! - The task takes at most a fifth of the time.
+//! - A republished value can act as a command. So the task never republishes an `Output`, a field published
+//!   to a named broker, or a topic that the module subscribes to.
+//! - An object publishes its field's current value when it handles the request to republish, so an old value
+//!   never overwrites a newer one. A wrong comparison only causes an unnecessary publish.
+//! - The task's requests occupy the workers at most a fifth of the time.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -79,8 +79,8 @@ impl Refresh {
     }
 }
 
-/// Returns the session's egress if its entities can be refreshed. Excludes a broker with `oneSession`, which
-/// may close the node's connection when a second connection opens.
+/// Returns the session's egress if its Home Assistant entities can be refreshed. Excludes a broker with
+/// `oneSession`, which may close the node's connection when a second connection opens.
 fn egress_of_entities(session: &Declared<SessionConfig>) -> Option<&EgressConfig> {
     let Role::Egress(egress) = &session.role else { return None };
     let is_usual = session.broker_name().is_none() && session.shared.is_none();

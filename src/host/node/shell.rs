@@ -75,12 +75,12 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
 
 pub struct ShellConfig {
-    /// The worker that owns each session.
+    /// The worker that owns each connector.
     pub connector_workers: Vec<WorkerIndex>,
     pub application: Arc<Application>,
     /// This board's limits.
     pub sizes: SizeLimits,
-    /// A random number that identifies this start.
+    /// A random number that identifies this run of the node.
     pub boot: u64,
     /// Whether the kernel has reported its clock as synchronised.
     pub is_clock_synchronised: bool,
@@ -99,7 +99,7 @@ pub struct ShellConfig {
     pub metrics: Option<MetricsPort>,
     /// The address of the live page.
     pub page: Option<std::net::SocketAddr>,
-    /// The listener's ports, if the start has bound them already.
+    /// The listener's ports, if they were already bound during startup.
     pub ports: Option<Ports>,
     pub snapshots: snapshot::Source,
     /// Set if helper processes may invoke functions.
@@ -114,7 +114,7 @@ pub struct FollowerHandover {
     pub executor: Rc<LocalExecutor<'static>>,
     pub programs: Rc<Programs>,
     pub relay: Arc<Relay>,
-    /// The open HTTP ports, by their addresses in the module. Clients may wait there.
+    /// The open HTTP ports, by their addresses in the module. Clients may wait in their backlogs.
     pub http_ports: Vec<(std::net::SocketAddr, std::net::TcpListener)>,
     /// The inbox of the cluster thread, which connects the coordinator, the store and the other boards.
     pub orders: Arc<Inbox<Order>>,
@@ -125,7 +125,7 @@ pub struct FollowerHandover {
     pub support: Support,
     /// Whether another board was active a moment ago.
     pub is_takeover: bool,
-    /// The cluster's runtime time; `None` after a start of all boards.
+    /// The cluster's monotonic clock (runtime time); `None` if all boards have just started.
     pub clock: Option<Clock>,
 }
 
@@ -137,11 +137,11 @@ pub struct Shell {
     watchdog: Arc<Watchdog>,
     paths: Paths,
     store: StorePath,
-    /// This thread's own `ppoll` loop, which needs fewer system calls. `None` unless the application uses
-    /// only MQTT; the thread then always waits in smol's reactor.
+    /// This thread's own `ppoll` loop, which needs fewer system calls. Set only if the application uses
+    /// nothing but MQTT. Without it, the thread always waits in smol's reactor.
     reactor: Option<Rc<Reactor>>,
     network: Network,
-    /// For each connector, whether its login takes over a session at its peer.
+    /// For each connector, whether its login takes the session at its broker away from any other board.
     has_session: Vec<bool>,
     session_cleanup: SessionCleanup,
     programs: Rc<Programs>,
@@ -279,8 +279,8 @@ impl Shell {
             on_listening();
             self.run_until_stopped(&executor);
         }
-        // Tell the journal whether it has the last calls made on this state. In a cluster it has not, because
-        // another board continues.
+        // Tell the call journal whether it ends with the last calls made on the stored state. In a cluster it
+        // does not, because another board continues.
         let is_last = self.config.member.is_none() && self.engine.coordinator.is_stopped();
         self.config.journal.close(is_last, || self.programs.end(&executor));
         if let Some(data) = &self.config.data {
@@ -571,7 +571,7 @@ impl Shell {
             unreachable!("every session has a worker")
         };
         self.deliver(now, Delivery::Worker(worker, WorkerInput::Connector { connector, input }));
-        // Workers on other threads report the consumed bytes themselves.
+        // Workers on other threads send their own reports of the received bytes that they have consumed.
         if let (WorkerIndex(0), Some((connection, bytes))) = (worker, received) {
             self.network.taken(connector, connection, bytes);
         }

@@ -4,12 +4,13 @@
 //! ```text
 //! head: which node, when, which entry, sums │ part │ part │ … │ gaps, if any │ the last part
 //! ```
-//! The node folds its log, takes a consistent view of the base, and streams it through the admin socket while
-//! it keeps running. The client verifies the stream ([`Incoming`]) and writes [a
+//! The node folds its log into the LMDB base, takes a consistent view of that, and streams it through the
+//! admin socket while it keeps running. The client verifies the stream ([`Incoming`]) and writes [a
 //! file](crate::snapshots).
 //!
-//! A snapshot of damaged storage says what is missing from it. The head repeats the losses that the node has
-//! recorded. The writer compares each key group with its sum, and lists the groups that differ in `Gaps`.
+//! A snapshot of damaged storage says what is missing from it. Its header repeats the losses that the node
+//! has recorded. The writer compares each key group with its checksum, and lists the groups that differ in
+//! `Gaps`.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -297,7 +298,8 @@ pub const WAIT_MAX: Duration = Duration::from_secs(300);
 /// How long a snapshot waits for the previous one, whose destination may hang. Most finish sooner.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
 const REFUSAL_BYTES_MAX: u64 = 4096;
-/// The longest block that a reader accepts: a full part, and a last record far larger than any stored value.
+/// The longest snapshot block that a reader accepts: a full part, and a last record far larger than any
+/// stored value.
 const BLOCK_BYTES_MAX: u64 = (PART_BYTES + 2 * SizeLimits::HIGHEST.value_bytes) as u64;
 
 /// Why reading a snapshot failed.

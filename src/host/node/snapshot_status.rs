@@ -19,7 +19,7 @@ struct Shared {
 
 struct Schedule {
     every: Duration,
-    /// The last time at which all state was in a snapshot.
+    /// When the last snapshot succeeded, or when the schedule began if none has.
     well: Instant,
     error: Option<String>,
 }

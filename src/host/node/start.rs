@@ -1,4 +1,4 @@
-//! Starts a node on a data directory. Only this file assembles store, base, workers and node.
+//! Starts a node on a data directory. Only this file assembles store, LMDB base, workers and node.
 //!
 //! ```text
 //! DIR/log/        the epoch log's segments, the manifest and the lock
@@ -81,7 +81,7 @@ pub struct Start {
 }
 
 impl Start {
-    /// A node without page, metrics, snapshots or helpers.
+    /// A node without live page, metrics, periodic snapshots or helper processes.
     pub fn new(application: Arc<Application>, board: fogfun_module::BoardProfile, data: PathBuf) -> Self {
         Self {
             application,
@@ -132,10 +132,10 @@ pub fn serve(start: Start) -> Result<(), RunError> {
 }
 
 /// Answers an admin request on a data directory without a running node, by running the state machines without
-/// sockets. Also returns whether the directory is degraded.
+/// sockets. Also returns whether the directory has a data loss that the operator has not accepted.
 ///
-/// A read-only request leaves the directory unchanged. For other requests, root first becomes the directory's
-/// owner.
+/// A read-only request leaves the directory unchanged. For other requests, a process that runs as root first
+/// switches to the user who owns the directory.
 pub fn ask_at_rest(
     board: fogfun_module::BoardProfile,
     data: &Path,
@@ -178,8 +178,8 @@ pub fn with_offline_node<T: Send + 'static>(
     client.join().ok().map(|result| (result, is_degraded)).ok_or(RunError::NoAnswer)
 }
 
-/// Returns the reply. Continues a search until it finds a match, because each further offline request would
-/// have to replay the log again.
+/// Returns the reply. Pages through a state listing until a page has entries, because each further offline
+/// request would have to replay the log again.
 fn ask_until_found(main: &Inbox<Event>, mut question: AdminRequest) -> Option<String> {
     loop {
         let answer = smol::block_on(admin::request(main, question.clone()))?;
@@ -314,7 +314,8 @@ impl Services {
         })
     }
 
-    /// Starts the compute thread if `--compute` asks for helpers. `board` is `None` outside a cluster.
+    /// Starts the compute thread if `--compute` asks for helper processes. `board` is `None` outside a
+    /// cluster.
     pub(crate) fn start_compute(
         &mut self,
         board: Option<BoardId>,
@@ -445,8 +446,8 @@ pub fn open_shared(
     })
 }
 
-/// The most bytes of a replicated log that are not yet folded into the LMDB base, unless one reply may be
-/// larger. More slows a failover; less causes more folds.
+/// The most bytes of a replicated log that are not yet folded into the LMDB base, unless the limit on a
+/// function's reply is higher. More slows a failover; less causes more folds.
 const SHARED_LOG_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 fn open_store(
@@ -519,11 +520,11 @@ pub fn store_limits(board: &fogfun_module::BoardProfile, base: &LmdbReader) -> S
     }
 }
 
-/// Writes a snapshot of a directory without a running node. Folds the log first, as the next start would, but
-/// leaves a directory that needs a repair unchanged.
+/// Writes a snapshot of a directory without a running node. Folds the log into the LMDB base first, as the
+/// next start would, but leaves a directory that needs a repair unchanged.
 ///
-/// A replicated log is folded only if this board has left the cluster: a member alone cannot tell which
-/// entries are committed.
+/// A replicated log is folded into the LMDB base only if this board has left the cluster: a member alone
+/// cannot tell which entries are committed.
 pub(crate) fn snapshot_at_rest(data: &Path, to: &mut dyn std::io::Write) -> Result<(), Box<dyn Error>> {
     require_data(data)?;
     files::become_owner(data)?;

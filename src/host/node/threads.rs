@@ -132,8 +132,8 @@ impl WorkerThread {
         }
     }
 
-    /// Sends the turn's outputs. Messages for other workers go first, so that thread 0 never learns of this
-    /// worker's activity before they are delivered.
+    /// Sends this loop iteration's outputs. Messages for other workers go first, so that thread 0 never
+    /// learns of this worker's activity before they are delivered.
     fn pass_on(&mut self) {
         let mut deliveries = Vec::with_capacity(self.deliveries.len());
         for delivery in self.deliveries.drain(..) {
@@ -202,7 +202,8 @@ pub enum StoreJob {
         placement: Placement,
         answer: std::sync::mpsc::SyncSender<(Recovered, Replay)>,
     },
-    /// Returns a consistent view of the state. Folds the current log first, unless the base needs a repair.
+    /// Returns a consistent view of the state. First folds the log into the LMDB base, unless that needs a
+    /// repair.
     Hold {
         reader: LmdbReader,
         answer: std::sync::mpsc::SyncSender<Result<View, BaseError>>,
@@ -226,8 +227,8 @@ pub enum StoreJob {
     End,
 }
 
-/// Spawns the store thread. `answer` receives the result of each [`StoreJob::Command`]. With a reader of the
-/// base, the audit's thread runs as long as the store's.
+/// Spawns the store thread. `answer` receives the result of each [`StoreJob::Command`]. If `audited` is
+/// given, a second thread verifies the LMDB base's checksums for as long as the store thread runs.
 pub fn spawn_store<D: Disk<File: Send> + Send + 'static, B: Base + Send + 'static>(
     store: Store<D, B>,
     audited: Option<&LmdbReader>,
@@ -283,7 +284,7 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
                         self.publish_status();
                     }
                     StoreJob::Committed { last } => self.store.note_committed(last),
-                    // If this fails, the next start finds the record of the lost entries again, and the
+                    // If this fails, the next start still finds the marker for lost log entries, and the
                     // repair is repeated.
                     StoreJob::LogRepaired => drop(self.store.forget_lost_end()),
                     StoreJob::Lacks(text) => {
@@ -325,7 +326,7 @@ impl<D: Disk, B: Base> StoreThread<D, B> {
         }
     }
 
-    /// Handles `doctor --accept`. The node cannot rebuild a damaged base while it runs.
+    /// Handles `doctor --accept`. The node cannot rebuild a damaged LMDB base while it runs.
     fn accept_loss(&mut self, answer: &smol::channel::Sender<AdminAnswer>) {
         if self.store.status().damaged.is_none() {
             let reply = accept_degraded(&mut self.store);
@@ -423,7 +424,7 @@ impl Teardown {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(step));
     }
 
-    /// Runs the steps in reverse order, so that the watchdog outlives the workers.
+    /// Runs the cleanup steps in reverse order, so that the watchdog outlives the workers.
     pub(super) fn run(self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..).rev().for_each(|step| step());
     }

@@ -4,8 +4,9 @@
 //! the programs what they declare. It runs after a start, and again when its result may be outdated.
 //!
 //! Invariants:
-//! - A state counts as unused only if the module does not bind its type, or if its program says so. A server
-//!   at a URL is not asked, since it may be replaced without the node's knowledge.
+//! - A state counts as unused only if the module does not bind its function type, or if that type's program
+//!   does not declare it. A server at a URL is not asked, since it may be replaced without the node's
+//!   knowledge.
 //! - The task only reads.
 
 use std::cell::{Cell, RefCell};
@@ -107,7 +108,7 @@ impl Usage {
         !self.result.is_current.get() || unused.iter().any(|unused| unused.function_type == function_type)
     }
 
-    /// Checks again when a program starts serving, because its code may have changed.
+    /// Searches for unused states again when a program starts serving, because its code may have changed.
     pub(super) fn on_broadcast(&self, broadcast: Broadcast) {
         self.name_checks.on_broadcast(broadcast);
         let is_outdated = match broadcast {

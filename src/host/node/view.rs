@@ -1,8 +1,9 @@
-//! The state that a snapshot reads: a base, and the changes of the log if they were not folded into it.
+//! The state that a snapshot reads: the LMDB base, and the changes of the log if they were not folded into
+//! it.
 //!
-//! A fold overwrites older pages and frees the log, and the repair of a damaged base needs both. So a single
-//! board does not fold into a damaged base for a snapshot. Of a damaged key group, the view has only the
-//! changes of the log.
+//! Folding the log into the LMDB base overwrites older pages and frees the log, and the repair of a damaged
+//! base needs both. So a single board does not fold into a damaged base for a snapshot. Of a damaged key
+//! group, the view has only the changes of the log.
 
 use std::ops::ControlFlow;
 

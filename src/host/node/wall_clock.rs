@@ -1,7 +1,7 @@
 //! Reads the wall clock for connectors, and determines how far it can be trusted.
 //!
 //! Many machines never report a synchronised clock although theirs is right, and a board without a battery
-//! boots with a time that is only a guess. The first row that holds decides:
+//! boots with a time that is only a guess. The first row of this table that applies gives the clock's source:
 //!
 //! | evidence | source |
 //! |---|---|

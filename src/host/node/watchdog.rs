@@ -1,10 +1,11 @@
 //! The watchdog: a thread that aborts the process when an invocation exceeds its time limit.
 //!
-//! It checks four times per limit, on CLOCK_MONOTONIC, and sleeps while all workers are idle. Time in which
-//! the watchdog itself could not run, because the process was suspended or starved, does not count.
+//! The watchdog checks four times per invocation time limit, on CLOCK_MONOTONIC, and sleeps while all workers
+//! are idle. Time in which the watchdog itself could not run, because the process was suspended or starved,
+//! does not count.
 //!
-//! The same thread detects hangs outside invocations. It notifies the service manager three times per
-//! `WATCHDOG_USEC`, but only if every worker has made a turn since the last check; it wakes idle workers for
+//! The watchdog also detects hangs outside invocations. It notifies the service manager three times per
+//! `WATCHDOG_USEC`, but only if every worker has run its loop since the last check; it wakes idle workers for
 //! that. A worker inside an invocation counts as alive, since the time limit covers it.
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use fogfun_process::spawn_thread;
 
 use crate::notes::NotesFile;
 
-/// Notifications per watchdog interval, so that the service manager may miss one or two.
+/// Keep-alive notifications per watchdog interval of the service manager, so that it may miss one or two.
 pub const FEEDS_PER_INTERVAL: u32 = 3;
 
 /// Lets workers wake a sleeping watchdog.

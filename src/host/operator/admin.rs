@@ -91,8 +91,8 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
                 return Ok(());
             }
             Ok(AdminRequest::Recover) => {
-                // The watch before `cluster recover` takes long. If the operator disconnects, it stops and
-                // changes nothing.
+                // `cluster recover` first watches for other running boards, which takes long. If the operator
+                // disconnects, it stops and changes nothing.
                 let hang_up = async {
                     if lines.fill_buf().await.is_ok_and(|bytes| !bytes.is_empty()) {
                         std::future::pending::<()>().await;
@@ -137,7 +137,7 @@ pub fn commit_failure(line: &str) -> Option<String> {
 pub fn ask(data: &Path, question: &AdminRequest) -> io::Result<Option<String>> {
     let answer_time_max = match question {
         AdminRequest::Recover => Duration::from(LifeWatch::TIME) + ANSWER_TIME_MAX,
-        // A small board needs a minute or two to read a full journal.
+        // A small board needs a minute or two to search a full journal of past calls.
         AdminRequest::Why { query: Some(query), .. } if query.is_search() => 10 * ANSWER_TIME_MAX,
         _ => ANSWER_TIME_MAX,
     };

@@ -1,5 +1,5 @@
 //! The node's metrics. `port` serves them for Prometheus, together with the probes. `mqtt` publishes them to
-//! a broker, and `listener` to the node's own listener.
+//! a broker, and `listener` to the node's built-in MQTT broker.
 
 use std::path::Path;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! The `ready` line: the node's functions, and which brokers it has reached.
+//! The `ready` line in the log: the node's functions, and which brokers it has reached.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Offers a site's report to its sessions at hubs: a task on thread 0. Each session decides when to send it.
+//! A task on thread 0 that offers this site's status report to its MQTT sessions with hubs (central brokers).
+//! Each session decides when to send it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::event::Event;
 use crate::programs::fingerprint;
 use crate::sensors;
 
-/// Offers reports until the executor is dropped, if the module asks for them.
+/// Offers status reports to the MQTT sessions until the executor is dropped, if `module.yaml` asks for them.
 pub(crate) fn start(
     application: &Arc<Application>,
     data: &Path,
@@ -87,7 +88,7 @@ fn offer(report: &SiteReport, application: &Application, inbox: &Inbox<Event>) {
     }
 }
 
-/// The interval between status requests, each of which visits every address in memory (chosen: as on the live
-/// page).
+/// The interval between status requests, each of which visits every function instance in memory (chosen: as
+/// on the live page).
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_OF_START: Duration = Duration::from_secs(1);

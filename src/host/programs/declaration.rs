@@ -1,4 +1,5 @@
-//! Asks a program what it declares for a function, and compares that with a rename.
+//! Asks a program what it declares for a function, and checks a rename of a state or function type against
+//! that.
 
 use fogfun_core::admin::{NameCheck, Rename};
 use fogfun_core::remote::call::{Call, CallKind, CallNumber, EndpointIndex};

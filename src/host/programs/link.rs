@@ -1,7 +1,7 @@
 //! The connection on which a process receives its calls in [frames](fogfun_core::remote::frames).
 //!
-//! The calls that were pushed since the last write share a frame. A process that stops reading holds one
-//! frame here, and the supervisor abandons its calls when they time out.
+//! The calls that were pushed since the last write share a frame. A process that stops reading leaves at most
+//! one frame buffered here, and the supervisor abandons its calls when they time out.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
@@ -74,7 +74,8 @@ impl Link {
         !self.calls.is_empty()
     }
 
-    /// Writes frames with the time of `clock`. If the socket is full, `context` is woken when it has room.
+    /// Writes the queued calls in frames, stamped with the time of `clock`. If the socket is full, `context`
+    /// is woken when it has room.
     pub(super) fn write(&mut self, context: &mut Context<'_>, clock: &dyn Fn() -> u64) {
         loop {
             if self.unwritten.is_empty() {

@@ -1,4 +1,5 @@
-//! Drives the [`Supervisor`]: runs the processes that it starts, and makes the attempts that it sends.
+//! Drives the [`Supervisor`]: runs the processes that it starts, and sends the function calls that it
+//! dispatches.
 //!
 //! ```text
 //! call ─┬─ for a program ─▶ supervisor ─┬─▶ process ─┬─▶ in a frame, on its `link`
@@ -6,8 +7,9 @@
 //!       │                               └─▶ replica ───▶ HTTP
 //!       └─ for a URL ──────────────────────────────────▶ HTTP
 //! ```
-//! - Outputs wait for the next `flush`, so the calls of one turn share a frame. The node's shell flushes at
-//!   the end of each turn. One task does so after all other inputs, and at the supervisor's timeouts.
+//! - The supervisor's outputs wait for the next `flush`, so the calls of one turn of the node's event loop
+//!   share a frame. The loop flushes at the end of each turn. A background task flushes after all other
+//!   inputs, and at the supervisor's timeouts.
 //! - A bounded part of a program's output goes to the log and to `status`.
 //! - A [`shim`] stops the program and its children when the node ends, even by SIGKILL.
 //! - Under `fogfun dev`, SIGUSR1 reloads all programs.
@@ -82,10 +84,11 @@ pub struct Programs {
     askers: RefCell<BTreeMap<CallNumber, Sender<CallOutcome>>>,
     asked: Cell<u64>,
     is_stopped: Cell<bool>,
-    /// Wakes the task that flushes.
+    /// Wakes the task that carries out the supervisor's outputs (`flush`).
     waker: RefCell<Waker>,
     timer: RefCell<KeptTimer>,
-    /// While the thread waits in this reactor, the shell reads the replies instead of the task.
+    /// While the thread waits in this reactor, the node's event loop reads the programs' replies, and the
+    /// background task does not.
     reactor: RefCell<Option<Rc<Reactor>>>,
     /// The wall clock of a replay, in Unix microseconds.
     replayed_unix_us: Cell<Option<u64>>,
@@ -195,8 +198,8 @@ impl Programs {
         }
     }
 
-    /// Sets the reactor in which this thread waits; `None` means smol's. With a reactor, the caller must call
-    /// [`read_replies`](Self::read_replies) whenever the reactor polls the caller.
+    /// Sets the I/O reactor in which this thread waits; `None` means smol's. With a reactor, the caller must
+    /// call [`read_replies`](Self::read_replies) each time that its future is polled.
     pub(crate) fn wait_in(&self, reactor: Option<&Rc<Reactor>>) {
         self.reactor.replace(reactor.cloned());
         self.waker.borrow().wake_by_ref();

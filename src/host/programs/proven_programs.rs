@@ -1,8 +1,8 @@
 //! The file `served`, which has the fingerprints of the programs that have served on a data directory.
 //!
-//! A program is *unproven* until its fingerprint is there. Health checks fail until then, which stops the
-//! rollout of a version that cannot start. The file distinguishes that case from a later failure, even after
-//! a restart.
+//! A program is *unproven* until its fingerprint is in the file `served`. Health checks fail until then,
+//! which stops the rollout of a version that cannot start. The file distinguishes that case from a later
+//! failure, even after a restart.
 //!
 //! | event | outcome |
 //! |---|---|
@@ -26,13 +26,14 @@ use super::fingerprint::of_application;
 use super::{Programs, role_of};
 use crate::event::Event;
 
-/// The most fingerprints in the file. Chosen: enough for the programs of many versions, and they fit in one
-/// disk sector.
+/// The most fingerprints in the file `served`. Chosen: enough for the programs of many versions, and they fit
+/// in one disk sector.
 const FINGERPRINTS_MAX: usize = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Programs {
-    /// Starts the programs of a node, and adds each new one to the file when all its processes serve.
+    /// Starts the programs of a node, and adds each new one's fingerprint to the file `served` when all its
+    /// processes serve.
     pub(crate) fn of_node(
         application: &Application,
         data: Option<&Path>,

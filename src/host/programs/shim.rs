@@ -6,7 +6,7 @@
 //! ```
 //! - The socket closes when the node ends for any reason. The shim then sends SIGTERM to the group, and
 //!   SIGKILL after `STOP_PATIENCE`.
-//! - If the program exits, the shim kills all that it has started and writes the exit status to the socket.
+//! - If the program exits, the shim kills its descendants and writes the exit status to the socket.
 //!   The shim is a subreaper, so it also finds the processes that have left the group.
 //! - The program inherits no descriptor except its standard streams.
 //! - If the shim itself is killed, the kernel kills the program (parent-death signal).
@@ -28,8 +28,8 @@ use rustix::process::{
 use super::script::Script;
 use crate::cluster::replace::take_signals;
 
-/// The hidden command that runs this binary as a shim: `program-shim WORD …`, with the node's socket as
-/// standard input.
+/// The hidden command that runs this binary as a shim: `program-shim PROGRAM ARGUMENT …`, with the node's
+/// socket as standard input.
 pub const SHIM_COMMAND: &str = "program-shim";
 /// How long a program may take to exit after SIGTERM.
 pub(super) const STOP_PATIENCE: Duration = Duration::from_secs(2);

@@ -351,9 +351,9 @@ fn element<'t>(xml: &'t str, name: &str) -> &'t str {
 const PIECE_BYTES: usize = 5 * 1024 * 1024;
 /// The size of the first range read, which covers a snapshot's head.
 const FIRST_BYTES: u64 = 16 * 1024;
-/// The longest response: a piece, or a list of 1,000 names.
+/// The longest response: a downloaded range of an object, or a list of 1,000 names.
 const ANSWER_BYTES_MAX: usize = PIECE_BYTES;
-/// The timeout of a request, long enough for a piece on a slow link.
+/// The timeout of a request, long enough to transfer `PIECE_BYTES` on a slow link.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(300);
 const TRIES_MAX: u32 = 5;
 const RETRY: Limit<Backoff> = Limit { real: Backoff::millis(1_000, 8_000), tiny: Backoff::millis(1, 8_000) };

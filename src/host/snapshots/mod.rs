@@ -126,7 +126,8 @@ impl SnapshotTask {
         }
     }
 
-    /// Makes a snapshot, unless the newest is recent or up to date. Returns the time until the next is due.
+    /// Makes a snapshot, unless the newest is recent or has the current state. Returns the time until the
+    /// next is due.
     fn make(&self, late: Duration, progress: &mut Progress) -> Result<Duration, Box<dyn Error>> {
         let since_start = progress.start.get_or_insert_with(Instant::now).elapsed();
         let Some(mut input) = ask(&self.data)? else { return Ok(START_POLL_INTERVAL) };
@@ -210,7 +211,7 @@ fn rest(now_ms: u64, made_ms: u64, every: Duration, late: Duration) -> Option<Du
 }
 
 /// Restores a snapshot into a data directory that has no state. No node starts after an interrupted restore,
-/// and the next restore replaces what that one has left. `file` names the input in errors.
+/// and the next restore replaces its remains. `file` names the input in errors.
 ///
 /// Until the operator accepts the loss of what is missing from the snapshot, the directory is degraded. Its
 /// incomplete key groups count as damaged, so their ids are not invoked.
@@ -276,7 +277,7 @@ fn require_no_state(data: &Path, log: Option<&mut FileDisk>) -> Result<(), Resto
 pub struct Restored {
     /// Describes the data that is missing from the snapshot because its node's storage was damaged, if any.
     pub lacks: Option<String>,
-    /// Whether its application had moved to Flink.
+    /// Whether the application was leaving for Flink, or running there, when the snapshot was made.
     pub has_moved: bool,
     pub setback: Setback,
 }

@@ -2,14 +2,14 @@
 //!
 //! Each board derives the same order from gossip: the standby that has stored the newest snapshot, the other
 //! standbys, and the active board. Boards that are away or cannot store are left out. The first board writes
-//! when the snapshot is due. Each further one waits a minute longer, and writes if its destination still has
-//! none.
+//! when the snapshot is due. Each further one waits a minute longer, and writes if its destination still
+//! lacks the snapshot.
 //!
 //! | event | outcome |
 //! |---|---|
 //! | the writer fails or dies | gossip moves the next board up, which writes at once |
 //! | the writer hangs, or gossip is lost | the next board writes after its delay |
-//! | a board's version gossips no snapshots | it keeps its place, and the last writer does not go first |
+//! | a board's version does not gossip its snapshots | it keeps its place; the last writer loses priority |
 //! | the boards have different destinations | each writes to its own |
 //! | two boards disagree about the order | both may write, which does no harm |
 

@@ -1,6 +1,6 @@
 //! The HTTP client's logic: builds requests to endpoints and reads their responses, in bounded memory.
 //!
-//! `host::http::client` has the sockets and the clock.
+//! This module does no I/O. `host::http::client` has the sockets and the clock.
 
 mod body;
 mod redirect;

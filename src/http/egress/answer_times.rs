@@ -41,6 +41,6 @@ impl AnswerTimes {
 /// The number of attempts that are remembered. Chosen: enough to recognise an outlier, and few enough to
 /// follow a change in the server's speed.
 const ATTEMPTS_MAX: usize = 16;
-/// Adds a margin of a tenth to the estimate, because under overload every question is sent with only the
-/// estimated time left.
+/// Adds a margin of a tenth to the estimated answer time, because under overload every question is sent with
+/// only the estimated time left.
 const MARGIN_DIVISOR: u32 = 10;

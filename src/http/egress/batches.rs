@@ -26,8 +26,8 @@ impl Batches {
         body
     }
 
-    /// Decides what happens to the last batch, and adjusts the batch size. Not for failures that suggest a
-    /// bad point.
+    /// Decides what happens to the last batch, and adjusts the batch size. Must not be called for a failure
+    /// that suggests a bad point.
     pub(super) fn judge(&mut self, outcome: Outcome) -> Disposition {
         let Outcome::Failed(failure) = outcome else {
             self.points_max = (2 * self.points_max).min(POINTS_MAX);

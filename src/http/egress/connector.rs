@@ -1,8 +1,8 @@
 //! The HTTP egress as a [`Connector`]: it stores the unsent records, and coordinates the other parts.
 //!
 //! Senders finish their records in any order, and a [`Ledger`] removes entries only from its front. So the
-//! ledger holds a record only until its commit, and then hands it to its lane. A record that keeps failing
-//! therefore pins nothing of the other senders in memory.
+//! ledger holds a record only until its commit, and then hands it to its sender's queue. A record that keeps
+//! failing therefore pins nothing of the other senders in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub(super) struct Egress {
     /// Numbers, stores and deletes the records.
     outbox: Ledger<Box<Record>>,
     tally: Tally,
-    /// The number of records that have left the outbox undelivered since the start.
+    /// The number of records that have left the outbox undelivered since the node started.
     undelivered: u64,
     /// Whether the outbox had no room for the last value and no record has finished since. All senders then
     /// wait.
@@ -54,12 +54,13 @@ pub(super) struct Egress {
     search: Search,
     expiry: Expiry,
     questions: Questions,
-    /// Set while the functions cannot accept answers. The egress then neither starts nor finishes a request.
+    /// Set while the functions cannot accept answers, during a move to Flink. The egress then neither starts
+    /// nor finishes a request.
     is_paused: bool,
     /// The random [salt](Stamp::salt) that keeps the `Idempotency-Key` of new results unique after a restore.
     salt: u64,
     times: PointTimes,
-    /// The time of the last flush.
+    /// The time at which the worker last called `flush`.
     now: Instant,
     answers: Vec<Answered>,
     stop: Option<Stop>,
@@ -242,7 +243,7 @@ impl Egress {
                 return false;
             }
             // Results do not expire while their sender has a request in flight. A question is spared only
-            // while its own request is in flight, which the shell aborts at the timeout.
+            // while its own request is in flight, which the host aborts at the timeout.
             let is_spared =
                 in_flight.get(sender).is_some_and(|first| first == number || !record.is_question());
             if is_spared {
@@ -317,8 +318,8 @@ impl Egress {
         self.now < self.expiry.held_until()
     }
 
-    /// The time until which waiting does not count as a stall. If only questions wait, this includes the
-    /// timeouts of the questions in flight.
+    /// The time until which `status` does not count waiting records as a stall. If only questions wait, this
+    /// includes the timeouts of the questions in flight.
     fn waits_until(&self) -> Instant {
         let until = self.lanes.next_start().max(self.expiry.held_until());
         if self.questions.count() < self.tally.count() {
@@ -429,8 +430,8 @@ impl Connector for Egress {
         let stamp = Stamp::read(envelope);
         let mut record = Record::new(self.config.format, envelope, stamp.salted(message_id), time_of)?;
         record.sent = stamp.sent;
-        // A question has no send time if it was stored in transit between two workers at the end of an epoch.
-        // Give it one now.
+        // A question has no send time if a commit stored it while it was in transit between two workers. Give
+        // it one now.
         if record.is_question() && record.sent.is_none() {
             record.sent = Some(self.expiry.asked_at(now, envelope.time_ms()));
         }

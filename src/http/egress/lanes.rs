@@ -92,7 +92,7 @@ impl Lane {
 pub(super) struct RemovedRecords {
     pub(super) sender: Sender,
     pub(super) records: Vec<NumberedRecord>,
-    /// The last failure that prevented their delivery.
+    /// The last failure that prevented the delivery of `records`.
     pub(super) failure: Option<String>,
 }
 
@@ -104,7 +104,7 @@ pub(super) struct FailureStreak {
     pub(super) last: Failure,
     failures: u32,
     conflicts: u32,
-    /// Whether the server may still work on one of the attempts.
+    /// Whether the server may still be processing one of the failed attempts.
     is_in_doubt: bool,
     /// Whether the retry delay was already shortened once, to fit a last attempt before the question's
     /// timeout.
@@ -392,8 +392,8 @@ impl Lanes {
         }
     }
 
-    /// Removes the `chosen` records. A sender's queue that loses records starts afresh, and its request in
-    /// flight is aborted, unless it is a function's queue that keeps its first record.
+    /// Removes the `chosen` records. If a queue loses its first record or any InfluxDB point, its retry delay
+    /// is reset and its request in flight is aborted.
     pub(super) fn remove(
         &mut self,
         now: Instant,
@@ -454,8 +454,8 @@ impl Lanes {
         self.unreachable = None;
         let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
         if failure.cause.may_be_of_url() {
-            // If this sender succeeded before, the server has probably changed. Requests that are still in
-            // flight may predate that change, so their success proves nothing.
+            // If this sender succeeded before, the server's configuration has probably changed. Requests that
+            // are still in flight may predate that change, so their success proves nothing.
             let after_change = self.taken + self.in_flight.len() as u64;
             lane.missing_at.get_or_insert(if lane.has_succeeded { after_change } else { attempt.taken });
         }
@@ -486,7 +486,7 @@ impl Lanes {
         self.resting.insert((now + rest, attempt.sender));
     }
 
-    /// Whether records are delayed by a retry, a search for bad points or the pace, and not only by the
+    /// Whether records are delayed by a retry, a search for bad points or rate limiting, and not only by the
     /// server's response time.
     pub(super) fn is_held_up(&self) -> bool {
         let is_slowed = self.pace.is_slowed() && !self.lanes.is_empty();
@@ -537,12 +537,12 @@ const REST: Backoff = Backoff::millis(250, 30_000);
 /// How many times a 409 is retried, on the assumption that an earlier attempt is still running. The retries
 /// last about a minute.
 const CONFLICTS_MAX: u32 = 8;
-/// The single records that a server may refuse in a row before the egress holds the rest. Chosen: half of
-/// the dead letters that a node keeps of one group.
+/// How many records a server may refuse in a row before further refused ones wait instead of becoming dead
+/// letters. Chosen: half of the dead letters that a node keeps per function type.
 pub(super) const REFUSALS_MAX: usize = 500;
 /// Approximate bytes of a lane, with its entries in the map and in a queue.
 const LANE_BYTES: usize = 2 * size_of::<(Sender, Lane)>() + size_of::<Sender>();
-/// Approximate bytes of a [`FailureStreak`], with its quote.
+/// Approximate bytes of a [`FailureStreak`], with its excerpt of the server's response.
 const FAILURE_STREAK_BYTES: usize = 512;
 /// Approximate bytes of bookkeeping for one InfluxDB point that is suspected of failing a batch.
 const SUSPECT_BYTES: usize = 64;

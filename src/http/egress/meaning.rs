@@ -1,4 +1,5 @@
-//! What the module says about the answers of its server, mostly in the keys `delivered` and `refused`.
+//! How `module.yaml` classifies the responses of an egress's server, mostly with the keys `delivered` and
+//! `refused`.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +17,7 @@ pub struct Meaning {
     /// The statuses that make a dead letter, unless the answer is a delivery.
     pub refused: Statuses,
     /// Whether each record supplies its own credentials in a header. If the server refuses them, the operator
-    /// cannot correct them in the module.
+    /// cannot correct them in `module.yaml`.
     pub has_own_login: bool,
 }
 

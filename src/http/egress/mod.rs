@@ -20,8 +20,8 @@
 //!
 //! Invariants:
 //! - A request carries only committed records, and a sender has at most one request in flight.
-//! - The key and the body of a request depend only on the stored record.
-//! - A record is deleted only when the server has accepted it, in the frame that stores its dead letter or
+//! - The `Idempotency-Key` and the body of a request depend only on the stored record.
+//! - A record is deleted only when the server has accepted it, in the commit that stores its dead letter or
 //!   its answer, or by `messages drop`.
 //! - The connector never sees a secret from a file, and the host masks secrets in the texts that it reports.
 //!
@@ -139,7 +139,8 @@ impl ConnectorConfig for EgressConfig {
         StandIn::Same
     }
 
-    /// Does not read secret files, because a machine that only runs tests does not have them.
+    /// Returns the egress's name and the request body. Does not read secret files, because a machine that
+    /// only runs tests does not have them.
     fn show(&self, value: &Outgoing<'_>) -> Result<(String, Vec<u8>), String> {
         let request = match Record::new(self.format, value.envelope, value.message_id, |_| Some(0)) {
             Ok(record) => record.request(0),

@@ -210,8 +210,8 @@ impl Cause {
         matches!(self, Self::Refused | Self::Listed)
     }
 
-    /// Whether this cause fails a question without a retry. A result may be held instead, because no function
-    /// waits to hear of its failure.
+    /// Whether this cause fails a question without a retry. An ordinary result may be kept for a retry
+    /// instead, because no function waits to hear of its failure.
     pub(super) fn ends_question(self) -> bool {
         matches!(self, Self::Refused | Self::Listed | Self::Missing | Self::Declined | Self::Unfit)
     }

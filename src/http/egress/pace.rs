@@ -1,9 +1,9 @@
 //! Spaces the requests of a whole egress, by its `rate` and while they fail.
 //!
 //! Each sender waits after its own failures, but ten thousand senders would still flood a server that is
-//! down. So after a failure the requests start one at a time, with a pause between them, until one of them
-//! finishes its records. The pause grows long only for failures that concern every sender: one sender whose
-//! record keeps failing delays the others by a second at most.
+//! down. So after a failure the requests start one at a time, with a pause between them, until the server
+//! accepts one or refuses it for good. The pause grows long only for failures that concern every sender: one
+//! sender whose record keeps failing delays the others by a second at most.
 //!
 //! A busy server that sends no `Retry-After` still accepts a request now and then. In that case a success
 //! only shortens the pause, so the pause settles near the server's rate limit.
@@ -49,7 +49,7 @@ impl Pace {
         }
     }
 
-    /// Whether requests wait although the server accepts them.
+    /// Whether requests are spaced out, by `rate` or by the pause after failures.
     pub(super) fn is_slowed(&self) -> bool {
         self.pause.max(self.spacing) > Duration::MIN
     }
@@ -105,5 +105,6 @@ const UNREACHABLE: Backoff = Backoff::millis(250, 10_000);
 const OF_SERVER: Backoff = Backoff::millis(250, 30_000);
 const OF_SENDER: Backoff = Backoff::millis(10, 1_000);
 const PAUSE_OF_ASKED_MAX: Duration = Duration::from_millis(250);
-/// How long a server counts as busy after it has said so. Chosen: the longest pause fades in this time.
+/// How long a server counts as busy after it has said so. Chosen: successes shrink the longest pause to zero
+/// in this time.
 const BUSY_TIME: Duration = Duration::from_secs(90);

@@ -30,8 +30,8 @@ impl Places {
     }
 
     /// When another request may start. `began` has the start times of the requests in flight, in ascending
-    /// order. The new request must leave `spared` places free, but at least one place is always usable.
-    /// Returns `None` if a request must end first.
+    /// order. The new request must leave `spared` connection slots free, but at least one slot is always
+    /// usable. Returns `None` if a request must end first.
     pub(super) fn free_at(
         self,
         began: impl DoubleEndedIterator<Item = Instant> + Clone,
@@ -48,8 +48,8 @@ impl Places {
 /// The default of `requestsMax`. Chosen: browsers open six connections, so small servers cope with about that
 /// many.
 pub const REQUESTS_MAX: usize = 8;
-/// The limit on requests in flight, including old ones. Chosen: if no request gets a response, it is reached
-/// after four minutes.
+/// The limit on requests in flight, including those older than `COUNTED_FOR`. Chosen: if no request gets a
+/// response, it is reached after four minutes.
 const CONNECTIONS_MAX: usize = 64;
 /// The age at which a request stops counting towards the limit. Chosen: the default `timeout` of a result.
 const COUNTED_FOR: Duration = Duration::from_secs(30);

@@ -3,12 +3,12 @@
 //! A server keeps one point for each series and time, and VictoriaMetrics keeps only milliseconds. So each
 //! point gets the clock's millisecond, or the one after the last point of its series if that is later.
 //!
-//! Invariant: the times of a series ascend, also across restarts and takeovers. `floor_ms` never goes back,
-//! and the frame of a point stores it together with the series that are ahead of it. While the clock is
-//! behind the floor, the floor advances at half speed until the clock has caught up.
+//! Invariant: the times of a series ascend, also across restarts and takeovers. `floor_ms`, the earliest time
+//! that a point can get, never goes back. The commit of a point stores it, with the series that are ahead of
+//! it. While the clock is behind the floor, the floor advances at half speed until the clock has caught up.
 //!
-//! The exception is a trusted clock that is more than an hour behind. Then the earlier clock was wrong, and
-//! following it would misdate every later point.
+//! The floor goes back only if a trusted clock is more than an hour behind it. Then the earlier clock was
+//! wrong, and following it would misdate every later point.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use minicbor::{Decode, Encode};
 #[derive(Debug)]
 pub(super) struct PointTimes {
     clock: Option<WallClock>,
-    /// The earliest time that a point can get, in Unix milliseconds, and when that was so.
+    /// The earliest time that a point can get, in Unix milliseconds, and when it was last set.
     floor_ms: u64,
     floor_at: Instant,
     /// The last timestamp of each series that got a point in this epoch, or whose timestamp is ahead of
@@ -63,8 +63,8 @@ impl PointTimes {
         self.clock.is_some()
     }
 
-    /// Returns the time for a point of this series, in Unix milliseconds; `None` before the first reading of
-    /// the clock.
+    /// Returns the time for a point of this series, in Unix milliseconds; `None` until the wall-clock time is
+    /// known.
     pub(super) fn next(&mut self, now: Instant, series: u64) -> Option<u64> {
         let clock = self.clock?;
         let clock_ms = clock.unix_ms + now.saturating_duration_since(clock.at).as_millis();
@@ -84,7 +84,7 @@ impl PointTimes {
         )
     }
 
-    /// Ends the working epoch. If the epoch assigned a time to a point, returns a closure that writes the
+    /// Ends the current epoch (commit batch). If a point got a time in it, returns a closure that writes the
     /// value to store.
     pub(super) fn cut(&mut self) -> Option<impl FnOnce(&mut Vec<u8>)> {
         if !std::mem::take(&mut self.is_changed) {
@@ -98,8 +98,8 @@ impl PointTimes {
     }
 }
 
-/// How far a trusted clock may be behind the floor before it replaces the floor, in milliseconds. Chosen: far
-/// more than the boards of a cluster differ.
+/// How far a trusted wall clock may be behind `floor_ms`, the earliest time for a point, before it resets
+/// that, in milliseconds. Chosen: far more than the boards of a cluster differ.
 const BEHIND_MS_MAX: u64 = 3_600_000;
 
 #[cfg(test)]

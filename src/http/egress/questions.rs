@@ -28,7 +28,7 @@ pub(super) struct Questions {
     /// already.
     recovered: u64,
     start: Instant,
-    /// The answers for the next flush, each with its asker.
+    /// The answers that the next flush passes to the worker, each with the function that asked.
     answers: Vec<(Address, RawAnswer, QuestionEnd)>,
     last_answer: Option<Instant>,
     /// Until this time, a timeout is blamed on too many concurrent requests.
@@ -48,7 +48,7 @@ struct Progress {
     last_status: Option<u16>,
     /// Whether an attempt timed out while the server answered other requests, which suggests an overload.
     is_crowded: bool,
-    /// The path at which the server has the answer, once it has carried out the request.
+    /// The path to fetch the answer from, if the server has carried out the request and redirected it.
     see_other: Option<Secret>,
 }
 

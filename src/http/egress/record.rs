@@ -1,4 +1,4 @@
-//! A result for a server: made of a function's value, and stored in the outbox.
+//! A record of the HTTP egress: a value that a function has sent, as stored in the outbox.
 //!
 //! The outbox stores the value and its format instead of the body, so that a dead letter has what the
 //! function sent. It stores no URL and no header: those may hold secrets, and the operator may correct them.
@@ -85,7 +85,8 @@ struct StoredRecord<'a> {
 }
 
 impl Record {
-    /// Formats a function's value. `time_of` returns the time for a point without one, given its series.
+    /// Makes a record of a value that a function has sent. `time_of` returns the time for an InfluxDB point
+    /// without one, given its series.
     pub(super) fn new(
         format: BodyFormat,
         Envelope { caller, value: argument, .. }: &Envelope,

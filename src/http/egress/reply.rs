@@ -1,7 +1,7 @@
 //! What a server has said to a question, and how its body becomes that of the answer.
 //!
-//! The body is decompressed, decoded by its charset, and corrected as a device's JSON is. Invariant: the page
-//! of a redirect is never the body of a success.
+//! The body is decompressed, decoded by its charset, and, if JSON, repaired as at an ingress. Invariant: a
+//! successful answer never has the body of a redirect response.
 
 use bytes::Bytes;
 use encoding_rs::Encoding;
@@ -13,8 +13,8 @@ use hyper::{Response, StatusCode};
 
 use crate::client::Partial;
 
-/// The longest body that an egress reads, before and after its decompression. Chosen: with a field under
-/// `delivered`, a service may echo the whole result.
+/// The longest body that an egress reads, before and after its decompression. Chosen: if `delivered` checks a
+/// field of the response, the body must be read even if it echoes the whole request.
 pub const REPLY_BYTES_MAX: usize = 256 * 1024;
 const _: () = assert!(REPLY_BYTES_MAX > BODY_BYTES_MAX);
 const ENCODINGS: [&str; 3] = ["gzip", "x-gzip", "deflate"];

@@ -5,8 +5,8 @@
 //! | status | a result | a question |
 //! |---|---|---|
 //! | 301, 307, 308 | is sent there | is sent there |
-//! | 303 | ends | gets its answer there, unless that looks like a login page |
-//! | 302 | ends | as for 303 if its method is GET, and ends otherwise |
+//! | 303 | is not redirected | gets its answer there, unless that looks like a login page |
+//! | 302 | is not redirected | as for 303 if its method is GET, and is not redirected otherwise |
 
 use bytes::Bytes;
 use embassy_time::Instant;

@@ -1,4 +1,5 @@
-//! Finds the bad points of a refused batch, in a separate lane so that newer points are not held up.
+//! Finds the bad InfluxDB points of a refused batch, in a separate queue so that newer points are not held
+//! up.
 //!
 //! Servers refuse a whole request because of one bad point, and have no common format to say which one. So
 //! the points of such a batch become *suspects*, and each further refusal halves their batch. Good points may
@@ -10,8 +11,8 @@
 //! letter.
 //!
 //! A server may also accept an empty batch and refuse every point. So after many dead letters in a row, the
-//! test is a copy of the newest point instead, and the refused point waits until the server accepts that
-//! copy.
+//! test request has a copy of the newest point instead of no point, and the refused point waits until the
+//! server accepts that copy.
 //!
 //! A 500 may concern the point or the server. If a request with a single point gets a 500, that point moves
 //! behind the other suspects, and is sent alone from then on. It becomes a dead letter if it keeps failing
@@ -32,9 +33,9 @@ pub(super) struct Search {
     refusal: Option<Failure>,
     /// The number of points that the server has refused since it last accepted one.
     refused: usize,
-    /// The number of batches that the server has accepted, from either lane.
+    /// The number of batches that the server has accepted, both ordinary ones and those of the search.
     taken: u64,
-    /// The points that got a 500 when they were sent alone, by their numbers.
+    /// The points that got a 500 when they were sent alone, by their outbox numbers.
     strikes: BTreeMap<u64, Strikes>,
 }
 
@@ -105,8 +106,8 @@ impl Search {
         self.refused = 0;
     }
 
-    /// Forgets a point that was delivered or given up. Cancels its pending test, which would otherwise blame
-    /// the next point.
+    /// Forgets a point that was delivered or given up. Cancels the test request that is due after its
+    /// refusal, which would otherwise blame the next point.
     pub(super) fn forget(&mut self, number: u64) {
         self.strikes.remove(&number);
         if number == self.first {

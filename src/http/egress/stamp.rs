@@ -14,8 +14,8 @@ use super::expiry::SentAt;
 
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
-    /// A random number chosen at the node's start. A data directory that is restored from an image issues its
-    /// message ids again, but with another salt.
+    /// A random number chosen at the node's start. A data directory that is restored from a disk image issues
+    /// its message ids again, but with another salt.
     pub(super) salt: Option<u64>,
     pub(super) sent: Option<SentAt>,
 }
@@ -43,8 +43,8 @@ impl Stamp {
         }
     }
 
-    /// Mixes the salt into the first part of an id. The id keeps its form, so every version that reads the
-    /// stored record computes the same key.
+    /// Mixes the salt into the first part of an id. The id keeps its form, so every FogFun version that reads
+    /// the stored record computes the same `Idempotency-Key`.
     pub(super) fn salted(self, id: MessageId) -> MessageId {
         let Some((salt, (identity, rest))) = self.salt.zip(id.as_str().split_once('-')) else { return id };
         let identity = xxh3_64_with_seed(identity.as_bytes(), salt);

@@ -171,8 +171,8 @@ impl Template {
         self.0.windows(2).any(fills_secret)
     }
 
-    /// The template with `x` in place of all that may be secret. It keeps what decides whether a record fits:
-    /// the record's placeholders, and the `/`, `?` and `.` around them.
+    /// The template with `x` in place of all that may be secret. It keeps what decides whether a record can
+    /// fill it: the record's placeholders, and the `/`, `?` and `.` around them.
     pub fn shape(&self) -> String {
         let shape = |part: &Part| match part {
             Part::Text(text) => text.replace(|letter| !"/?.".contains(letter), "x"),

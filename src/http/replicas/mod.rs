@@ -1,7 +1,8 @@
 //! Calls a module's programs on other machines.
 //!
 //! A *replica* is a process of `fogfun replica`. It starts and supervises the programs as a node does, and
-//! stores nothing. The node's worker still sees one program, and decides on batches, retries and blame.
+//! stores nothing. The node's worker still sees one program, and decides on batches, retries and which
+//! message caused a failure.
 //!
 //! ```text
 //! worker ─ call ─▶ supervisor ─ HTTP ─▶ replica ─ frame ─▶ the least busy process of the program

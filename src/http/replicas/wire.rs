@@ -10,8 +10,8 @@
 //!
 //! A call is a POST of the `ToFunction`, and a probe is a GET. A replica that has passed a call on answers
 //! with the status 200 whatever the outcome is, so that no proxy repeats the call. A response without
-//! `fogfun-outcome` is a refusal, or comes from a proxy. It says nothing about the messages. A status from
-//! 400 to 499 is about that request alone, and any other about the replica.
+//! `fogfun-outcome` is a refusal, or comes from a proxy. It is not blamed on the call's messages. A status
+//! from 400 to 499 is about that request alone, and any other about the replica.
 
 use bytes::Bytes;
 use fogfun_core::remote::call::{Call, CallFailure, CallKind, CallOutcome, EndpointIndex, Failure};

@@ -17,7 +17,8 @@ pub const CONNECTIONS_MAX: Limit<usize> = Limit { real: 64, tiny: 4 };
 /// Requests that workers have not answered yet; further ones get 503. This exceeds the bound on connections
 /// because a client may disconnect early.
 pub const REQUESTS_MAX: usize = 256;
-/// Bytes of the bodies of all unanswered requests; further ones get 503. The memory account excludes them.
+/// Bytes of the bodies of all unanswered requests; further ones get 503. They do not count towards the node's
+/// memory budget.
 pub const BODY_BYTES_MAX: Limit<usize> = Limit { real: 4 * 1024 * 1024, tiny: 10_000 };
 /// Bytes of a request line and headers at most; more is answered 431.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;

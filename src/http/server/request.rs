@@ -163,7 +163,7 @@ fn target<'i>(
 ) -> Result<(Address, Option<&'i str>), Refusal> {
     let form = || format!("the path must be `{}/<namespace>/<name>/<id>`", ingress.path);
     let nowhere = |text: String| {
-        // StateFun's playground answers 500 here.
+        // StateFun's playground answers 500 to a path without a valid target.
         let status = match ingress.dialect {
             Dialect::Fogfun => StatusCode::NOT_FOUND,
             Dialect::Playground => StatusCode::INTERNAL_SERVER_ERROR,

@@ -12,8 +12,8 @@ use crate::values::Witness;
 #[derive(Default)]
 pub(super) struct Identity {
     witness: Option<Witness>,
-    /// Whether the last record that was read has been fetched again and compared, since the start and since
-    /// the last error.
+    /// Whether the last record that was read has been fetched again and compared, since the node started and
+    /// since the last error.
     is_checked: bool,
 }
 

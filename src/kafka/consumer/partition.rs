@@ -30,7 +30,7 @@ pub(super) struct Partition {
     /// of them is read before.
     pub(super) is_new: bool,
     pub(super) is_dirty: bool,
-    /// Whether it has a request in flight or an answer in the queue.
+    /// Whether the partition has a request in flight, or fetched records that wait for the worker.
     pub(super) is_busy: bool,
     /// Whether the partition was part of a fetch whose answer was too large. It is then fetched alone.
     pub(super) is_suspect: bool,

@@ -1,17 +1,18 @@
-//! The records for one partition, and the one batch of them that is on its way (E2).
+//! The records for one partition, and the one batch of them that is being delivered to Kafka (E2).
 //!
 //! ```text
 //! queue ─ cut ─▶ Committing ─▶ Ready ─ send ─▶ Unsure ─┬─ acknowledged, or found ─▶ delivered
 //!                                ▲                     │
 //!                                └──── not found ──────┘     a start begins at Unsure
 //! ```
-//! - E1, E7: a batch leaves only after its frame is committed, so a start or the next leader knows it.
+//! - E1, E7: a batch is committed before it is sent, so a restarted node or the next Raft leader knows it.
 //! - E3: a batch is repeated only shortly after a read from its *floor*, an earlier end of the partition, has
 //!   not found it. The broker may have forgotten the producer, and would accept the batch twice.
-//! - E4: a repeat has the same records and stamp, so the broker drops it if the first attempt arrives late.
+//! - E4: a resent batch keeps its records, producer id and sequence number, so the broker drops a duplicate.
 //!
-//! If the broker has forgotten the producer, it drops nothing. So the lane looks at what was written between
-//! a read back and its repeat, and reports a doubt if that may be the first attempt.
+//! If the broker has forgotten the producer, it drops no duplicates. So the lane checks what was written to
+//! the partition between its search for a batch and the resend, and reports a possible duplicate if that may
+//! be the first attempt.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -160,7 +161,7 @@ impl Lane {
             Step::Committing { .. } => None,
             Step::Ready { until } if now < until => Some(LaneRequest::Send),
             // The last check is too old: a late attempt may have arrived since, or another board may have
-            // taken over. Search the partition again.
+            // become the Raft leader. Search the partition again.
             Step::Ready { .. } => {
                 batch.step = Step::Unsure { from: batch.floor, bytes: 0 };
                 Some(LaneRequest::ReadBack)
@@ -293,7 +294,7 @@ impl Lane {
         }
     }
 
-    /// Returns the number of results that may be in the partition twice, at most once for each batch.
+    /// Returns the number of results that may be in the partition twice. Each batch is reported at most once.
     pub(super) fn take_doubt(&mut self) -> Option<Doubt> {
         self.doubt.take()
     }

@@ -1,4 +1,5 @@
-//! A result for Kafka: made of a function's value, stored in the outbox, and written into a batch.
+//! An outgoing Kafka record: converted from a function's value, stored in the outbox, and written into a
+//! batch.
 
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use fogfun_document::settings::Declared;
 
 use crate::config::KafkaConfig;
 
-/// Only Kafka's ingresses may store under one id, and only with different topics.
+/// Checks that connectors share a storage id only if they are Kafka ingresses that read different topics.
 pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {
     let all: Vec<_> = module.iter().filter_map(Declared::downcast::<KafkaConfig>).collect();
     let reads = |kafka: &KafkaConfig, topic: &str| kafka.topics_read().iter().any(|it| it.name == topic);

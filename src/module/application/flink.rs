@@ -98,7 +98,7 @@ impl Application {
         incompatibilities
     }
 
-    /// Names what only a node can run.
+    /// Lists the parts that need a FogFun node, because Flink cannot run them.
     fn node_only_parts(&self) -> Vec<String> {
         let connectors = self.connectors();
         let others = connectors.iter().map(|config| config.name());

@@ -1,4 +1,4 @@
-//! What keeps the documents of a module from running on Flink.
+//! Finds the settings in `module.yaml` that Flink does not support.
 
 use fogfun_core::remote::config::{OnFailure, ServedTypes};
 use fogfun_schedule::SchedulesConfig;

@@ -1,6 +1,6 @@
-//! Warns of records that a function's handlers would all refuse.
+//! Warns of messages that a function's handlers will refuse, such as an ingress's records of the wrong type.
 //!
-//! These are not errors, because earlier versions start such programs.
+//! Such mismatches are only warnings, because earlier FogFun versions accept these programs.
 
 use fogfun_core::connector::format::Format;
 use fogfun_core::function::Handlers;

@@ -1,4 +1,4 @@
-//! What a program has built in beside its functions: a module's text, or the description of its objects.
+//! What a program has built in beside its functions: a `module.yaml`, or the description of its Rust objects.
 
 use fogfun_core::value::TypeName;
 use serde_json::{Value, json};
@@ -16,7 +16,8 @@ pub struct Objects {
     /// The errors in the objects' declarations. Each error, and each warning, begins with a file and a line.
     pub mistakes: Vec<String>,
     pub warnings: Vec<String>,
-    /// The topics with placeholders, as pairs of egress id and topic. They are not in the wiring.
+    /// The topics with placeholders, as pairs of egress id and topic. The generated YAML (`wiring`) omits
+    /// them.
     pub topics: Vec<(String, String)>,
 }
 

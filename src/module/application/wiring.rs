@@ -1,4 +1,4 @@
-//! The application as a worker sees it.
+//! Implements the traits through which a worker finds the application's functions, routers and connectors.
 
 use std::sync::Arc;
 use std::time::Duration;

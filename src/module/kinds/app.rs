@@ -1,8 +1,8 @@
 //! `fogfun.python.v1/app`: a Python file that prints further documents, its *wiring*.
 //!
 //! The caller runs the file, and [`OwnDocuments::join`] appends its output to the module's text. So all later
-//! steps read one ordinary module, and errors find their [`origin`] in that text. The wiring of objects in
-//! Rust is appended in the same way.
+//! steps read one ordinary module, and errors find their [`origin`] in that text. The YAML generated for a
+//! Rust application's objects is appended in the same way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub struct App {
 /// The facts from the user's documents in `module.yaml` that affect how an application's generated YAML is
 /// added.
 pub struct OwnDocuments {
-    /// The `spec` of each rename, as written. An edit that a rename covers needs no warning.
+    /// The `spec` of each rename document, as written. A change of the code that one covers needs no warning.
     pub renames: Vec<BTreeMap<String, String>>,
     /// The address for the broker document that is added to the generated YAML. `None` if the module has its
     /// own broker document without a name.
@@ -44,8 +44,8 @@ impl App {
         format!("kind: {KIND}\nspec: {{file: '{}'}}", file.replace('\'', "''"))
     }
 
-    /// Looks for the application in a module's text. [`Specification::parse`] reports the mistakes there.
-    /// Returns `None` if the text already contains the application's wiring.
+    /// Looks for the application in a module's text. [`Specification::parse`] reports any mistakes. Returns
+    /// `None` if the application's generated YAML is already appended to the text.
     pub fn named_in(text: &str) -> Option<Self> {
         if origin::separator_line(text).is_some() {
             return None;
@@ -144,7 +144,7 @@ fn is_same(one: &Yaml, other: &Yaml) -> bool {
 }
 
 /// Adds the generated keys (`printed`) to the user's document. The user's keys win, but overriding a list is
-/// an error, because methods would silently lose their topics or schedules.
+/// an error, because the application's methods would silently lose their topics or schedules.
 fn add_keys(own: &mut Vec<Entry>, printed: &[Entry], report: &mut Report) {
     for entry in printed {
         match own.iter().find(|other| other.key == entry.key) {

@@ -161,7 +161,7 @@ fn batch(node: Option<&Yaml>, threshold: u32, report: &mut Report) -> BatchLimit
     limits
 }
 
-/// Reads `retry`. Omitted values are filled in from the board later.
+/// Reads `retry`. Omitted values are filled in later from the board's defaults.
 fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
     let mut policy = RetryPolicy {
         attempts_max: 1,

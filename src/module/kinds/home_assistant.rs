@@ -159,8 +159,8 @@ fn check_placeholders(key: &str, text: &str, place: Span, topic: &TopicTemplate,
 }
 
 impl Specification {
-    /// Warns of entities of different egresses that get the same id. That is not an error, because the
-    /// egresses may serve different ids, and so never share a topic.
+    /// Warns if two egresses give a Home Assistant entity the same id. That is not an error, because the
+    /// egresses may publish for different function instances, and so never share a topic.
     pub(crate) fn check_entities(&mut self, report: &mut Report) {
         let mut contested = Vec::new();
         for (index, session) in self.at_brokers.iter().enumerate() {

@@ -7,7 +7,8 @@ use crate::error::{Report, help_or};
 use crate::fields;
 use crate::yaml::Yaml;
 
-/// Parses literal text, and capture names or JSON pointers in braces. `format` is `None` if it has an error.
+/// Parses literal text, and capture names or JSON pointers in braces. `format` is `None` if the topic's
+/// `format` key has an error.
 pub(super) fn read(
     node: &Yaml,
     pattern: &TopicPattern,

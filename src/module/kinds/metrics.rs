@@ -37,9 +37,10 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<MetricsC
     Some(Declared::new(config, spec, files))
 }
 
-/// The interval of Mosquitto's `$SYS` topics. A reading takes worker 0 about a millisecond on a Pi.
+/// The default interval, as for Mosquitto's `$SYS` topics. Collecting the metrics takes worker 0 about a
+/// millisecond on a Pi.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// More frequent readings would distort the metrics.
+/// Collecting the metrics more often would distort them.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Less frequent readings are useless for monitoring.
+/// Metrics that are published less often are useless for monitoring.
 const INTERVAL_MAX: Duration = Duration::from_secs(3_600);

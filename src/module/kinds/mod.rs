@@ -117,7 +117,7 @@ pub struct Specification {
     pub endpoints: Vec<Declared<EndpointConfig>>,
     /// The `fogfun replica` processes that run the programs, if this node does not start them itself.
     pub replicas: Option<Arc<ReplicaSettings>>,
-    /// The gateway to Flink, which follows `others` among the connectors.
+    /// The gateway to Flink. In the list of connectors it comes after `others`.
     pub gateway: Option<Declared<dyn ConnectorConfig>>,
     pub metrics: Option<Declared<MetricsConfig>>,
     pub when_full: WhenFull,
@@ -184,7 +184,7 @@ impl Specification {
         self.others.iter().filter_map(|other| Some((other, other.http_port()?)))
     }
 
-    /// The number of ingresses and egresses that have brokers, which the boards of a cluster compare.
+    /// The number of ingresses and egresses that have brokers. The boards of a cluster compare this number.
     pub fn brokered_count(&self) -> usize {
         self.brokered().count()
     }
@@ -267,7 +267,7 @@ impl Specification {
     /// Returns the ids of all ingresses and egresses, which must be unique.
     pub(super) fn ids(&self) -> Vec<(&TypeName, Span)> {
         let sessions = self.at_brokers.iter().map(|session| (&session.name, session.place(&["id"])));
-        // The playground's kinds have no key for their ids.
+        // The StateFun playground's kinds have no `id` key, so an error points to their `port`.
         let others = self.others.iter().map(|other| (other.name(), other.place(&["id", "port"])));
         sessions
             .chain(others)

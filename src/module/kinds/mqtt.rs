@@ -15,8 +15,8 @@ use crate::keys;
 use crate::settings::NamedFile;
 use crate::yaml::Yaml;
 
-/// Reads the fields that both kinds share. Returns a session even if fields are invalid, so that the checks
-/// across documents see it. Returns `None` only without a valid id.
+/// Reads the fields that MQTT ingress and egress share. Returns a session even if fields are invalid, so that
+/// the checks across documents see it. Returns `None` only without a valid id.
 pub(super) fn session(
     fields: &mut Fields<'_>,
     role: Role,
@@ -170,8 +170,8 @@ fn session_expiry(fields: &mut Fields<'_>, protocol: Protocol, report: &mut Repo
     Some(expiry)
 }
 
-/// Returns `north-example-fridges` for the user `north` and the id `example/fridges`. The user tells sites
-/// with one module apart, and a site with a new SD card resumes its old session.
+/// Returns `north-example-fridges` for the user `north` and the id `example/fridges`. The user name
+/// distinguishes sites that run the same module, and a site with a new SD card resumes its old session.
 fn client_id_of_user(user: &str, name: &TypeName) -> String {
     format!("{user}-{}-{}", name.namespace(), name.name())
 }

@@ -1,8 +1,8 @@
 //! `fogfun.mqtt.v1/broker`: an address with its login. One with a `name` serves the MQTT documents that have
 //! that name as their `broker`. The one without a name serves those that have no `broker` and no `address`.
 //!
-//! The keys are copied into those documents before they are read. They keep their positions, so an error
-//! points to the line that the user wrote.
+//! A broker's keys are copied into the documents that use it before those are read. They keep their
+//! positions, so an error points to the line that the user wrote.
 
 use std::sync::Arc;
 

@@ -211,14 +211,14 @@ fn scope(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<Scop
     }
 }
 
-/// Describes a key that holds an id source, for error messages.
+/// Describes a YAML key that says where in a record an id is found, for error messages.
 struct SourceKey {
     what: &'static str,
     /// The other keys allowed in the mapping.
     beside: &'static [&'static str],
 }
 
-/// One of `capture`, `jsonPointer` and `property`; the caller finishes the fields.
+/// Reads one of `capture`, `jsonPointer` and `property`. The caller reads the mapping's remaining keys.
 fn source<'n>(
     node: &'n Yaml,
     written: &SourceKey,
@@ -277,5 +277,6 @@ fn property(node: &Yaml, context: &Context<'_>, report: &mut Report) -> Option<S
 }
 
 /// How many message ids are remembered by default to detect duplicates: somewhat more than the 20 records
-/// that a broker usually has in flight. Each id adds 8 bytes to what every record of the scope writes.
+/// that a broker usually has in flight. Each id adds 8 bytes to the list that is written to disk for every
+/// record.
 const MESSAGE_IDS_REMEMBERED: u16 = 32;

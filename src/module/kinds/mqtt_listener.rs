@@ -224,8 +224,8 @@ impl Specification {
         }
     }
 
-    /// Gives the listener a quarter of the workers' memory, and half of the base for queues and retained
-    /// values.
+    /// Gives the listener a quarter of the workers' memory, and half of the database's space for queues and
+    /// retained values.
     pub(crate) fn fit_listener(&mut self, board: &BoardProfile, report: &mut Report) {
         let Some(listener) = &mut self.listener else { return };
         let place = listener.place(&["packetBytesMax"]);

@@ -42,7 +42,7 @@ pub(super) fn give_session_keys(documents: &mut [Yaml], brokers: &[Yaml]) {
     }
 }
 
-/// Copies `keys` into the broker's first document of this kind, whose own keys win.
+/// Copies the broker's `keys` into the first document of this kind that uses it. The document's own keys win.
 fn give_to_first(kind: &str, keys: &[&str], broker: &Yaml, documents: &mut [Yaml]) {
     let uses_broker = |document: &&mut Yaml| {
         is_of_kind(document, kind) && document.find("spec").is_some_and(|spec| is_at(spec, broker))

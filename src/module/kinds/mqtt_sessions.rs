@@ -87,7 +87,7 @@ fn read_session(
     }
     let topics = topics.iter().filter_map(|node| topic(node, report)).collect();
     let queue_bytes_max = queue_bytes_max(&mut fields, report).unwrap_or(listener.queue_bytes_max);
-    // With QoS 0, no record would wait for the client.
+    // QoS 0 is not allowed, because no record would be queued for an offline client.
     let levels = [("1", Qos::AtLeastOnce), ("2", Qos::ExactlyOnce)];
     let qos_max = fields.one_of("qos", &levels, report).unwrap_or(Qos::ExactlyOnce);
     fields.finish(report);

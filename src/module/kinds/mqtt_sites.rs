@@ -67,23 +67,23 @@ fn names(node: &Yaml, report: &mut Report) -> Vec<String> {
     nodes.iter().filter_map(name).collect()
 }
 
-/// Whether a filter can match a topic of an egress. Only their first levels are compared, since an id may
-/// fill several.
+/// Whether a filter can match a topic of an egress. Only their first levels are compared, since an id in the
+/// topic template may expand to several levels.
 fn may_match(filter: &str, template: &str) -> bool {
     let [wanted, written] = [filter, template].map(|text| text.split('/').next().unwrap_or_default());
     wanted == written || wanted.contains(['+', '#', '%']) || written.contains('{')
 }
 
 impl Specification {
-    /// Returns the warning that no result can reach a site. `topics` has the templates that only the program
-    /// knows, each after the id of its egress.
+    /// Returns the warning that no result can reach a site. `topics` has the topic templates that only the
+    /// program knows, as (egress id, template).
     pub fn warning_of_unreached_sites(&self, topics: &[(String, String)]) -> Option<LoadError> {
         let mut report = Report::new(Arc::clone(&self.source));
         self.check_results_for_sites(topics, &mut report);
         report.take_warnings().pop()
     }
 
-    /// Warns if the listener has egresses, and the queues of the sites can collect none of their results.
+    /// Warns if the listener has egresses, but no topic filter of the sites' queues can match their results.
     pub(crate) fn check_results_for_sites(&self, topics: &[(String, String)], report: &mut Report) {
         let Some(listener) = &self.listener else { return };
         let Some((sites, node)) = listener.sites.as_ref().zip(listener.spec.find("sites")) else { return };

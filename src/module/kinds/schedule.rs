@@ -177,7 +177,7 @@ fn read_cron(node: &Yaml, report: &mut Report) -> Option<Rule> {
     report.reject(node.place, format!("`{text}` is not a cron expression: {why}"), help)
 }
 
-/// Explains the usual mistakes better than the library, which names no field: what is wrong, and the remedy.
+/// Returns a message and a remedy for a common cron mistake. The cron library's own errors name no field.
 fn cron_mistake(text: &str) -> Option<(String, String)> {
     let parts: Vec<&str> = text.split_whitespace().collect();
     let names = match parts[..] {
@@ -272,7 +272,7 @@ fn read_offset(node: &Yaml, report: &mut Report) -> Option<i64> {
 }
 
 const CRON_HELP: &str = "minute, hour, day, month and weekday in quotes, as in '30 7,19 * * MON-FRI'";
-/// The fields of the longest form, each with its least and its greatest value.
+/// The fields of the longest cron expression, each with its least and its greatest value.
 const CRON_FIELDS: [(&str, u16, u16); 7] = [
     ("second", 0, 59),
     ("minute", 0, 59),

@@ -48,7 +48,7 @@ fn location(config: &SchedulesConfig) -> Option<Location> {
     })
 }
 
-/// How far a zone's noon is from the sun's, from 0 to 12 hours.
+/// How far a time zone's 12:00 is from solar noon, from 0 to 12 hours.
 fn hours_from_sun(longitude: f64, offset_hours: f64) -> f64 {
     let hours = (offset_hours - longitude / DEGREES_PER_HOUR).rem_euclid(24.0);
     hours.min(24.0 - hours)

@@ -1,4 +1,5 @@
-//! `fogfun.time.v1/settings`: the application's time zone, and how long a start may hold timers back.
+//! `fogfun.time.v1/settings`: the application's time zone, and how long timers may wait after a node starts
+//! for the records queued while it was down.
 
 use std::io;
 use std::path::Path;
@@ -22,9 +23,9 @@ pub struct TimeSettings {
     pub zone: Zone,
     /// Whether the module names `zone`.
     pub(super) has_own_zone: bool,
-    /// How long due timers and ticks may wait after a start for the records of the downtime.
+    /// How long due timers and ticks may wait after a start for the records queued while the node was down.
     pub(crate) catch_up: Duration,
-    /// The position of the document, if the module has one.
+    /// The position of the time settings document in module.yaml, if the module has one.
     place: Option<Span>,
 }
 
@@ -35,7 +36,8 @@ impl Default for TimeSettings {
 }
 
 impl TimeSettings {
-    /// The settings of a module without the document. As in the C library, an invalid `TZ` means UTC.
+    /// The settings of a module without a time settings document. As in the C library, an invalid `TZ` means
+    /// UTC.
     pub(crate) fn of_system(variable: Option<&str>) -> Self {
         Self { zone: Zone::of_system(variable).unwrap_or_else(Zone::utc), ..Self::default() }
     }
@@ -142,8 +144,9 @@ fn city_of(name: &str) -> &str {
 const EXAMPLE: &str = "such as `Europe/Berlin` or `America/Los_Angeles`; on a machine with systemd, `timedatectl list-timezones` lists them";
 /// A name up to this long, like `CEST`, is taken for the abbreviation of a time zone.
 const ABBREVIATION_BYTES_MAX: usize = 4;
-/// The default `catchUp`: how long timers wait after a start for the records of the downtime. Chosen: a
-/// Raspberry Pi handles some ten thousand records in this time, and a timer this late is still useful.
+/// The default `catchUp`: how long timers wait after a start for the records queued while the node was down.
+/// Chosen: a Raspberry Pi handles some ten thousand records in this time, and a timer this late is still
+/// useful.
 const CATCH_UP: Duration = Duration::from_secs(30);
 const CATCH_UP_MAX: Duration = Duration::from_secs(86_400);
 

@@ -223,5 +223,5 @@ const OKHTTP_REDIRECTS_MAX: u8 = 20;
 /// A timeout of zero would fail every call.
 const TIME_MIN: Duration = Duration::from_millis(1);
 const TIME_MAX: Duration = Duration::from_secs(86_400);
-/// A smaller body hardly fits a request even without states.
+/// The lowest `payload_max_bytes`. A request hardly fits into less, even without state values.
 const PAYLOAD_BYTES_MIN: u32 = 1_024;

@@ -4,7 +4,7 @@
 //! - `"1.0"` and `"2.0"` (StateFun 2.x) use another wire protocol. The error shows the converted documents,
 //!   to help with the migration.
 //!
-//! StateFun ignores unknown keys at every level of this layout, so they are warnings.
+//! StateFun ignores unknown keys at every level of a legacy module, so they cause only warnings.
 
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
@@ -214,14 +214,14 @@ fn entry(key: &str, value: Yaml) -> Entry {
     Entry { key: key.to_owned(), key_place: value.place, value }
 }
 
-/// Each type of 3.0 with its modern kind.
+/// Each ingress or egress type of StateFun 3.0, with its modern kind.
 const V3_KINDS: &[(&str, &str)] = &[
     ("io.statefun.kafka/ingress", "io.statefun.kafka.v1/ingress"),
     ("io.statefun.kafka/egress", "io.statefun.kafka.v1/egress"),
     ("io.statefun.kinesis/ingress", "io.statefun.kinesis.v1/ingress"),
     ("io.statefun.kinesis/egress", "io.statefun.kinesis.v1/egress"),
 ];
-/// Each type of 2.x with its modern kind.
+/// Each ingress or egress type of StateFun 2.x, with its modern kind.
 const V2_KINDS: &[(&str, &str)] = &[
     ("statefun.kafka.io/routable-protobuf-ingress", "io.statefun.kafka.v1/ingress"),
     ("statefun.kafka.io/protobuf-ingress", "io.statefun.kafka.v1/ingress"),

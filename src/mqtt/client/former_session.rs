@@ -1,5 +1,5 @@
-//! A broker's session for a client id that module.yaml no longer names. The shell ends it, because the broker
-//! would otherwise keep queueing records for it, indefinitely under MQTT 3.1.1.
+//! A broker's session for a client id that module.yaml no longer names. The node discards it, because the
+//! broker would otherwise keep queueing records for it, indefinitely under MQTT 3.1.1.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ pub struct Former {
 }
 
 impl Former {
-    /// Builds the CONNECT that resumes this session. It asks for no expiry, because a current ingress or
-    /// egress may be using the same session; that one's next CONNECT sets its own expiry again.
+    /// Builds the CONNECT that resumes this session. It asks that the session never expire, because a current
+    /// ingress or egress may be using the same session; that one's next CONNECT sets its own expiry again.
     pub fn connect(&self) -> Connect {
         let (user, password) = self.login.as_ref().map(|(user, password)| (user.as_str(), password)).unzip();
         let connect = Connect::new(self.broker.protocol, self.client_id.clone());

@@ -8,9 +8,9 @@
 //! Invariants:
 //! - PUBREC and PUBACK are sent after the commit, and only on a connection on which that PUBLISH arrived.
 //! - A packet id in the accepted set is not processed again.
-//! - PUBCOMP is sent only after the session entry that records the release is durable.
-//! - The duplicate filter drops only a DUP PUBLISH with the content of a released record, and only until the
-//!   broker is known to have received the PUBCOMP.
+//! - PUBCOMP is sent only after the log entry that records the PUBREL is durable.
+//! - The duplicate filter drops only a DUP PUBLISH with the content of a record whose PUBREL has arrived, and
+//!   only until the broker is known to have received the PUBCOMP.
 //! - [`FinishedRecords`] are consulted only while the broker is *catching up*: from the start
 //!   of a connection until it sends a new record, or answers a PINGREQ with nothing in flight. By then it has
 //!   sent everything that it had kept for the session.

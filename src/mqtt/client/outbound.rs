@@ -13,7 +13,7 @@
 //! - The entries in flight span at most the window, counted from the first unfinished entry.
 //! - No PUBLISH has the DUP flag, not even a resend. Some brokers assume that they have already forwarded a
 //!   DUP, even if the original never arrived (docs/internals/decisions/0015-a-resend-without-dup.md).
-//! - PUBREL is sent only after the session entry that records the release is durable.
+//! - PUBREL is sent only after the log entry that records the PUBREC is durable.
 
 use std::collections::{BTreeMap, VecDeque};
 

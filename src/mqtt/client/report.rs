@@ -1,15 +1,15 @@
 //! Decides when a site (a node that is a client of another node, its hub) sends its status report to the hub.
 //!
-//! The host passes in the current report every few seconds. The session either sends it at once with QoS 0,
-//! or discards it. So a report waits for no commit and no outbox, and never becomes a dead letter.
+//! The node passes in its current status report every few seconds. The session either sends it at once with
+//! QoS 0, or discards it. So a report waits for no commit and no outbox, and never becomes a dead letter.
 //!
 //! | the offered report | is sent |
 //! |---|---|
 //! | is the first on its connection | at once, since a hub keeps reports only in memory |
-//! | has other kinds of alarms | at once, up to ten in a row, and then once in ten minutes |
+//! | has changed kinds of alarms | at once, up to ten in a row, and then once in ten minutes |
 //! | has no alarm any more | if one of those ten is then left, so that a new alarm is not delayed |
-//! | has other texts or versions | while half of those ten are left, so that a new alarm is not delayed |
-//! | differs at most in the free disk | after a day |
+//! | has changed texts or versions | while half of those ten are left, so that a new alarm is not delayed |
+//! | differs at most in the free disk space | after a day |
 //!
 //! Some brokers close the connection when a client publishes to an unknown topic, and the session would blame
 //! a record for that. So the session sends reports only to a server whose CONNACK asks for them.

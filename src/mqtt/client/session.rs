@@ -18,8 +18,9 @@
 //! Invariants:
 //! - Session-present 0 starts a new incarnation, whose session entry is durable before SUBSCRIBE or a
 //!   record is sent.
-//! - A closed intake holds only the PUBLISHes of an ingress; every other packet is handled.
-//! - One input produces at most one session entry per direction.
+//! - While the worker accepts no records, only an ingress's PUBLISHes are buffered; every other packet is
+//!   handled.
+//! - One input produces at most one log entry of handshake progress per direction.
 
 use std::sync::Arc;
 
@@ -220,7 +221,8 @@ impl Session {
                     self.liveness.on_bytes_moved(now);
                     self.reader.push(&bytes);
                     self.read_packets(now);
-                    // Acknowledgements may wait behind a large record.
+                    // A partly received large record may delay the broker's acknowledgements, so count it as
+                    // progress.
                     if self.reader.has_bytes() {
                         self.liveness.on_records_moved(now);
                     }

@@ -40,8 +40,8 @@ pub(super) struct SessionValue {
     /// The former brokers and client ids whose sessions must still be discarded.
     #[cbor(n(5), skip_if = "Vec::is_empty")]
     pub(super) left: Vec<Location>,
-    /// Whether the node has run without this session. Another session may already have applied the records
-    /// that the broker has queued for it since.
+    /// Whether the broker's session must be discarded, as after a run whose module.yaml omitted it: another
+    /// session may already have applied the records that the broker has queued for it since.
     #[cbor(n(6), skip_if = "std::ops::Not::not")]
     pub(super) is_left: bool,
     /// Whether the broker is a hub whose module.yaml declares this session, so that it never expires.
@@ -71,8 +71,8 @@ pub fn outdated(session: &[u8]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Like [`outdated`], and notes that the restore sends `results` again. Returns `None` unless a hub declares
-/// the session.
+/// Like [`outdated`], and notes that `results` results are sent again because of the restore. Returns `None`
+/// unless a hub declares the session.
 pub fn repeating(session: &[u8], results: u64) -> Option<Vec<u8>> {
     let session = minicbor::decode(session).ok().filter(|it: &SessionValue| it.is_declared)?;
     let mut bytes = Vec::new();
@@ -264,8 +264,8 @@ impl RecoveredSession {
     }
 
     /// Loads one key of kind `Session`, `Progress`, `Accepted` or `Outbox`, and ignores other kinds. Pass the
-    /// base first, then the log in order: a later value replaces an earlier one, and `None` or an empty value
-    /// deletes.
+    /// database's values first, then the log's in order: a later value replaces an earlier one, and `None` or
+    /// an empty value deletes.
     pub fn take(&mut self, key: &Key<'_>, value: Option<&[u8]>) {
         let value = value.filter(|value| !value.is_empty());
         let unreadable = &mut self.unreadable;

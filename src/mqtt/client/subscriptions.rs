@@ -21,7 +21,8 @@
 //! mistaken for a repeat.
 //!
 //! **Filters that overlap** each get a SUBSCRIBE with their [identifier](crate::routes). The filters that the
-//! broker already has are sent first: a copy without an identifier must be the only copy of its record.
+//! broker already has are subscribed to first, so that a record that arrives without a subscription
+//! identifier has no second copy.
 //!
 //! **An egress** subscribes only to Home Assistant's birth message, and works without it. So it reports a
 //! refusal as an event, not as an error, and rarely asks again: some brokers refuse by disconnecting.
@@ -177,7 +178,7 @@ impl Subscriptions {
         self.protocol == Protocol::V311 && !self.are_optional
     }
 
-    /// Begins a new incarnation. With `session_present`, the broker has kept the subscriptions.
+    /// Starts over with a new broker session. With `session_present`, the broker has kept the subscriptions.
     pub(super) fn start_over(&mut self, session_present: bool) {
         if !session_present {
             self.held.clear();
@@ -418,7 +419,7 @@ impl Subscriptions {
         true
     }
 
-    /// Handles a request that the broker has read but not answered.
+    /// Handles a SUBSCRIBE or UNSUBSCRIBE that the broker has read but not answered.
     fn on_unanswered(&mut self, now: Instant, asked: SubscriptionRequest, wire: &mut Wire) {
         let filters = match asked {
             SubscriptionRequest::Subscribe(filters) if self.are_optional => {

@@ -8,9 +8,9 @@
 //!
 //! [`Inbound`](super::inbound) and [`Outbound`](super::outbound) interpret the packets. These invariants hold
 //! for both:
-//! - The broker learns of a release only after the session entry that records it is durable.
-//! - Finished entries leave from the front. A stored entry is deleted only after the session entry that marks
-//!   it as done.
+//! - PUBREL or PUBCOMP is sent only after the log entry that records the PUBREC or PUBREL is durable.
+//! - Finished entries leave from the front. A stored entry is deleted only after the log entry that marks it
+//!   as done.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut};
@@ -107,7 +107,7 @@ impl<T: Default> Window<T> {
         self.owed.pop_front_if(|(record, _)| *record <= synced).map(|(_, number)| number)
     }
 
-    /// Drops the deferred answers, which belonged to the closed connection.
+    /// Drops the deferred PUBRELs or PUBCOMPs, which belonged to the closed connection.
     pub(super) fn disconnected(&mut self) {
         self.owed.clear();
     }
@@ -229,7 +229,7 @@ impl ProgressRecorder {
         }
     }
 
-    /// Makes all pending progress due now, for example at a stop.
+    /// Makes writing the pending handshake progress to the log due now, for example at a shutdown.
     pub(super) fn make_due(&mut self, now: Instant) {
         if self.due.is_some() {
             self.want(now, now);
@@ -273,18 +273,18 @@ impl ProgressRecorder {
     }
 }
 
-/// Placeholder for the number of a log entry that was written before this start, and so is already durable.
+/// Placeholder for the number of a log entry that was written before this process started, and so is durable.
 pub(super) const RELEASED_BEFORE_START: u64 = 0;
 /// Placeholder for the number of a log entry that has not been emitted yet.
 const UNRECORDED: u64 = u64::MAX;
 /// Once this many handshakes have finished, they are logged early, with the next commit. Logging each one
-/// would write 80 bytes per record on fast storage. The cost: a crash repeats up to this many more QoS 1
-/// records.
+/// would write 80 bytes per record where storage is fast enough to commit each record alone. The cost: a
+/// crash repeats up to this many more QoS 1 records.
 const RIDE_FINISHED_MIN: usize = 16;
 /// The longest delay before a finished handshake is written to the log.
 const LAZY_EMIT: Duration = Duration::from_millis(500);
-/// The longest delay before a finished handshake is durable. An earlier crash repeats an acknowledged QoS 1
-/// record.
+/// The longest delay before a finished handshake is durable. A crash before then repeats an acknowledged
+/// QoS 1 record.
 const LAZY_SYNC: Duration = Duration::from_secs(1);
 /// How long the completion of an outgoing QoS 2 handshake may stay unsynced, in the hope of sharing another
 /// write's sync (chosen). A crash in that time repeats the PUBREL, or the record if the broker loses the

@@ -1,4 +1,4 @@
-//! The output side of a session, shared by both directions: bytes to send, outputs and session entry numbers.
+//! The output side of a client session: bytes to send, pending outputs and its log entry numbers.
 
 use std::collections::VecDeque;
 

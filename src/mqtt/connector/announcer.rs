@@ -15,10 +15,11 @@
 //! | in a [review](super::review) after the start | clears the retained record | its hash is [`WITHDRAWN`] |
 //! | in the next round | Home Assistant may have been away, as it is while the listener starts | nothing |
 //!
-//! When an object is forgotten, its entities are withdrawn twice too: at once, and in the next round. The
-//! review after a start also announces an entity again if its discovery settings have changed.
+//! When an object (a function instance) is deleted, its entities are withdrawn twice too: at once, and in the
+//! next republishing round. The review after a start also announces an entity again if its discovery settings
+//! have changed.
 //!
-//! Each withdrawal is in the epoch that changes the stored entry, so a crash loses or keeps both.
+//! A withdrawal is committed with the change to its stored announcement, so a crash loses or keeps both.
 
 use std::any::Any;
 use std::collections::HashSet;
@@ -46,7 +47,7 @@ use crate::publish::OutboxRecord;
 pub(super) struct Announcer {
     config: SessionConfig,
     /// A cache of the topics that are already announced, to save database reads. Each hash includes the
-    /// number of the broker session, so a new session makes every topic miss.
+    /// generation number of the broker session, so a new session makes every topic miss.
     known: HashSet<u64, FixedState>,
     /// The module's egresses with entities at the same broker, including this one.
     egresses: Vec<EgressConfig>,
@@ -98,7 +99,7 @@ impl Announcer {
     }
 
     /// Returns the Home Assistant announcements to publish before a value on `topic`. If the value says that
-    /// its sender was forgotten, returns the withdrawals of the topic's entities instead.
+    /// its sender was deleted, returns the withdrawals of the topic's entities instead.
     pub(super) fn records_before(
         &mut self,
         now: Instant,

@@ -1,9 +1,10 @@
 //! Sessions that module.yaml no longer names, because an ingress was removed, renamed or moved to another
 //! broker.
 //!
-//! Their brokers keep queueing for them, under MQTT 3.1.1 forever. If such a name returned, it would receive
-//! records that another ingress has already counted. So the first frame after a start marks these sessions; a
-//! marked session starts clean if it ever returns. The shell ends them at their brokers.
+//! Brokers keep queueing for sessions that module.yaml no longer names, under MQTT 3.1.1 forever. If such a
+//! name returned, it would receive records that another ingress has already counted. So the first commit
+//! after startup marks these sessions; a marked session starts clean if it ever returns. The I/O layer ends
+//! them at their brokers.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Decodes an MQTT record from the journal again, to find its target addresses or to apply new settings.
+//! Decodes an MQTT record from the journal of past calls again, to find its targets or to apply new settings.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(super) fn addressees(config: &SessionConfig, undecoded: &Envelope) -> Vec<Ad
 }
 
 /// Decodes `payload` with the settings of `subscription`, as if it had arrived with the topic and headers of
-/// the journal's message `recorded`.
+/// `recorded`, a message from the journal of past calls.
 pub fn decode_again(
     subscription: &Subscription,
     recorded: &Envelope,

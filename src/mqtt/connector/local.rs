@@ -1,7 +1,7 @@
 //! An MQTT ingress or egress at the node's own listener. It has no session: records travel as messages.
 //!
-//! It stays on the worker that owns its name, so its message ids, announcements and dead letters keep their
-//! keys when it moves from a broker. Once the listener serves, the connector ends its session at the broker
+//! The connector stays on the worker that owns its name, so its message ids, announcements and dead letters
+//! keep their keys when it moves from a broker. Once the listener serves, it ends its session at the broker
 //! and passes its outbox to the listener. Until then, switching back to the broker loses nothing. Subscribers
 //! switch later than the node, so the outbox is held until one has subscribed, or for five minutes. The
 //! listener always counts a result that finds no subscriber, and for five more minutes it also raises an
@@ -85,10 +85,10 @@ struct ConnectorAtListener {
     moved_until: Instant,
     /// The number of results in each epoch that is not committed.
     uncommitted: Vec<(Epoch, u64)>,
-    /// The incarnation and number of each entry of the former session's outbox. They are deleted when it is
-    /// published.
+    /// The key (session generation and entry number) of each stored entry of the former session's outbox.
+    /// They are deleted when that outbox is published.
     stale: Vec<(u64, u64)>,
-    /// The value for the `Session` key once the broker has ended the session.
+    /// What to store under the `Session` key once the broker has discarded the former session.
     ended: Option<Vec<u8>>,
     has_left: bool,
     /// Whether this ingress's worker has stopped accepting records.
@@ -325,8 +325,8 @@ fn count(letters: &mut Vec<(u64, u32)>, origin: u64) -> u32 {
 
 /// How long subscribers may take to follow the node from a broker to the listener (chosen).
 const HELD_MAX: Duration = Duration::from_secs(300);
-/// Stands in for the broker session number in the hashes of Home Assistant announcements. No broker session
-/// has the number 0, so each topic is announced again after a move between a broker and the listener.
+/// Stands in for the broker session's generation in the hashes of Home Assistant announcements. No broker
+/// session has the number 0, so each topic is announced again after a move between a broker and the listener.
 const INCARNATION: u64 = 0;
 /// Dead letters are counted for at most this many clients, those that caused one most recently. Costs 16 KiB.
 const CLIENTS_COUNTED_MAX: usize = 1_024;

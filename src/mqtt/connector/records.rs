@@ -173,8 +173,8 @@ fn decode<'a>(subscription: &'a Subscription, position: usize, publish: &Receive
     if let Some(key) = &mut record.repeat_key
         && position > 0
     {
-        // Deduplicate separately for each matching topic. Otherwise the record would count as a repeat of its
-        // own copy for an earlier topic.
+        // Deduplicate separately for each matching subscription. Otherwise the record would count as a
+        // duplicate of its own copy for an earlier one.
         let route = xxh3_64_with_seed(subscription.route_name().as_bytes(), 0);
         key.scope = format!("#{:x}", xxh3_64_with_seed(&key.scope, route)).into_bytes();
     }

@@ -1,7 +1,7 @@
 //! Prepares an egress's result for a broker: formats it, announces its topic, and checks its age.
 //!
 //! With `giveUpAfter`, results wait in the worker's backlog while the session cannot publish, and expire only
-//! there. A result in the outbox may have reached the broker, so giving it up could count it twice.
+//! there. A result in the outbox may have reached the broker, so it must not also become a dead letter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,8 +66,8 @@ impl Results {
         }
         let mut before = Vec::new();
         if let Some(announcer) = &mut self.announcer {
-            // Before the first connect the broker session's number is 0, so use the number 1 that it will
-            // get.
+            // Before the first connect the session's generation (`incarnation`) is 0, so use the 1 that it
+            // will get.
             before = announcer.records_before(
                 now,
                 incarnation.max(1),

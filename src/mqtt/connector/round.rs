@@ -1,8 +1,8 @@
 //! A *round*: republishes all stored Home Assistant announcements of an egress, in batches.
 //!
-//! The round's position is stored in the epoch that acknowledges Home Assistant's birth message, and then
-//! with each batch. So a round continues after a crash or a failover, and skips nothing. It does not extend
-//! the life of a stored announcement: that of a topic without records still expires.
+//! The progress of a republishing round is stored in the commit that acknowledges Home Assistant's birth
+//! message, and then with each batch. So a round continues after a crash or a failover, and skips nothing. It
+//! does not extend the life of a stored announcement: that of a topic without records still expires.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::connector::KeyApi;
@@ -13,8 +13,8 @@ use fogfun_core::value::TypeName;
 #[derive(Debug)]
 pub(super) struct Round {
     egress: TypeName,
-    /// The number of the broker session at the last connect, or 0 before the first. A change means a lost
-    /// session.
+    /// The generation number of the broker session at the last connect, or 0 before the first. A change means
+    /// a lost session.
     incarnation: u64,
     position: Position,
 }
@@ -110,7 +110,7 @@ impl Round {
     }
 }
 
-/// Returns the keys and values of an egress's next stored announcements after the key `topic`.
+/// Returns the keys and values of an egress's next stored announcements after the topic hash `topic`.
 pub(super) fn page_after(egress: &TypeName, topic: u64, worker: &dyn KeyApi) -> Vec<(u64, Vec<u8>)> {
     let prefix = id_prefix(Kind::Announced, egress.as_str(), None);
     let after = Key::Announced { id: egress.as_str(), topic }.to_vec();

@@ -97,8 +97,8 @@ struct BoolWords {
     /// The lower-case words that functions and templates may use for this value, such as `1`, `on` and
     /// `true`.
     words: [&'static str; 3],
-    /// The discovery keys, full and abbreviated, with which the user can set another payload. The first one
-    /// set wins.
+    /// The discovery keys, full and abbreviated, with which the user can override the on or off payload. The
+    /// first one set wins.
     keys: [&'static str; 4],
 }
 

@@ -1,6 +1,6 @@
 //! Recent errors of a client whose session module.yaml declares. They are kept only in memory, for `status`.
 //!
-//! A new connection clears them, because the client may have been updated.
+//! A new connection clears a client's recorded errors, because the client may have been updated.
 
 #[derive(Default)]
 pub(super) struct ClientFaults {

@@ -43,7 +43,8 @@ pub struct ListenerConfig {
     pub memory_bytes: usize,
     /// Bytes of storage for all queues together. Retained values have a separate limit of the same size.
     pub stored_bytes_max: u64,
-    /// The dead letters that one client may cause in one ingress since the start; `None` for any number.
+    /// The dead letters that one client may cause in one ingress since the node started; `None` for any
+    /// number.
     pub dead_letters_max: Option<u32>,
 }
 
@@ -150,7 +151,7 @@ impl ListenerConfig {
     }
 }
 
-/// The defaults of `module.yaml`, on the generic board.
+/// The defaults of `module.yaml`, with the `generic` board profile.
 impl Default for ListenerConfig {
     fn default() -> Self {
         Self {
@@ -191,7 +192,7 @@ const HUB_CONNECTIONS_MAX: usize = 5_000;
 /// The memory budgeted for one site's session, connection and status report (chosen: twice their maximum,
 /// which leaves as much again for queues and for recognising repeated records).
 const SITE_BYTES: usize = 8 * 1024;
-/// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest is for a record under way).
+/// The memory of a connection's TLS, in bytes (measured: 8 KB when idle; the rest buffers a TLS record).
 pub(super) const TLS_BYTES: usize = 12 * 1024;
 /// If the listener cannot serve a client for longer than this, that counts as a stall rather than as load.
 /// One second is the shortest keep-alive, so no client closes its connection after a shorter delay.

@@ -49,7 +49,7 @@ pub(super) struct ListenerState {
     pub(super) pool: Pool,
     pub(super) held: HeldRecords,
     pub(super) retained: RetainedInMemory,
-    /// `None` if there is no access list, or until the shell has read it.
+    /// `None` if there is no access list, or until the I/O layer has read it.
     pub(super) access: Option<Arc<AccessList>>,
     /// Whether the listener's stored data is damaged. It then reads and writes no storage, and only forwards
     /// QoS 0 records between its clients.
@@ -77,8 +77,8 @@ impl ListenerState {
 }
 
 impl ListenerContext<'_> {
-    /// Returns the epoch whose commit makes all changes so far durable, and marks it as awaited so that its
-    /// cut is not deferred.
+    /// Returns the epoch whose commit makes all changes so far durable, and marks it as awaited so that this
+    /// commit is not postponed.
     pub(super) fn awaited(&mut self) -> Epoch {
         self.worker.await_commit().unwrap_or_default()
     }
@@ -139,8 +139,8 @@ impl ListenerContext<'_> {
 
     /// Whether a session may read a page of records into memory. If not, it arranges a retry.
     ///
-    /// While memory is short, a page is still read now and then. That makes the listener free the memory that
-    /// stalled clients hold.
+    /// While memory is short, a page is still read from storage now and then. The resulting memory pressure
+    /// makes the listener free what stalled clients hold.
     pub(super) fn may_read_page(&mut self) -> bool {
         if !self.state.is_memory_short {
             return true;

@@ -29,7 +29,7 @@ pub enum Input {
     SomeUsers(Arc<BTreeSet<String>>),
     /// These users have been removed from the file of users, or have another password now.
     Revoked(Vec<String>),
-    /// The shell has a problem for `status` to show, such as a file that it cannot read.
+    /// The I/O layer has a problem for `status` to show, such as a file that it cannot read.
     Trouble {
         kind: AlarmKind,
         text: String,
@@ -57,7 +57,7 @@ pub enum Input {
         connection: ConnectionNumber,
         origin: String,
     },
-    /// The host closed a new connection at once, because `connections_max` connections are already open.
+    /// The I/O layer closed a new connection at once, because `connections_max` connections are already open.
     TurnedAway {
         peer: SocketAddr,
         connections_max: usize,

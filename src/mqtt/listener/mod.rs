@@ -4,8 +4,8 @@
 //! PUBLISH ─▶ client ─▶ dispatcher ─▶ each ingress that takes the topic ─▶ functions ─▶ egress ─▶ dispatcher
 //!                         └─▶ queue of each subscriber ─▶ commit ─▶ PUBLISH
 //! ```
-//! It is one [`Connector`] for all clients, on worker 0, whose thread has the sockets. So one epoch and one
-//! sync serve all of them, and records have one order. The ingresses and egresses at the listener stay on
+//! It is one [`Connector`] for all clients, on worker 0, whose thread has the sockets. So one commit and one
+//! fsync serve all clients, and records have one order. The ingresses and egresses at the listener stay on
 //! the workers that own their names, and exchange records with it as messages.
 //!
 //! | module | has |
@@ -24,8 +24,8 @@
 //! Invariant: an acknowledgement or a record is sent only after the changes that it confirms are committed. A
 //! client's record with QoS 0 confirms nothing, so it is sent at once.
 //!
-//! It does not know sockets, passwords or the boards. docs/internals/decisions/0022-the-listener.md gives the
-//! reasons.
+//! The listener knows nothing of sockets, passwords or the cluster.
+//! docs/internals/decisions/0022-the-listener.md gives the reasons.
 
 mod access;
 mod client_faults;
@@ -124,13 +124,13 @@ struct ListenerConnector {
     server: Server,
     state: ListenerState,
     phase: Phase,
-    /// The inputs since the last flush.
+    /// The inputs since the last call of `flush`.
     inputs: Vec<Input>,
 }
 
 enum Phase {
-    /// The listener has not read its stored sessions yet. `older_boards` and `users` are `None` until the
-    /// host has sent them.
+    /// The listener has not read its stored sessions yet. `older_boards` and `users` are `None` until the I/O
+    /// layer has sent them.
     Unread {
         is_outdated: bool,
         older_boards: Option<Vec<String>>,

@@ -62,10 +62,10 @@ pub(super) struct Server {
     sweep_at: Option<Instant>,
     /// The requests of egresses that hold back their results until a topic has a subscriber.
     awaited: Vec<Record>,
-    /// The memory of the wills that were published since storage last had room.
+    /// The bytes of the wills that were published while storage had no room. Reset once it has room.
     late_will_bytes: usize,
     is_stopping: bool,
-    /// Whether a stop has closed the connections.
+    /// Whether the shutdown has closed all connections.
     is_closed: bool,
 }
 
@@ -311,15 +311,15 @@ impl Server {
     }
 
     /// Returns the current limits for a client: whether it may publish, how many bytes may wait in its
-    /// connection, and the memory left for filters. Sessions may use three quarters of the memory; from half
-    /// on, far less may wait.
+    /// connection, and the memory left for filters. Sessions may use three quarters of the memory; once they
+    /// use half, the limit on waiting bytes drops sharply.
     fn allowance(&self, context: &ListenerContext<'_>) -> Allowance {
         let usage = self.sessions.usage();
         let bytes_max = context.state.config.memory_bytes;
         let is_short = usage.sessions >= bytes_max / 2;
         let usual = if is_short { SMALL_BYTES_MAX / 64 } else { SMALL_BYTES_MAX };
-        // Let a stuck connection buffer more than usual only while less than half of the memory for large
-        // packets is used, because the extra bytes are charged to that memory.
+        // Let a connection whose PUBLISHes are stuck buffer more of them only while less than half of the
+        // memory for large packets is used, because the extra bytes are charged to that memory.
         let has_spare = !is_short && usage.large < large_bytes_max(context) / 2;
         Allowance {
             may_publish: self.dispatcher.is_open() && !self.is_stopping && !context.state.is_damaged,
@@ -454,7 +454,7 @@ fn is_live(session: &Session) -> bool {
     session.connection.as_ref().is_some_and(|connection| !connection.is_ended())
 }
 
-/// The kinds of keys that begin with a session number.
+/// The kinds of storage keys that begin with a session number.
 const SESSION_KINDS: [Kind; 3] = [Kind::Filter, Kind::Held, Kind::Queued];
 /// The upper limit on the memory for all clients' partly received large packets, in bytes.
 const LARGE_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -27,8 +27,8 @@ pub(super) struct StoredSession<'a> {
     #[n(2)]
     pub(super) expiry_s: u32,
     /// When the client disconnected, in milliseconds on the node's runtime clock; `None` while it is
-    /// connected, or has a `will`. With a `declaration`, this is instead the time at which the site's user
-    /// was removed.
+    /// connected, or has a `will`. With a `declaration`, this is instead the time at which the client's login
+    /// was removed from `usersFile`.
     #[n(3)]
     pub(super) absent_since_ms: Option<u64>,
     /// A record number above all that the session's queue has used; `None` if it never had a record.
@@ -41,25 +41,26 @@ pub(super) struct StoredSession<'a> {
     /// `Some(true)` if the client is disconnected only because the node stopped.
     #[n(6)]
     pub(super) is_expected: Option<bool>,
-    /// The client's will, if it is retained. Older versions delete it when they start.
+    /// The client's will, if it is retained. Older versions delete the will when they start.
     #[b(7)]
     pub(super) will: Option<StoredWill<'a>>,
-    /// `Some(true)` if the session is clean, and stored only for its will. To older versions it has expired.
+    /// `Some(true)` if the session is clean, and stored only for its will. Older versions see the session as
+    /// expired.
     #[n(8)]
     pub(super) is_clean: Option<bool>,
     /// `Some(true)` if the client has never published a record to an ingress. Older versions omit it.
     #[n(9)]
     pub(super) has_fed_no_ingress: Option<bool>,
-    /// Set if module.yaml has declared the session. Older versions delete it when they start.
+    /// Set if module.yaml has declared the session. Older versions drop this field when they start.
     #[b(10)]
     pub(super) declaration: Option<StoredDeclaration<'a>>,
 }
 
 #[derive(Encode, Decode)]
 pub(super) struct StoredDeclaration<'a> {
-    /// When the client disconnected. A declared session stores that here and not in its own
-    /// `absent_since_ms`, so a leader whose module does not declare it counts the absence from its own start,
-    /// and does not expire it at once.
+    /// When the client disconnected. It is stored here and not in `StoredSession::absent_since_ms`, so a
+    /// leader whose module.yaml does not declare the session counts the absence from its own start, and does
+    /// not expire it at once.
     #[n(0)]
     pub(super) absent_since_ms: Option<u64>,
     #[n(1)]
@@ -126,8 +127,8 @@ pub(super) struct StoredDelivery<'a> {
 }
 
 pub(super) const DISPATCHER: u64 = 0;
-/// The packet id under whose key the hashes of a site's unfinished QoS 2 records are stored. No real packet
-/// has it. An older version treats the key as a handshake that the client has forgotten.
+/// The packet id under whose key the hashes of a remote node's unfinished QoS 2 records are stored. No real
+/// packet has it. An older version treats the key as a handshake that the client has forgotten.
 pub(super) const INTERRUPTED_ID: u16 = 0;
 
 pub(super) fn client_key(id: &str) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! Tells whether the waiting calls of a method still fit its parameters.
+//! Tells whether the stored calls of a method still fit its parameters after a change of the code.
 //!
 //! A call stores its arguments as the caller has written them: by position, or in Python also by name.
 

@@ -14,13 +14,14 @@ pub struct Effects {
     pub reply: Option<String>,
 }
 
-/// A result or a question. A test can compare it with a pair, such as `("alert/front", "open")`.
+/// A published value, or a question to a service or task. A test can compare it with a pair, such as
+/// `("alert/front", "open")`.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sent {
     /// The MQTT topic, or else the name of the output, the service or the task.
     pub to: String,
-    /// The payload or the body. A question has its placeholders before its JSON, as in `page=2`.
+    /// The payload or the body. For a question, its filled placeholders, such as `page=2`, precede the JSON.
     pub payload: String,
 }
 

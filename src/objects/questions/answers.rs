@@ -1,4 +1,4 @@
-//! Takes answers, the outcomes of tasks and timeouts, and closes a question that has all its answers.
+//! Handles answers, task outcomes and timeouts, and closes a question that has all its answers.
 
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::function::{OperationOutcome, OperationResult};

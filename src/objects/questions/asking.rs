@@ -1,4 +1,4 @@
-//! Asks: sends the parts of a question, sets its timer, and notes it among the open questions.
+//! Sends a question to each of its recipients, sets its timeout, and stores it among the open questions.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ use crate::egress::Egresses;
 use crate::encoding::json_value;
 use crate::outputs::QuestionTarget;
 
-/// The answers that one id may wait for. Chosen: that many open questions with small arguments fit a state.
+/// The most answers that one object may wait for. Chosen: that many open questions with small arguments fit a
+/// state.
 const AWAITED_MAX: usize = 1000;
 /// An egress normally times out its own questions: it reports the reason in the commit that stops their
 /// retries. The asker's timer is only a fallback, so it fires this much later.
@@ -72,8 +73,9 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     questions.store(context)
 }
 
-/// Derives a ticket from the time and a checksum, so that it needs no stored counter and a replay gets the
-/// same ticket. The checksum includes the function type, because all types of an id share their timer tokens.
+/// Derives a question's id, its ticket, from the time and a checksum, so that it needs no stored counter and
+/// a replay gets the same ticket. The checksum includes the function type, because all function types with
+/// the same id share their timer tokens.
 fn new_ticket(context: &Context<'_>, questions: &OpenQuestions, open: &StoredQuestion) -> Result<String> {
     let time_us = context.now().timestamp().as_microsecond();
     let of_type = crc32c::crc32c(context.self_address().function_type().as_str().as_bytes());

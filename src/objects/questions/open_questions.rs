@@ -1,7 +1,7 @@
-//! The state `_questions`, which has each open question of an object under its ticket.
+//! The state `_questions`, which has each open question of an object under the question's id, its ticket.
 //!
 //! Invariants:
-//! - An object without open questions has no such state.
+//! - An object without open questions has no state `_questions`.
 //! - The state keeps room for a short failure in place of each answer that has yet to come.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,8 @@ use crate::encoding::{json_value, pack};
 
 pub(crate) const QUESTIONS_STATE: &str = "_questions";
 const STATE: SmolStr = SmolStr::new_static(QUESTIONS_STATE);
-/// The bytes reserved for each pending answer: enough to replace `null` by the asker's longest failure.
+/// The bytes reserved for each pending answer: enough to replace `null` by the longest failure that the
+/// asking object itself stores, such as a timeout.
 const FAILURE_BYTES: usize = 100;
 
 pub(super) struct OpenQuestions(pub(super) BTreeMap<String, StoredQuestion>);
@@ -40,7 +41,7 @@ pub(crate) struct StoredQuestion {
 /// The object or the HTTP client that waits for what a method returns.
 #[derive(Serialize, Deserialize, Clone)]
 pub(crate) struct ReplyTo {
-    /// The function type and the id.
+    /// The caller's function type and id.
     to: [SmolStr; 2],
     #[serde(default, skip_serializing_if = "String::is_empty")]
     ticket: String,
@@ -81,8 +82,8 @@ impl StoredQuestion {
 }
 
 impl ReplyTo {
-    /// Records where to send the reply. `answer` has the question's ticket and text, unless the caller is an
-    /// HTTP client.
+    /// Records where to send the reply. `answer` has the question's ticket (its correlation id) and text,
+    /// unless the caller is an HTTP client.
     pub(crate) fn new(caller: &Address, answer: RawAnswer) -> Self {
         let to = [caller.function_type().as_str().into(), caller.id().into()];
         Self { to, ticket: answer.ticket, question: answer.question }

@@ -1,12 +1,13 @@
 //! The state `_tasks`, which lets an object run one task at a time.
 //!
-//! The state lists the tasks in the order of their questions. Only the first is an operation of the node.
+//! The state lists the tasks in the order in which they were asked for. Only the first has been started, as
+//! an async operation of the node.
 //!
 //! Invariants:
-//! - The first task stays until its outcome has come, even after its timeout, since no timeout frees a
-//!   thread.
-//! - Any other task is removed at its timeout. So no task starts after its timeout, and the open questions
-//!   bound the list.
+//! - The first (running) task stays listed until its outcome has come, even after its timeout, since no
+//!   timeout frees a thread.
+//! - A task that is still queued is removed at its timeout. So no task starts after its timeout, and the
+//!   unanswered questions bound the list.
 
 use fogfun_core::admin::questions::TASKS_TYPENAME;
 use fogfun_core::{Context, FunctionError, TypeName};
@@ -18,7 +19,7 @@ use crate::Result;
 use crate::encoding::json_value;
 
 pub(crate) const TASKS_STATE: &str = "_tasks";
-/// The type of an operation's request.
+/// The type name of the request with which a task is started as an async operation.
 pub(crate) const TASK_TYPENAME: &str = "fogfun.types/task";
 const STATE: SmolStr = SmolStr::new_static(TASKS_STATE);
 
@@ -60,7 +61,7 @@ pub(super) fn on_ended(context: &mut Context<'_>, ticket: &str) -> Result<Vec<(T
     Ok(refused)
 }
 
-/// Removes the tasks of a question that have not begun by its timeout, and returns their tickets.
+/// When a question times out, removes those of its tasks that have not begun, and returns their tickets.
 pub(super) fn on_timeout(context: &mut Context<'_>, question: &str) -> Result<Vec<String>> {
     let mut calls = load(context)?;
     if !calls.iter().any(|call| call.is_part_of(question)) {

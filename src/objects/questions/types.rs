@@ -1,4 +1,4 @@
-//! What can be asked, and the type in which a continuation takes the answers.
+//! What an object can ask, and the type in which its `#[then]` method takes the answers.
 
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Context, Failed, FunctionError};
@@ -118,7 +118,7 @@ impl<Q: Single> Ask for Vec<Q> {
     note = "`T` must implement `serde::Deserialize`"
 )]
 pub trait Answers: Sized {
-    /// Takes as many of the answers as the type has.
+    /// Takes one answer for each `Answer` in this type.
     fn read(answers: &mut std::vec::IntoIter<RawAnswer>, context: &mut Context<'_>) -> Result<Self>;
 }
 

@@ -57,7 +57,7 @@ pub(super) struct ProbeResult {
     wrappers: usize,
 }
 
-/// A type that only wraps itself would never end the probe.
+/// The most options and newtypes that a probe unwraps. A type that only wraps itself would never end it.
 const WRAPPERS_MAX: usize = 64;
 
 /// Finds the form of the part at `path`. With a `sample` of JSON, finds whether the part accepts that.

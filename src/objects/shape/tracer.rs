@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 use super::probe::{Form, NamedType, ProbeResult, Step, probe};
 use super::{Attribute, Shape, Structs};
 
-/// Collects the structs of all types that it traces.
+/// Discovers the shapes of types through serde, and collects the structs that occur in them.
 #[derive(Default)]
 pub struct Tracer {
     pub(crate) structs: Structs,
-    /// The shape of each struct and enum by its identity. It has no sample yet while its parts are traced.
+    /// The shape of each struct and enum by its serde visitor's type name. It has no sample JSON yet while
+    /// its parts are traced.
     known: BTreeMap<&'static str, TracedType>,
     has_found_zone: bool,
 }

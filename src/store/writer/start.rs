@@ -36,7 +36,7 @@ pub struct Recovered {
     pub time: TimeStamp,
     /// The random number that identifies the data directory.
     pub identity: u64,
-    /// A number that goes into record ids. It differs for each leadership of a cluster, so that two leaders
+    /// A number that goes into message ids. It differs for each leadership of a cluster, so that two leaders
     /// never use the same id.
     pub ids: u64,
     pub created: bool,
@@ -351,8 +351,8 @@ impl DirectoryContents {
     }
 }
 
-/// Creates this start's new segment. It repeats the entries that are not proven to be synced, and adds the
-/// session entries salvaged after a corruption.
+/// Creates the new log segment that is begun each time the store is opened. It repeats the entries that are
+/// not proven to be synced, and adds the MQTT session entries salvaged after a corruption.
 fn begin_log<D: Disk>(log: &mut Log<D>, scan: &Scan) -> io::Result<(Mark, u64)> {
     let records = scan.salvage.iter().map(|(key, value)| (key.clone(), value.clone())).collect::<Vec<_>>();
     let mut entries: Vec<Entry> = scan.tail.iter().cloned().collect();

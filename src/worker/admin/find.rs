@@ -119,7 +119,7 @@ impl SearchFilter {
     }
 }
 
-/// Where a request may stop when its budget is spent.
+/// Where a list or search request may stop once it has read its maximum of entries.
 #[derive(Clone, Copy)]
 enum EndsAfter {
     Entry,

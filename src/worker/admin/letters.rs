@@ -213,5 +213,5 @@ fn common_reason(reason: &str, id: &str) -> String {
     common
 }
 
-/// A shorter id could appear in a reason by chance, as part of a word.
+/// A shorter id is not stripped from a dead letter's reason, because it could be part of a word by chance.
 const ID_IN_TEXT_BYTES_MIN: usize = 3;

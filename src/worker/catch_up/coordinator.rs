@@ -7,7 +7,7 @@
 //! A *step* consists of the rounds with one hold. It is settled when no message is left, or when its messages
 //! have had [`ROUNDS_MAX`] rounds to pass from function to function.
 //!
-//! Invariant: what a step releases is in its mailbox before the next step releases anything.
+//! Invariant: the timers and ticks that a step releases are in their mailboxes before the next step begins.
 
 use std::collections::VecDeque;
 
@@ -34,7 +34,7 @@ pub(super) struct Coordinator {
 
 #[derive(Debug)]
 struct Progress {
-    /// The time at which the rounds stop waiting for records.
+    /// The time at which the catch-up stops waiting for the records from the downtime.
     deadline: Instant,
     waits_for_records: bool,
     hold: Hold,

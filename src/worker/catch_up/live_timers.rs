@@ -1,5 +1,5 @@
-//! Finds the timers that live records have set during a catch-up.
-//! The downtime did not delay these timers, so each waits only for the overdue timers of its own address.
+//! Finds the timers that new records, as opposed to those from the downtime, have set during a catch-up. The
+//! downtime did not delay these timers, so each waits only for the overdue timers of its own address.
 //!
 //! A call is *live* if its last message arrived during the catch-up, and is either a record that was not
 //! queued, or a message from an address whose last call was live. Workers announce those addresses to each
@@ -29,8 +29,8 @@ pub(crate) struct LiveTimers {
     /// The hashes of the addresses, on all workers, whose last call was live: caused by a record that arrived
     /// during the catch-up and was not queued during the downtime.
     senders: BTreeSet<u64>,
-    /// The timers that live calls have set, which need not wait for the catch-up, keyed by [`slot_of`]. A
-    /// cancelled timer stays here until its due time.
+    /// The timers set by calls that new records have caused, which need not wait for the catch-up, keyed by
+    /// [`slot_of`]. A cancelled timer stays here until its due time.
     timers: BTreeMap<u64, LiveTimer>,
     first_due_ms: Option<u64>,
     paused_until: Instant,
@@ -162,7 +162,8 @@ fn hash_of(value: &impl Hash) -> u64 {
     FixedState::default().hash_one(value)
 }
 
-/// The live addresses and the live timers that a worker remembers. Chosen: about 200 KB together.
+/// The most addresses, and the most timers, that a worker marks as exempt from a catch-up. Chosen: about 200
+/// KB together.
 const LIVE_MAX: usize = 4_096;
 /// The most overdue timers that one search for live timers visits. The search blocks the worker (chosen).
 const VISITS_MAX: u32 = 10_000;

@@ -4,9 +4,9 @@
 //! record ─┬──────────────────────────────────────────────────┬─▶ outbox (memory) ─▶ peer
 //!         └─▶ backlog (overlay, then base) ─ a page at a time ┘
 //! ```
-//! A backlog begins when the peer is away and the outbox has its share of the account. It is the stored
-//! mailbox of the connector's address, so recovery also finds there the late messages of the last epoch.
-//! An ingress has a backlog while its key group is damaged, and for posted records that outlive an epoch. An
+//! A backlog begins when the peer is away and the outbox has used up its share of memory. It is the stored
+//! mailbox of the connector's address, so recovery also finds there the late messages of the last epoch. An
+//! ingress has a backlog while its key group is damaged, and for posted records that outlive an epoch. An
 //! egress that damage keeps closed stores all its records there.
 //!
 //! Invariants:
@@ -14,7 +14,8 @@
 //!   [held back](super::held_senders), or were [refused](super::refused_results). Records that may be lost
 //!   never enter it.
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
-//! - A backlog drains into a full log if folds fail. The log then exceeds its bound by the backlog's records.
+//! - If folds fail, a backlog still drains, even into a full log. The log then exceeds its bound by the
+//!   backlog's records.
 //! - A full backlog pauses the worker. While the peer is connected, a backlog counts as full as soon as it
 //!   grows, so functions cannot outrun a slow peer. A backlog whose records expire is exempt from that.
 
@@ -326,5 +327,5 @@ fn scan(
     })
 }
 
-/// Approximate bytes that moving a record takes beyond its stored size: an outbox entry and a delete.
+/// Approximate bytes that moving a record to the outbox takes beyond its stored size: an entry and a delete.
 pub(super) const MOVED_BYTES: usize = 256;

@@ -26,8 +26,8 @@ impl Connectors {
         orphans.map(|orphan| orphan.unsent()).sum()
     }
 
-    /// The number of records that wait for the site or the client of this name, if this worker has the
-    /// listener.
+    /// The number of records that wait for the site (a remote node) or the client of this name, if this
+    /// worker runs the MQTT listener.
     pub(crate) fn count_queued(&self, name: &str) -> u64 {
         let listener = self.find_listener().and_then(|index| self.slots[index].connector.as_ref());
         listener.map_or(0, |listener| listener.queued_for(name))
@@ -70,7 +70,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         Ok(count)
     }
 
-    /// Deletes the queues of a site or a client. Returns the number of records in them.
+    /// Deletes the MQTT listener's queues for a site (a remote node) or a client. Returns their record count.
     pub(crate) fn drop_queued(&mut self, now: Instant, name: &str) -> Result<u64, String> {
         let count = self.connectors.count_queued(name);
         let Some(index) = self.connectors.find_listener() else { return Ok(0) };

@@ -38,7 +38,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) -> Result<(), BaseError> {
         self.check_phase()?;
         let module = &self.config.application.connectors();
-        // The stored entries of each home id. Each connector removes its own entries when it opens.
+        // The stored entries, by the name under which connectors store their data. Each connector removes its
+        // own entries when it opens.
         let mut homes = Vec::<(&str, StoredEntries)>::new();
         for (index, config) in module.iter().enumerate() {
             let name = config.home_id();
@@ -316,8 +317,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if !self.storage.is_sound(group) {
             match self.connectors.slots.iter().position(|slot| slot.is_named(target.id())) {
                 Some(index) => self.push_backlog(index, arrival, &envelope),
-                // The module no longer declares this egress, so this is an unsent message that the start has
-                // resent. Store it in the egress's backlog.
+                // The module no longer declares this egress, so this is an unsent message that was resent at
+                // startup. Store it in the egress's backlog.
                 None => Backlog::default().push(&mut self.storage, target, arrival, &envelope),
             }
             return true;

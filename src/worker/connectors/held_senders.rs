@@ -5,9 +5,9 @@
 //!           ▲         ▲       │ ▲
 //!           a's first b's     │ the line, which is read in order
 //! ```
-//! A read of the line passes over a record if its sender has its [`Allowance`] in the outbox, or is held back
-//! already. When half of the allowance is free again, a read begins at that sender's first record. It also
-//! serves the other held senders that it meets, so senders that recover together share their reads.
+//! A read of the line skips a record if its sender has used up its [`Allowance`] of the outbox, or is held
+//! back already. When half of the allowance is free again, a read begins at that sender's first record. It
+//! also serves the other held senders that it meets, so senders that recover together share their reads.
 //!
 //! Invariants:
 //! - All records of a held sender from its first one on are in the backlog. The base may still have records
@@ -16,7 +16,7 @@
 //! - The line is read only while every held sender uses half of its allowance, and the outbox is within its
 //!   share. That bounds the number of held senders to about twice [`STILL_PARTS`].
 //!
-//! Nothing of this is stored. After a start, the whole backlog is the line.
+//! Which senders are held is not stored. After a restart, the whole backlog counts as unread.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(super) struct HeldSenders(BTreeMap<Option<Address>, HeldSender>);
 
 #[derive(Debug)]
 struct HeldSender {
-    /// A lower bound of the arrival numbers of the sender's records.
+    /// A lower bound of the arrival numbers of the sender's records in the backlog.
     first: u64,
     /// Whether the current read of the backlog may move this sender's records to the outbox. It is false once
     /// the read has skipped one of them, to keep their order.
@@ -92,7 +92,7 @@ pub(super) enum Allowance {
     Still,
 }
 
-/// How much of its allowance a sender has left.
+/// How much of its allowance of outbox memory a sender has left.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
     Half,

@@ -1,4 +1,4 @@
-//! Lists the ids that have state for a connector, a page at a time, from whichever worker owns them.
+//! Answers a connector's queries for the ids that have state, a page at a time, on the worker that owns them.
 //!
 //! ```text
 //! connector ─ query ─▶ its worker ─ channel ─▶ owner of the cursor ─ page ─▶ back the same way
@@ -111,7 +111,7 @@ impl Listings {
         self.pending.iter().any(PendingListing::is_for_page)
     }
 
-    /// Advances the query that has been due longest. Returns a page for a connector of this worker.
+    /// Advances the query for ids that has been due longest. Returns a page for a connector of this worker.
     pub(super) fn step(
         &mut self,
         now: Instant,
@@ -199,8 +199,8 @@ impl PendingListing {
     }
 }
 
-/// The longest time that a page waits for free memory. Other data may keep memory short forever, and the list
-/// must still finish.
+/// The longest time that a page of listed ids waits for free memory. Other data may keep memory short
+/// forever, and the list must still finish.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The most addresses in a page. Chosen: a Python function on a Raspberry Pi handles them in about 0.1 s.
 const PAGE_MAX: usize = 256;

@@ -1,11 +1,11 @@
-//! A worker's part in [a move](fogfun_core::connector::moving): its phase, the queries of the gateway, and
-//! the stand-in for functions that have left.
+//! A worker's part in [a move](fogfun_core::connector::moving) to Flink: its phase, the queries of the
+//! gateway, and the stand-in for functions that have moved.
 //!
-//! All code for a move is here and in `drive`. The other parts only read the phase: it closes the ingresses,
-//! holds the timers, and sends messages and timers through [`relayed`] and [`relayed_timer`].
+//! All code for a move to Flink is here and in `drive`. The other parts only read the phase: it closes the
+//! ingresses, holds the timers, and sends messages and timers through [`relayed`] and [`relayed_timer`].
 //!
 //! Invariants:
-//! - A worker counts only after its ingresses know the phase.
+//! - A worker counts its remaining work only after its ingresses know the phase.
 //! - The gateway's worker counts last, so it has all messages that the others sent before they counted.
 
 use std::collections::VecDeque;

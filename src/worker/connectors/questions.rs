@@ -1,5 +1,5 @@
-//! A worker's part in questions: it passes answers on, and itself answers a question that would otherwise be
-//! refused, dropped, or become a dead letter.
+//! A worker's part in questions (requests whose answer a function awaits): it passes answers on, and itself
+//! answers a question that would otherwise be refused, dropped, or become a dead letter.
 //!
 //! Invariants:
 //! - The epoch that removes a question also has its answer.
@@ -170,7 +170,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.send(now, from, message);
     }
 
-    /// Reports in the log and in `status` that the function at `index` could not read an answer.
+    /// Reports in the log and in `status` that the function at `index` could not read a question's answer.
     #[cold]
     pub(crate) fn report_unread(&mut self, now: Instant, index: InstanceIndex, unread: &Unread) {
         let Unread { asked, reason, .. } = unread;
@@ -217,7 +217,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     }
 }
 
-/// The egresses and function types whose failures are kept. Chosen: more than `status` can usefully show.
+/// The most entries in the list of failed questions. Chosen: more than `status` can usefully show.
 const FAILURES_MAX: usize = 16;
 pub(crate) const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not connected \
     since its upgrade: see `fogfun status`, and upgrade or remove that board";

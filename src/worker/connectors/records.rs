@@ -1,11 +1,11 @@
 //! The worker as a connector's [`WorkerApi`], and the path of a record from there to the mailboxes of its
 //! targets.
 //!
-//! A record whose repeat key is remembered is counted, and not routed. An *accepted* record that cannot be
-//! decoded or routed becomes a dead letter of its ingress, and is acknowledged at the commit like any other.
-//! An *offered* record is refused instead.
+//! A record whose deduplication key was seen before is counted, and not routed. An *accepted* record that
+//! cannot be decoded or routed becomes a dead letter of its ingress, and is acknowledged at the commit like
+//! any other. An *offered* record, whose sender waits for the outcome, is refused instead.
 //!
-//! Messages for programs and undecoded records are stamped with the time, which a retry keeps.
+//! Undecoded records, and messages for programs, are stamped with their arrival time, which a retry keeps.
 
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -119,8 +119,8 @@ impl<B: BaseRead, N: Notes> WorkerApi for LentWorker<'_, B, N> {
                 return worker.refuse(now, index, stamped(&worker.notes), Refusal::Undecodable, reason);
             }
         };
-        // A record with a deduplication key waits in the backlog if its key group is damaged, so that the key
-        // cannot be looked up, or if earlier records wait there.
+        // A record with a deduplication key waits in the backlog if damage to its key group prevents the
+        // lookup, or if earlier records wait there.
         let slot = &worker.connectors.slots[index];
         let group = slot.home().group;
         let has_key = record.repeat_key.is_some();
@@ -264,7 +264,7 @@ impl<B: BaseRead, N: Notes> PeerApi for LentWorker<'_, B, N> {
 impl<B: BaseRead, N: Notes> KeyApi for LentWorker<'_, B, N> {
     fn remember(&mut self, key: &Key<'_>, data: &[u8]) -> Vec<u8> {
         let mut entry = DeduplicationEntry::new(key);
-        // An entry that cannot be read counts as absent, so the connector at worst repeats something.
+        // An entry that cannot be read counts as absent, so the connector at worst sends a duplicate.
         let _unread = entry.read(&self.worker.storage);
         let before = entry.replace(data);
         self.worker.remember(self.now, entry);
@@ -561,8 +561,8 @@ fn why_ignored(kind: Counter) -> Option<&'static str> {
     }
 }
 
-/// The approximate bytes that accepting a record adds to the epoch's frame: its number is written, and
-/// deleted when its handshake ends.
+/// The approximate bytes that accepting a record adds to the epoch's frame: a key that marks it as accepted
+/// is written, and deleted when the handshake with the peer ends.
 const ACCEPTED_BYTES: usize = 128;
 /// The capacity to which the reused buffer `routed` shrinks after each record, because the memory account
 /// does not count that buffer.

@@ -8,7 +8,7 @@
 //! to its own arrival number, so it keeps its place and its message id. Later results of that topic are held
 //! behind it. Any other refusal concerns one result, which gets a new number and holds up no other.
 //!
-//! A *pass* retries the held results a page at a time, and waits until each page has left the outbox:
+//! A *pass* retries the refused results a page at a time, and waits until each page has left the outbox:
 //!
 //! ```text
 //! Untried ─ its first result is sent ─▶ Trying ─ that has left ─▶ Taken: the others are sent
@@ -16,11 +16,11 @@
 //!    └───────── the next pass ───────── Refused ◀───────────────────┘
 //! ```
 //! Invariants:
-//! - One frame deletes a result from the outbox and holds it, or the reverse.
-//! - The overlay hides each held result that has left, so a read finds only those that wait.
+//! - A result moves between outbox and backlog atomically, in one log frame.
+//! - The overlay hides each result that has left the backlog, so a read finds only those that wait.
 //!
-//! Only the results are stored. A start finds their topics by the headers. Earlier versions ignore those, and
-//! send the results like any others.
+//! Only the results are stored. At startup, their headers give their topics. Older releases ignore those
+//! headers, and send the results like any others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) struct RefusedResults {
     topics: BTreeMap<TopicHash, Topic>,
     records: u64,
-    /// The stored size of all held results, keys included.
+    /// The stored size of all refused results in the backlog, keys included.
     bytes: u64,
     pass: Pass,
     /// The bytes that the peer has refused in this pass of retries. They lengthen the pause before the next
@@ -153,7 +153,7 @@ impl RefusedResults {
         self.topics.get(&topic).is_some_and(Topic::is_due)
     }
 
-    /// Notes that a held result has entered the outbox.
+    /// Notes that a refused result has moved from the backlog to the outbox for a retry.
     pub(super) fn on_retry(&mut self, topic: TopicHash, sent: Option<SentAt>, entered: u64) {
         self.pass = Pass::Sent { entered };
         let Some(topic) = self.topics.get_mut(&topic) else { return };
@@ -184,8 +184,8 @@ impl RefusedResults {
         }
     }
 
-    /// Makes all results due, for a read that drops them. Returns the arrival number at which that read
-    /// starts.
+    /// Makes all refused results due, so that one read can drop them. Returns the arrival number at which
+    /// that read starts.
     pub(super) fn begin_drop(&mut self) -> Option<u64> {
         self.forget_empty_topics();
         for topic in self.topics.values_mut() {
@@ -253,7 +253,7 @@ impl Topic {
 }
 
 impl TopicHash {
-    /// The pseudo-topic of all results that block no other result.
+    /// The pseudo-topic of the refused results that need no ordering, and so block no other result.
     pub(super) const UNORDERED: Self = Self(0);
 
     pub(super) fn of(topic: &str) -> Self {

@@ -1,4 +1,4 @@
-//! The stored keys of connectors during a start: the replayed log, laid over the base.
+//! The connectors' stored entries during startup: the replayed log, laid over the LMDB base.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -114,7 +114,7 @@ impl StoredConnectors {
         })
     }
 
-    /// Adds the base's keys with this prefix, unless the log has replaced them.
+    /// Adds the LMDB base's keys with this prefix, unless the log has replaced them.
     fn read(
         &mut self,
         base: &impl BaseRead,

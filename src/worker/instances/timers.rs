@@ -1,6 +1,6 @@
 //! Cancels the timers that addresses have set for themselves, and that already wait in their mailboxes.
 //!
-//! The address itself cancels such a timer by any use of its token. Another function type of the same id may
+//! The address that set a timer cancels it by any use of its token. Another function type of the same id may
 //! cancel it too, but is free to set a timer of its own under that token.
 
 use std::collections::BTreeSet;

@@ -12,7 +12,8 @@
 //!
 //! Invariants:
 //! - Each mark belongs to a message of the mailbox, and stays in memory while that message is spilled.
-//! - A cancelled timer is stored whole, because an older version ignores the mark and delivers the message.
+//! - A cancelled timer is stored whole, because an older FogFun release ignores the mark and delivers the
+//!   message.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -27,7 +28,7 @@ pub(super) struct OwnTimers(Option<Box<MarkedTimers>>);
 struct MarkedTimers {
     /// Arrival numbers in ascending order, each with its mark.
     marks: VecDeque<(u64, TimerMark)>,
-    /// The stored timers that the working epoch has cancelled. They count towards the epoch's bound.
+    /// The stored timers that the working epoch has cancelled. They count towards the epoch's size limit.
     rewrites: BTreeMap<u64, Envelope>,
 }
 

@@ -9,7 +9,7 @@ use fogfun_core::wiring::RESERVED_NAMESPACE;
 use super::windows;
 use crate::instances::pause::{Front, Pause, Renaming};
 
-/// The type under which messages wait while the rename of a state rewrites some of them.
+/// The temporary function type under which messages wait while the rename of a state rewrites some of them.
 const ASIDE: TypeName = TypeName::from_static("fogfun.rename/waiting");
 
 pub(super) struct Plan {

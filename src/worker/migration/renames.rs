@@ -10,7 +10,7 @@
 //! - Nothing is stored before all members have the module.
 //! - If a program serves the function, the migration begins and the function runs only after that program has
 //!   confirmed the new name. Each start asks again, because the code may have gone back without the module.
-//! - A former name is stored with the first stage of its migration, and settled with the end.
+//! - A former name is stored with the first stage of its migration, and marked *settled* when that ends.
 //! - No message waits under a settled name. So a module without the rename unsettles it in its first epoch.
 //!
 //! | a board with the old module takes over | and |
@@ -67,7 +67,7 @@ impl Renames {
         std::mem::take(&mut self.has_changed)
     }
 
-    /// The next rename to migrate, unless it waits for its program.
+    /// The next rename to migrate, unless its program has yet to confirm the new name.
     pub(super) fn next_pending(&self) -> Option<&Rename> {
         let next = self.declared().find(|rename| !self.is_settled(rename))?;
         self.unconfirmed.iter().all(|(rename, _)| rename != next).then_some(next)
@@ -83,7 +83,7 @@ impl Renames {
         self.declared().find(|declared| declared.retires(rename.present()))
     }
 
-    /// Notes that a migration has passed its check.
+    /// Notes that a migration has passed its stage `Check`, and so begins to change data.
     pub(super) fn on_begun(&mut self, migration: &Migration) {
         if let Some(rename) = migration.rename().filter(|rename| self.is_declared(rename)) {
             self.put(FormerName { rename, is_settled: false });

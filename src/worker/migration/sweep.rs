@@ -8,10 +8,11 @@
 //!
 //! Messages can only be appended to a mailbox. So the messages of the new type are first appended to the
 //! earlier ones of the old type, and then all of them move to the new type. A stored message cannot be
-//! changed in place either. So if windows are renamed, each mailbox with one of their messages moves to a
-//! temporary type and back.
+//! changed in place either. So if a state of time windows is renamed, each mailbox with one of their messages
+//! moves to a temporary type and back.
 //!
-//! Invariant: while memory is short, a page is written only when the previous one is folded.
+//! Invariant: while memory is short, a page of entries is migrated only after the previous one is folded into
+//! the LMDB base.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -64,7 +65,7 @@ pub(crate) struct Parts<'a, B> {
     pub(crate) outputs: &'a mut Outputs,
     pub(crate) phase: Phase,
     pub(crate) is_at_rest: bool,
-    /// Whether memory is well below the level that closes the intake.
+    /// Whether memory use is well below the level at which the worker stops accepting records.
     pub(crate) has_spare_memory: bool,
 }
 
@@ -76,7 +77,7 @@ pub(super) struct Sweep {
     cursor: Vec<u8>,
     /// The id and the name of the last old state that was counted.
     counted: Option<(String, String)>,
-    /// The last epoch that a page was written in.
+    /// The last epoch in which the migration wrote a page of entries.
     written: Epoch,
     waits_for_fold: bool,
     report: MigrationReport,
@@ -101,7 +102,7 @@ pub(super) enum Step {
     NoRoom,
 }
 
-/// Whether a task has another page.
+/// Whether a migration task has another page of entries to process.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rest {
     More,
@@ -521,5 +522,6 @@ fn mailboxes<'a>(
 const ENTRY_BYTES: usize = 512;
 /// Approximate bytes of a changed entry in a frame, without its value.
 const KEY_BYTES: usize = 128;
-/// The most mailboxes that one step searches for. A page cannot hold the messages of more mailboxes.
+/// The most mailboxes that one step of a migration searches for. Its page cannot hold the messages of more
+/// mailboxes.
 const MAILBOXES_MAX: usize = 128;

@@ -28,11 +28,11 @@ pub(super) fn renamed(token: &str, message: &TypedValue, old: &str, new: &str) -
     (renamed.len() <= TOKEN_BYTES_MAX).then_some(renamed)
 }
 
-/// For a timer that already waits in its own mailbox, returns the hash of its token under the new function
-/// type.
+/// For a fired timer that waits in its sender's mailbox, returns the hash of its cancellation token under the
+/// new function type.
 ///
-/// A mark is only a hash, so the token must be guessed. That works only if the token has no key, or if its
-/// key is one of the call's arguments.
+/// A mark is only a hash, so the token, `TYPE.method` or `TYPE.method:key`, must be guessed. That works only
+/// if it has no key, or if its key is one of the call's arguments.
 pub(super) fn renamed_mark(mark: TimerMark, message: &TypedValue, renaming: &Renaming) -> Option<TimerMark> {
     if message.typename != CALL_TYPENAME {
         return None;

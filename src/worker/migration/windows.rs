@@ -1,12 +1,13 @@
-//! Renames windows in the messages that they send to their own id: timers, and closed windows.
+//! Renames a state of time windows in the messages that the windows send to their own id: timers, and closed
+//! windows.
 //!
-//! Such a message is a JSON object whose first member names the state of the windows. All other bytes stay
-//! as they are, because a closed window holds a user's value.
+//! Such a message is a JSON object whose first member names the state that holds the time windows. All other
+//! bytes stay as they are, because a closed window holds a user's value.
 
 use fogfun_core::admin::windows::MESSAGE_TYPENAME as TYPENAME;
 use fogfun_core::value::TypedValue;
 
-/// If the message belongs to the windows named `old`, returns it with the name `new`.
+/// If the message belongs to the time windows whose state is named `old`, returns it with the name `new`.
 pub(crate) fn renamed(message: &TypedValue, old: &str, new: &str) -> Option<TypedValue> {
     if message.typename != TYPENAME {
         return None;

@@ -5,7 +5,7 @@
 //! budget, each up to an equal share of it. When the reserve is used up, each URL can still make one call at
 //! a time.
 //!
-//! Budget and reserve together keep the memory account below the level that closes the intake.
+//! Budget and reserve together stay below the memory use at which the worker stops accepting records.
 
 /// Invariant: `used_bytes` is the sum of what the URLs use.
 pub(super) struct CallBudget {

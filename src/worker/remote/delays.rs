@@ -1,7 +1,7 @@
 //! Stops deferring the commit of an epoch when a slow call delays a message.
 //!
-//! The effects of that message are unknown. It may cancel a timer or cause a result, so a crash must not lose
-//! it merely because its function is slow or away.
+//! The effects of a message that a slow call holds up are unknown. It may cancel a timer or cause a result,
+//! so a crash must not lose it merely because its function is slow or away.
 
 use embassy_time::{Duration, Instant};
 
@@ -10,7 +10,8 @@ use crate::epochs::Epochs;
 use crate::instances::Instances;
 
 impl Remote {
-    /// Checks for slow calls at intervals, but only while the epoch is deferrable and has calls.
+    /// Checks for slow calls at intervals, but only while there are calls and the epoch's commit may be
+    /// deferred.
     pub(crate) fn watch_delays(&mut self, now: Instant, instances: &Instances, epochs: &mut Epochs) {
         if self.calls.is_empty() || !epochs.is_deferrable() {
             self.delay_check = None;

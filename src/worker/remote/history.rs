@@ -33,9 +33,9 @@ pub(super) enum Suspicion {
     #[default]
     None,
     /// A request with the message timed out, was interrupted because its program exited, or came from an
-    /// address in quarantine.
+    /// address that is quarantined for hanging the program.
     Suspect,
-    /// The node has replaced the program because it left this suspect unanswered.
+    /// The node has restarted the program because a call with this suspected message timed out.
     PrimeSuspect,
 }
 

@@ -1,6 +1,6 @@
 //! What the replies of one function in a program show about its methods, for `status`.
 //!
-//! Nothing here is stored, and nothing here changes how the worker calls the function.
+//! These statistics are not stored, and do not change how the worker calls the function.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,7 +17,7 @@ pub(super) struct Methods {
     /// For each method and id, the records that were skipped in a row, in the order in which these streaks
     /// began.
     streaks: Vec<Streak>,
-    /// Pairs of a state's name and the name of an unused attribute in that state.
+    /// Pairs of a state's name and the name of an attribute in it that its Python class no longer declares.
     unused_attributes: BTreeSet<(String, String)>,
 }
 
@@ -199,11 +199,11 @@ impl Methods {
 
 /// The methods of one function that a worker watches. Chosen: far more than a class has, and 0.8 MB at most.
 const METHODS_MAX: usize = 256;
-/// The most streaks that are tracked. Chosen: more than the number of devices in a home that omit a key, and
-/// 0.7 MB at most. Each record searches the list.
+/// The most streaks of skipped records that are tracked. Chosen: more than the number of devices in a home
+/// that omit a key, and 0.7 MB at most. Each record searches the list.
 const STREAKS_MAX: usize = 256;
 /// The longest method name that is tracked. The name may be a topic, which in Kafka has up to 249 bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// The most unused state attributes that are remembered for `status`. Chosen: more than it can show. The
-/// program's log names all of them.
+/// The most stored attributes that `status` tracks as no longer declared by their Python class. Chosen: more
+/// than it can show. The program's log names all of them.
 const UNUSED_ATTRIBUTES_MAX: usize = 16;

@@ -68,7 +68,8 @@ impl Remote {
         breaker
     }
 
-    /// Updates the function's quarantine, and returns the address's permit unless its next call needs it.
+    /// Updates the function's quarantine for hung calls, and gives back the address's permit unless its next
+    /// call needs it.
     fn update_permits(&mut self, context: &mut CallContext<'_, impl BaseRead>, call: &EndedCall) {
         if call.failure.is_some_and(CallFailure::is_timeout) && call.kind.timeout_replaces_process() {
             self.note_replacement(context);
@@ -76,7 +77,7 @@ impl Remote {
         let batch = self.calls.batch(context.index);
         match (call.failure, &batch.probe) {
             // The first address to time out is the likeliest cause. It keeps its permit, so that it retries
-            // first and is the one that gets quarantined.
+            // first and is the one that gets quarantined if it hangs the program again.
             (None, Some(Probe::Availability)) if batch.permit == Some(Pace::Suspect) => {}
             // After a hang, the address keeps its permit for the probe that follows. Otherwise the next
             // suspected call could hang the program during that probe.

@@ -30,14 +30,14 @@ pub(crate) struct HandledMessages {
     /// Set if the function stopped at a failed message, and so handled only a part of the batch.
     stop: Option<Stop>,
     skipped: u32,
-    /// How many of the skipped messages are answers that came too late.
+    /// How many of the skipped messages are answers to the function's own requests that came too late.
     late_answers: u32,
     /// The records that the function skipped, as far as their method and reason are known.
     skipped_records: Vec<SkippedRecord>,
 }
 
 impl HandledMessages {
-    /// Returns the skipped records that the node keeps, each with its reason.
+    /// Returns the skipped records that the node keeps as dead letters, each with its reason.
     pub(crate) fn take_kept_records(&mut self) -> impl Iterator<Item = (Envelope, SmolStr)> {
         let skipped = self.skipped_records.iter_mut();
         skipped.filter_map(|record| Some((record.kept.take()?, record.reason.clone())))
@@ -139,7 +139,7 @@ impl Remote {
             function.methods.note_records(context.now, instance.address.id(), messages(), skips);
         function.methods.note_unused_attributes(&received.body);
         // Do not blame the method for time that the call waited for the program's start, or behind other
-        // suspects.
+        // calls that are suspected of hanging it.
         if received.took >= SLOW && batch.began >= function.serving_since && !batch.history.is_suspect() {
             function.methods.note_duration(messages(), received.took);
         }
@@ -161,8 +161,9 @@ impl Remote {
                 let is_yielded = self.yield_reply(context.index, context.instances);
                 NextAction::WaitForMemory(bytes + if is_yielded { reply_bytes } else { 0 })
             }
-            // The reply's messages would go to too many idle ids. Discard it and call again later, because
-            // the replies of all addresses that wait for this reason could fill the memory.
+            // The reply's messages would exceed the limit on ids with waiting messages. Discard it and call
+            // again later, because the replies of all addresses that wait for this reason could fill the
+            // memory.
             Err(ApplyError::TooManyIds) => {
                 self.discard_reply(context.index, context.instances);
                 NextAction::WaitForFewerIds
@@ -284,7 +285,7 @@ impl Remote {
     }
 }
 
-/// Counts the skipped messages that are answers.
+/// Counts the skipped messages that are answers to the function's own requests.
 fn late_answers(context: &mut CallContext<'_, impl BaseRead>, skips: &[Option<Skip>]) -> u32 {
     let mut count = 0;
     for (skip, waiting) in skips.iter().zip(context.instance().mailbox.in_memory()) {

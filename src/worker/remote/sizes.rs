@@ -26,7 +26,7 @@ pub(super) struct CallSizes {
     needs_all_room: bool,
 }
 
-/// What bounds the room for a reply.
+/// The bounds of the memory that a call reserves for its reply.
 #[derive(Clone, Copy)]
 pub(super) struct ReplyBounds {
     /// The room that every call reserves in addition to the size of its request.
@@ -78,7 +78,7 @@ impl CallSizes {
         2 * self.request_bytes + self.room_bytes
     }
 
-    /// Notes that a reply was too long. Returns whether a repeated call has more room.
+    /// Notes that a reply was too long. Returns whether a retry will accept a longer one.
     pub(super) fn widen(&mut self, body_bytes_max: usize) -> bool {
         let is_narrow = self.room_bytes < body_bytes_max;
         self.needs_all_room |= is_narrow;
@@ -133,6 +133,6 @@ fn written_bytes(change: &Change) -> usize {
 /// The extra room that calls reserve after a long reply shrinks by `1 / FADING_REPLIES` with each further
 /// reply, so that one long reply does not tie up memory forever (chosen).
 const FADING_REPLIES: usize = 16;
-/// A call may reserve the spare memory divided by this number (chosen: the first 15 calls get more than the
-/// usual room).
+/// A call may reserve for its reply the spare memory divided by this number (chosen: the first 15 calls get
+/// more than the usual room).
 const SPARE_PARTS: usize = 4;

@@ -1,4 +1,5 @@
-//! Releases the addresses that wait: for a type's states, a permit, a circuit breaker or their backoff.
+//! Releases the addresses that wait: for a function's state declarations, a permit, a circuit breaker or
+//! their backoff.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -22,8 +23,8 @@ impl Remote {
         }
     }
 
-    /// Handles a process that has started to serve: its addresses may call again, and their quarantine times
-    /// start.
+    /// Handles a process that has started to serve: its addresses may call again, and the countdown of the
+    /// pauses that hung calls have caused starts.
     pub(crate) fn hasten(
         &mut self,
         now: Instant,
@@ -61,7 +62,7 @@ impl Remote {
         }
     }
 
-    /// Marks a type's states as known, and releases the addresses that waited for them.
+    /// Marks a function's declared states as known, and releases the addresses that waited for them.
     pub(super) fn states_known(&mut self, function: usize, instances: &mut Instances) {
         self.types[function].learning = StateDiscovery::Known;
         self.types[function].held.drain(..).for_each(|index| instances.requeue(index));

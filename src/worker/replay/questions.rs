@@ -58,7 +58,8 @@ impl Questions {
         &mut self.0[position]
     }
 
-    /// Returns what the new code gets for a recorded message. Only the answer to a replayed question changes.
+    /// Returns what the new code gets for a recorded message. Only an egress's answer to a replayed question
+    /// changes: it gets the new question's ticket, or is dropped.
     pub(super) fn translate(&mut self, asker: &Address, message: Envelope) -> Option<Envelope> {
         let Some(answer) = RawAnswer::of(&message.value) else { return Some(message) };
         let is_answered = |pair: &Pair| {

@@ -12,7 +12,7 @@ pub(super) type States = BTreeMap<(String, Vec<u8>), StateValue>;
 
 #[derive(Default)]
 pub(super) struct RecordedState {
-    /// An address appears here only after a complete baseline of it was read.
+    /// An address appears here only after a complete baseline (snapshot) of its states was read.
     pub(super) states: HashMap<Address, States, FixedState>,
     /// The pending timers, by the sender's id, because the function types of an id share their tokens.
     timers: HashMap<String, Vec<Timer>, FixedState>,

@@ -1,4 +1,4 @@
-//! Gives recorded entries the names that the new module's renames lead to.
+//! Applies the new module's renames of function types and states to recorded journal entries.
 
 use fogfun_core::admin::Rename;
 use fogfun_core::journal::{Effect, Entry, Event, Outcome, SentMessage};

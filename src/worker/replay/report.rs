@@ -15,7 +15,7 @@ const LISTED_MAX: usize = 1_000;
 
 #[derive(Default)]
 pub struct Report {
-    /// The messages that no replayed call has sent: records and ticks, as a rule.
+    /// The messages that no replayed call has sent: usually ingress records and schedule ticks.
     pub inputs: u64,
     /// The recorded calls that were replayed.
     pub calls: u64,
@@ -25,7 +25,7 @@ pub struct Report {
     pub same_results: u64,
     pub results: Listed<DifferentResult>,
     pub states: Listed<DifferentState>,
-    /// The gaps, each with the Unix milliseconds of its beginning.
+    /// The gaps in the journal, each with the Unix milliseconds of its beginning.
     pub gaps: Listed<(u64, Gap)>,
     /// The addresses that the journal left out for some time, because their calls were too many or too large.
     pub busy: Listed<Address>,

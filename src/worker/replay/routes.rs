@@ -58,7 +58,8 @@ impl Routes {
         let ends = [sender.clone(), target.clone()];
         let route = self.by_ends.get_mut(&ends)?;
         let position = route.recorded.iter().position(|recorded| recorded == value)?;
-        // The earlier messages on this route arrived during a gap, or the operator dropped them.
+        // The earlier messages on this route arrived during a gap in the journal, or the operator dropped
+        // them.
         for _ in 0..position {
             route.pass();
         }

@@ -1,6 +1,7 @@
 //! The worker of a replay, which has an empty base, virtual time, and no open connector.
 //!
-//! The worker keeps states and timers as always. Its messages and results only go to its journal.
+//! The worker keeps states and timers as usual. Its messages and results are not delivered, only recorded in
+//! its journal.
 
 use std::ops::ControlFlow;
 
@@ -124,7 +125,7 @@ impl<B: BaseRead, N: Notes> Sandbox<B, N> {
         self.worker.deliver(self.now, target.key_group(), join(target.clone(), envelope));
     }
 
-    /// Makes one attempt at the message that waits for `target`. Returns the worker's entries.
+    /// Makes one attempt at the message that waits for `target`. Returns the resulting journal entries.
     pub(super) fn run(
         &mut self,
         target: &Address,

@@ -46,11 +46,11 @@ pub(crate) const MARK: &str = ".deployed";
 pub(crate) struct Bundle {
     directory: TemporaryDirectory,
     pub(crate) version: String,
-    /// The digest of a Swarm's stack.
+    /// The digest of the Docker Swarm stack's definition.
     pub(crate) stack: Option<String>,
     /// The settings that the boards store for later runs of `deploy`.
     pub(crate) values: Values,
-    /// The paths of the folder's files, including the secret ones.
+    /// The paths of the application folder's files, including the secret ones.
     folder: BTreeSet<String>,
     /// The files that list users. They are left out of the digest that is the application's version.
     pub(crate) unversioned: Vec<PathBuf>,

@@ -47,7 +47,7 @@ pub(crate) struct Application {
     pub(crate) package: Option<String>,
     /// The Debian packages that a board needs to run the application as a systemd service.
     pub(crate) system_packages: Vec<&'static str>,
-    /// This computer's StateFun SDK and protobuf for Python, which are copied to the boards of a service.
+    /// This computer's StateFun SDK and protobuf for Python, which a systemd deployment copies to the boards.
     pub(crate) sdk: Option<Sdk>,
     /// The user's variables, from the folder or from an earlier run.
     pub(crate) variables: Variables,
@@ -57,12 +57,12 @@ pub(crate) struct Application {
     pub(crate) kept_version: Option<String>,
     /// The directory or bucket for the snapshots.
     pub(crate) snapshots: Option<String>,
-    /// The `--peers` of a cluster of services.
+    /// The `--peers` of a cluster of systemd services.
     pub(crate) peers: Option<String>,
     /// Whether the Swarm stack runs `fogfun replica` on every board, so that all boards run functions.
     pub(crate) has_replicas: bool,
-    /// The topics, logins and files of the module. For a version fetched from a board, it lists only a
-    /// Swarm's secret files.
+    /// The topics, logins and files that module.yaml uses. For a version fetched from a board, only a Swarm's
+    /// secret files are listed.
     pub(crate) outline: Outline,
     /// The lists of users to deploy: those on the boards, plus the folder's new users and passwords.
     pub(crate) user_lists: UserLists,
@@ -78,11 +78,11 @@ pub(crate) struct Application {
     pub(crate) logins: Vec<String>,
     /// A rewritten `module.yaml` for the boards, if the login for the stack's Mosquitto had to be added.
     pub(crate) module: Option<String>,
-    /// The function types, ingresses and egresses that the module names, including the old names in renames.
+    /// The function types, ingresses and egresses that module.yaml names, including the old names in renames.
     pub(crate) names: Vec<String>,
     /// The namespaces whose functions an endpoint serves.
     pub(crate) namespaces: Vec<String>,
-    /// Warnings about the effect of the code changes on the stored data, and about gaps in the module.
+    /// Warnings about the effect of the code changes on the stored data, and about omissions in module.yaml.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -340,8 +340,8 @@ fn read_users(path: &Path) -> Result<Option<UserList>, String> {
     Ok(Some(UserList::parse(&bytes)))
 }
 
-/// Warns of a target that no endpoint serves. Without a Cargo package the boards run the stock binary, which
-/// has no embedded functions.
+/// Warns of a target function that no endpoint serves. Without a Cargo package the boards run the stock
+/// binary, which has no embedded functions.
 pub(crate) fn warning_of_missing_code(module: &Specification) -> Option<String> {
     let is_served = |function: &TypeName| {
         module.endpoints.iter().any(|endpoint| match &endpoint.functions {

@@ -23,7 +23,7 @@ pub(crate) struct Outline {
     pub(crate) logins: BTreeMap<String, String>,
     /// The paths of the passwords, keys, certificates and user or access lists that the module refers to.
     pub(crate) files: Vec<PathBuf>,
-    /// The listener's `usersFile`, if that is in the folder.
+    /// The built-in MQTT broker's `usersFile`, if that is in the application's folder.
     pub(crate) users_file: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Finds the files that were built for the boards: FogFun's packages or image.
+//! Finds the files that were built for the boards: FogFun's Debian packages or Docker image.
 
 use std::path::{Path, PathBuf};
 

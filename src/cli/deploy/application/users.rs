@@ -1,4 +1,4 @@
-//! Merges lists of users, which belong to no version and may be changed from several folders. It is pure.
+//! Merges password files, which are unversioned and may be changed from several checkouts. It is pure.
 //!
 //! ```text
 //! lamp:1:5e…:a1…
@@ -86,8 +86,8 @@ impl UserList {
         self.note_passwords();
     }
 
-    /// Lists the users that [`with`](Self::with) adds, changes or keeps against `folder`, for display. `list`
-    /// is the name of the file.
+    /// Lists the users that [`with`](Self::with) adds, changes, or keeps although `folder` differs, for
+    /// display. `list` is the name of the file.
     pub(crate) fn differences(&self, list: &str, folder: &Self) -> Vec<Difference> {
         let merged = self.with(folder);
         let before = self.users();

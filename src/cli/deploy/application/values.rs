@@ -1,4 +1,4 @@
-//! The settings that the boards store, because they are kept out of git and so may be missing from a folder.
+//! The deployment settings that the boards store, because they are not in git and a checkout may lack them.
 //!
 //! A setting that is missing from the folder stays on the boards until the user removes it with `--unset`.
 
@@ -16,8 +16,8 @@ pub(crate) const ALL_TOPICS: &str =
     "pattern readwrite #\npattern readwrite $fogfun/#\npattern read $SYS/broker/#\n";
 /// Files with these endings are secret, even if only the functions read them.
 const SECRET_ENDINGS: [&str; 7] = ["-password", ".password", "-token", "users", ".env", ".key", ".pem"];
-/// The variable that tells the node that the broker at this host was removed, so its sessions there need no
-/// cleanup.
+/// The environment variable that names the host of a removed broker, so that the node does not try to delete
+/// its sessions there.
 pub(crate) const REMOVED_BROKER: &str = "FOGFUN_REMOVED_BROKER";
 /// In a bundle's `variables`, the lines after this one are not set by the user. Each run derives them again.
 const DERIVED: &str = "# Derived from the boards:\n";
@@ -31,11 +31,11 @@ pub(crate) struct Values {
     pub(crate) snapshots: Option<String>,
     /// The address of the stack's Mosquitto.
     pub(crate) broker: Option<String>,
-    /// The address of a Mosquitto that the stack has had, or still has.
+    /// The address of a Mosquitto that the Swarm stack has had, or still has.
     pub(crate) former_broker: Option<String>,
-    /// The `--peers` of services.
+    /// The `--peers` of a cluster of systemd services.
     pub(crate) peers: Option<String>,
-    /// Whether the stack runs the functions on every board.
+    /// Whether the Swarm stack runs `fogfun replica` on every board.
     pub(crate) has_replicas: bool,
 }
 

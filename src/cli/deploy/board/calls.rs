@@ -24,8 +24,8 @@ pub(crate) enum Call<'c> {
     },
     /// Prints the facts about the versions that the board keeps.
     Versions,
-    /// Prints the content of these files of the service's deployed folder, in the format of the survey's
-    /// facts.
+    /// Prints the content of these files of the systemd service's deployed folder, in the format of
+    /// `survey.sh`.
     Files {
         names: &'c [String],
     },
@@ -72,15 +72,15 @@ pub(crate) enum Change<'c> {
     },
     /// Installs FogFun's Debian package or Docker image, which the script reads from standard input.
     Upgrade,
-    /// Replaces the service's list of users with this file name by the script's standard input.
+    /// Overwrites the systemd service's password file of this name with the script's standard input.
     Users(&'c str),
-    /// Unpacks the bundle from standard input, and prepares the snapshot directory. Only a new directory must
-    /// be writable, so that an unreachable network share does not block the deployment of a fix.
+    /// Unpacks the bundle from standard input, and prepares the snapshot directory. That must be writable
+    /// only if it is new, so that an unreachable network share does not block the deployment of a fix.
     Stage {
         snapshots: Option<&'c str>,
         is_new_place: bool,
-        /// The behaviour of the last working version, against which the new one is judged. The board stores
-        /// it until [`Change::Accept`].
+        /// The failures and load of the last working version, against which the new one is judged. The board
+        /// stores it until [`Change::Accept`].
         baseline: &'c Baseline,
         staging: &'c Staging,
     },
@@ -96,14 +96,14 @@ pub(crate) enum Change<'c> {
         /// Whether the Swarm may undo an update that fails.
         may_return: bool,
     },
-    /// Starts the staged version. Only a service uses `snapshots` and `peers`, and without `peers` it keeps
-    /// its current ones.
+    /// Starts the staged version. Only a systemd service uses `snapshots` and `peers`, and without `peers` it
+    /// keeps its current ones.
     Switch {
         serial: u64,
         snapshots: Option<&'c str>,
         peers: Option<&'c str>,
     },
-    /// Returns to the version from before the run.
+    /// Rolls back to the version from before this run of `deploy`.
     Revert,
     Finish(&'c Retirement),
     /// Records that the running version works, so that a later `--back` may return to it.
@@ -111,8 +111,8 @@ pub(crate) enum Change<'c> {
 }
 
 impl Call<'_> {
-    /// Without a `mode`, the script has only the functions that all boards share. `login` is how the user
-    /// names the board.
+    /// Returns the Bash script for this call. Without a `mode`, it omits the functions for systemd or Swarm.
+    /// `login` is how the user names the board.
     pub(crate) fn script(&self, mode: Option<Mode>, login: &str) -> String {
         let line = match self {
             Self::Probe => line_of(&["probe"]),

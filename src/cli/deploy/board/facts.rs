@@ -36,7 +36,7 @@ pub(crate) struct Facts {
     /// Whether the `docker` command is missing, and this system ships it in the separate package
     /// `docker-cli`.
     pub(crate) lacks_docker_cli: bool,
-    /// The TCP ports at which a program listens, apart from the stack's node.
+    /// The TCP ports at which any process listens, apart from the node of the Swarm stack.
     pub(crate) ports: Vec<u16>,
     pub(crate) has_lossy_broker: bool,
     /// The board's time zone, and the variables of `/etc/default/fogfun`.
@@ -54,7 +54,7 @@ pub(crate) struct Facts {
     pub(crate) stack_error: Option<String>,
     /// Whether FogFun runs as a service here although a Swarm is wanted, or the reverse.
     pub(crate) has_other_mode: bool,
-    /// Whether the service has state.
+    /// Whether the systemd service has stored state.
     pub(crate) has_data: bool,
     /// The size of the cluster, from the node's option `--boards`.
     pub(crate) boards: Option<usize>,
@@ -66,10 +66,10 @@ pub(crate) struct Facts {
     pub(crate) is_unfinished: bool,
     /// The snapshot that an interrupted run restored here, as it was given to `--restore`.
     pub(crate) restored: Option<String>,
-    /// Whether the application's packages were installed for another Python than the board has now.
+    /// Whether the application's pip packages were installed for another Python version than the board's.
     pub(crate) has_lost_packages: bool,
-    /// Whether the version's variables are in a shared file outside its directory, which another version may
-    /// have overwritten.
+    /// Whether this version's environment variables are in a shared file outside its directory, which another
+    /// version may have overwritten.
     pub(crate) lacks_own_variables: bool,
     pub(crate) deployed: DeployHistory,
     pub(crate) node: Node,
@@ -101,14 +101,14 @@ pub(crate) struct DeployHistory {
     /// Whether the stack has Mosquitto.
     pub(crate) has_mosquitto: bool,
     pub(crate) module: Option<String>,
-    /// The documents that the Python application has added to the module.
+    /// The YAML documents that the Python application has added to module.yaml.
     pub(crate) wiring: Option<String>,
     /// The classes, fields and methods of the Python application that last ran, as JSON.
     pub(crate) declarations: Option<String>,
-    /// Set until the running version was seen to work (see `watch`). It holds the behaviour of the last
-    /// working version, against which the running one is judged.
+    /// Set until the running version was seen to work (see `watch`). It holds the failures and load of the
+    /// last working version, against which the running one is judged.
     pub(crate) unproven: Option<Baseline>,
-    /// The baseline (the known failures) against which the last working version passed its check.
+    /// The baseline (the known failures) against which the last working version was judged to work.
     pub(crate) passed: Baseline,
     pub(crate) versions: Versions,
     pub(crate) membership: Membership,
@@ -162,7 +162,7 @@ pub(crate) enum Role {
     Active,
 }
 
-/// Chosen: a program that was started this many times without accepting calls counts as broken.
+/// A function program that was started this many times and accepts no calls counts as broken (chosen).
 const STARTS_MAX: u64 = 4;
 
 impl Facts {

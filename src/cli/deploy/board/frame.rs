@@ -9,7 +9,7 @@
 use std::io::{self, Read};
 
 /// A reader that yields only the script's output. It returns each byte as soon as the byte cannot be part of
-/// the mark.
+/// the closing mark.
 pub(crate) struct Frame<'m, R> {
     source: R,
     mark: &'m str,

@@ -1,4 +1,4 @@
-//! How `deploy` talks to a board: the connection, the calls, and the facts that come back.
+//! How `deploy` talks to a board: the SSH connection, the scripts that it runs, and the facts that come back.
 
 pub(crate) mod calls;
 pub(crate) mod facts;

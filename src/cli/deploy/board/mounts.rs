@@ -1,4 +1,4 @@
-//! Where a Swarm's container sees the secret files of the folder.
+//! Where a Swarm's container sees the secret files of the application's folder.
 
 use std::path::{Component, Path};
 
@@ -11,7 +11,7 @@ pub(crate) fn target_of(name: &str) -> String {
     if name == PAGE_USERS { PAGE_USERS_TARGET.to_owned() } else { format!("{FOLDER_TARGET}{name}") }
 }
 
-/// Undoes [`target_of`]. Returns `None` for a path outside the folder.
+/// Undoes [`target_of`]. Returns `None` for a path outside the application's folder.
 pub(crate) fn name_in_folder(path: &str) -> Option<&str> {
     let name =
         if path == PAGE_USERS_TARGET { PAGE_USERS } else { path.strip_prefix(FOLDER_TARGET).unwrap_or(path) };

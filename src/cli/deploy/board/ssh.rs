@@ -57,9 +57,9 @@ const TRIES_MAX: usize = 3;
 const TRY_TIME_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Ssh {
-    /// Shows the output of steps.
+    /// Shows the output of the deployment's steps.
     pub(crate) console: Console,
-    /// Selects the back end's scripts. It is `None` for `--on`, which needs none of them.
+    /// Selects the scripts for systemd or for Swarm. It is `None` for `--on`, which needs neither.
     mode: Option<Mode>,
     sockets: TemporaryDirectory,
     /// The boards that may have a connection. A board's index here is the name of its control socket.
@@ -67,7 +67,7 @@ pub(crate) struct Ssh {
     passwords: Arc<Passwords>,
 }
 
-/// The standard input of a call.
+/// The standard input of a script on a board.
 #[derive(Clone, Copy)]
 pub(crate) enum Input<'i> {
     None,
@@ -77,7 +77,7 @@ pub(crate) enum Input<'i> {
     Own,
 }
 
-/// Where the standard error of a call goes.
+/// Where the standard error of a script on a board goes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Errors {
     Shown,

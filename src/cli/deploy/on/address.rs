@@ -7,8 +7,8 @@ use crate::cli::deploy::settings::site::Site;
 pub(crate) struct Address {
     /// The SSH logins that the name after `--on` may refer to. The first one that answers is used.
     pub(crate) logins: Vec<String>,
-    /// The settings that list those boards. For a board that no `deploy.conf` lists, they contain only that
-    /// board.
+    /// The `deploy.conf` settings that list the boards of `logins`. For a board that no `deploy.conf` lists,
+    /// they contain only that board.
     pub(crate) settings: Settings,
     pub(crate) is_known: bool,
 }

@@ -24,7 +24,7 @@ use crate::cli::{Exit, Failure, help, print, print_error, why};
 pub(in crate::cli) fn split<'w>(words: &[&'w str]) -> Option<(&'w str, Vec<&'w str>)> {
     let at = words.iter().take_while(|word| **word != "--").position(|word| *word == "--on")?;
     if help::parse("fogfun", words).is_ok() {
-        // The line parses as it is, so `--on` is another option's value, or the command handles it itself.
+        // The arguments parse with `--on`, so it is another option's value, or the command handles it itself.
         return None;
     }
     Some((words.get(at + 1)?, [&words[..at], &words[at + 2..]].concat()))
@@ -99,11 +99,11 @@ pub(crate) enum Target {
     /// The named board, with its snapshot directory as an extra argument.
     Place,
     Active,
-    /// The active board, and then the others if its journal has no matching call.
+    /// The active board, and then the others if its journal of function calls has no match.
     LatestCalls,
-    /// All boards, since each has its own journal.
+    /// All boards, since each has its own journal of function calls.
     Journals,
-    /// Only the named board: a search of the journal with `--json` must print a single JSON document.
+    /// Only the named board: a search of the call journal with `--json` must print a single JSON document.
     OneJournal,
 }
 
@@ -212,14 +212,14 @@ impl Session {
         Ok(exit)
     }
 
-    /// Runs `why` on the active board, and on the others if it finds no call there. After an update or a
-    /// failover, the latest calls are in the journal of a board that is now a standby.
+    /// Runs `fogfun why` on the active board, and on the others if it finds no call there. After an update or
+    /// a failover, the latest calls are in the journal of a board that is now a standby.
     fn find_latest_calls(&self, active: &Facts, words: &[&str]) -> Result<Exit, Failure> {
         let exit = self.run(active, words, Input::None)?;
         if exit != Exit::NotFound {
             return Ok(exit);
         }
-        // A standby answers `why` only for a search, so `--until` is added to make it one.
+        // A standby answers `why` only as a search of its call journal, so `--until` is added.
         let now = (wall_ms() / 1000 + 1).to_string();
         Ok(self.ask_others(active, &with(words, &["--until", &now]), exit))
     }

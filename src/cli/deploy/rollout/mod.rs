@@ -37,7 +37,7 @@ pub(crate) struct Rollout<'r> {
     pub(crate) ssh: &'r Ssh,
     pub(crate) settings: &'r Settings,
     pub(crate) application: &'r Application,
-    /// The facts from before the first step.
+    /// What was found out about each board before the first step.
     pub(crate) boards: &'r [Facts],
     pub(crate) files: &'r Files,
     pub(crate) bundle: &'r Bundle,
@@ -158,7 +158,7 @@ impl Rollout<'_> {
             digest: &self.bundle.version,
             is_returning: *origin == Origin::Previous,
             lacks_program: *origin != Origin::Folder && self.bundle.has_file("Cargo.toml"),
-            // `passwd` redeploys the running version without watching it, so it has no baseline to store.
+            // `passwd` redeploys the running version without monitoring it, so it has no baseline to store.
             replaces_unproven: board.deployed.unproven.is_some() && !matches!(origin, Origin::Running { .. }),
         });
         let is_new_place = snapshots != board.deployed.snapshots.as_deref();
@@ -202,7 +202,7 @@ impl Rollout<'_> {
         }
     }
 
-    /// Makes a change that stops the board's node.
+    /// Applies a change that restarts the board's node, once the other boards have a majority without it.
     fn restart(&self, at: usize, change: Change<'_>) -> Result<(), Halt> {
         let board = &self.boards[at];
         let before = self.await_majority_without(at)?;
@@ -308,8 +308,8 @@ impl Rollout<'_> {
         if node.role == Role::Waiting && !node.is_failing { Halt::Paused(why) } else { Halt::Failed(why) }
     }
 
-    /// Records on all boards that their version works. The failures that the `active` board has now count as
-    /// known from then on.
+    /// Records on all boards that their version works. The `active` board's current function failures are
+    /// added to the baseline, so that they fail no later update.
     pub(crate) fn accept(&self, active: &Facts) -> Result<(), SshError> {
         let mut baseline = self.baseline.clone();
         if let Some(status) = &active.node.status {

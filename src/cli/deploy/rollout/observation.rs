@@ -11,12 +11,13 @@ use crate::cli::deploy::board::ssh::{Ssh, SshError};
 use crate::cli::deploy::on::probe;
 use crate::cli::deploy::watch::{self, Baseline, Verdict, WATCH_TIME};
 
-/// Chosen: more than the 5 s after which `status` says why a session has no connection.
+/// How long to wait for the node's ingresses and egresses to connect. Chosen: more than the 5 s after which
+/// `status` says why one has not.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
 /// A node is busy if at least this many polls find new calls. Chosen: one burst of records spans at most two.
 const POLLS_WITH_CALLS_MIN: usize = 3;
 
-/// Returns the behaviour of the last working version: stored on the boards, or measured now if it is running.
+/// Returns the last working version's failures and load: as stored on the boards, or measured now if it runs.
 pub(crate) fn baseline(ssh: &Ssh, boards: &[Facts], steps: &[Step]) -> Result<Baseline, SshError> {
     if let Some(kept) = newest(boards).and_then(|board| board.deployed.unproven.as_ref()) {
         return Ok(kept.clone());

@@ -1,12 +1,12 @@
-//! Decides which steps lead from the boards' facts to the goal, and which board may stop. It is pure.
+//! Plans the steps from the boards' current state to the new version, and which board may stop. It is pure.
 //!
 //! | a run is interrupted | the next run |
 //! |---|---|
-//! | in an upgrade | upgrades the boards that are older, or whose package is half installed |
-//! | between two switches | switches the others; each board has kept the version from before the first run |
+//! | in an upgrade of FogFun | upgrades the boards that are older, or whose package is half installed |
+//! | after some boards switched versions | switches the others; each has kept its version from before |
 //! | during a rollback | starts again, and returns to that same version if it fails again |
 //! | before all boards have cleaned up | lets them clean up first |
-//! | before the new version has passed its watch | takes no step, but watches again |
+//! | before the new version was seen to work | takes no step, but monitors it again |
 //!
 //! A reinstalled board replaces the lost member first, because until then no other board can stop without
 //! losing the majority.

@@ -22,7 +22,7 @@ use crate::cli::{Exit, Failure};
 
 pub(crate) const UP_TO_DATE: &str = "\nThe boards run this version already.";
 
-/// Returns the list of the differences, and how to remove what only the boards have.
+/// Returns the list of changed settings and users, and how to remove those that only the boards have.
 pub(crate) fn of_differences(differences: &[Difference]) -> Vec<String> {
     let mut texts = Vec::new();
     if !differences.is_empty() {

@@ -1,4 +1,4 @@
-//! What a service needs in its bundle besides the folder.
+//! What a systemd service needs in its deployment archive besides the application's folder.
 
 use std::{fs, io};
 

@@ -1,6 +1,7 @@
 //! The back end for systemd services, on one board or on several that form a cluster.
 //!
-//! `survey.sh` and `steps.sh` are its part on a board. There, `fogfun install` switches between versions.
+//! `survey.sh` and `steps.sh` are this back end's scripts on a board. There, `fogfun install` switches
+//! between versions.
 
 mod bundle;
 mod checks;

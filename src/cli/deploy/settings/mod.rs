@@ -21,7 +21,7 @@ pub(crate) const REPLICAS: &str = "replicas";
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) site: Site,
-    /// Identifies the application on the boards, and names its stack. It is empty before the first run.
+    /// Identifies the application on the boards, and names its Docker stack. Empty before the first `deploy`.
     pub(crate) name: String,
     pub(crate) boards: Vec<String>,
     pub(crate) mode: Mode,
@@ -42,7 +42,8 @@ pub(crate) struct Settings {
     pub(crate) restore: Option<String>,
     /// Whether `--accept` was given: the version counts as working, and its first calls are not checked.
     pub(crate) accepts: bool,
-    /// Whether this run may change the boards' site, or their user at a named broker.
+    /// Whether `--new-user` was given: the boards may move to another site, or log in to a named broker as
+    /// another user.
     pub(crate) allows_new_user: bool,
 }
 

@@ -58,7 +58,7 @@ impl Site {
         if own.exists() { own } else { file.as_ref().to_owned() }
     }
 
-    /// Returns the files in the site's folder, relative to that folder, which is how its boards get them.
+    /// Returns the files in the site's folder, relative to that folder, which are their paths on its boards.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         if self.name.is_none() {
             return Vec::new();

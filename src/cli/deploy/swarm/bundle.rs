@@ -1,4 +1,5 @@
-//! What a Swarm needs in its bundle besides the folder, and how that becomes a folder again.
+//! Adds a Swarm's stack and secrets to the bundle that `deploy` uploads, and turns such a bundle back into an
+//! application's folder.
 
 use std::path::PathBuf;
 use std::{fs, io};
@@ -155,7 +156,8 @@ pub(super) fn unpack(
     Ok(())
 }
 
-/// Moves the secrets of a stack into the folder, and returns their paths there.
+/// Moves the Docker secrets of a fetched version back into its application folder, and returns their paths
+/// there.
 fn return_secrets(packed: &PackedVersion) -> io::Result<Vec<PathBuf>> {
     let mounts = packed.text("mounts");
     let mut secrets = Vec::new();

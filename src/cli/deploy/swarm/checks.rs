@@ -10,7 +10,8 @@ use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
 
-/// Chosen: the image with Python unpacks to about 130 MiB for each of three architectures.
+/// The free disk space that a board needs. Chosen: the image with Python unpacks to about 130 MiB for each of
+/// three architectures.
 const FREE_MIB_MIN: u64 = 700;
 
 pub(super) fn check(checks: &mut Checks<'_>) {

@@ -1,6 +1,7 @@
 //! The back end for a Docker Swarm, whose stack runs a node on each board.
 //!
-//! `survey.sh` and `steps.sh` are its part on a board. There, each board builds the application's image.
+//! `survey.sh` and `steps.sh` are this back end's scripts on a board. Each board builds the application's
+//! image itself.
 
 mod actions;
 mod bundle;

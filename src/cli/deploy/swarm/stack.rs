@@ -256,7 +256,7 @@ pub(crate) fn read(text: &str) -> Option<Yaml> {
     yaml::read(text, None, &mut Report::new(Arc::new(Source::new("stack.yaml", text)))).pop()
 }
 
-/// Returns the ports that the module needs, from the stack of an earlier run.
+/// Returns the ports that the module needs, from the stack of an earlier `deploy`.
 pub(crate) fn ports_in(text: &str) -> Vec<u16> {
     let stack = read(text);
     let Some(node) = stack.as_ref().and_then(|stack| stack.find("services")?.find("fogfun")) else {

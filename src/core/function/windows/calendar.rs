@@ -1,6 +1,7 @@
 //! Where windows begin and end. All times are Unix milliseconds.
 //!
-//! A window reaches from one boundary to a later one. The step decides where the boundaries are:
+//! A window reaches from one boundary to a later one. The step (slide interval) decides where the boundaries
+//! are:
 //!
 //! - If the step divides an hour, a boundary is each moment at which the local clock shows a multiple of it.
 //!   So the hour that repeats at the end of summer time has windows of its own.
@@ -23,9 +24,9 @@ const FIRST_MONDAY_MS: i64 = 4 * DAY_MS;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Calendar {
     step_ms: i64,
-    /// How many steps a window lasts.
+    /// How many steps (slide intervals) a window lasts.
     steps: i64,
-    /// The offset of the window boundaries in local time. It is less than a step.
+    /// The offset of the window boundaries in local time. It is less than the windows' slide step.
     shift_ms: i64,
 }
 

@@ -16,9 +16,9 @@ use crate::function::windows::weights::Recent;
 use crate::value::payload::Payload;
 use crate::value::{Value, ValueError, json};
 
-/// The most window steps that size and lateness may span together, and that a reading's time may be in the
-/// future. So an id has at most about 600 open windows, whose summaries take 160 KB of the 256 KiB that a
-/// state may have.
+/// The most slide steps that a window's size and lateness may span together, and that a reading's time may be
+/// in the future. So an id has at most about 600 open windows, whose summaries take 160 KB of the 256 KiB
+/// that a state may have.
 pub(super) const STEPS_MAX: i64 = 300;
 
 /// How far a reading may be ahead of the node's time. A device that sends local time as UTC stays within
@@ -79,7 +79,7 @@ impl<A> State<A> {
     }
 
     /// Whether the id's event-time clock was last advanced by the timer, not by a reading. A reading would
-    /// have opened a window within the last step.
+    /// have opened a window within the last slide step.
     pub(super) fn has_run_on(&self, step_ms: i64) -> bool {
         self.open.iter().all(|window| window.start_ms <= self.clock_ms - step_ms)
     }
@@ -135,8 +135,8 @@ impl<A> State<A> {
     }
 
     /// Returns the time to which a reading advances the id's event-time clock. That is its timestamp, unless
-    /// it is more than a step later than the previous reading's lag predicts; then it is the predicted time.
-    /// Stores the new lag.
+    /// it is more than a slide step later than the node's time minus the previous reading's lag; then it is
+    /// that expected time. Stores the new lag.
     pub(super) fn believed_time_ms(&mut self, time_ms: i64, step_ms: i64, now_ms: i64) -> i64 {
         let expected_ms = now_ms - self.lag_ms;
         self.lag_ms = now_ms - time_ms;

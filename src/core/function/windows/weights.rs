@@ -15,7 +15,7 @@ use crate::function::windows::open_window::Open;
 /// Chosen.
 const RECENT_MAX: usize = 16;
 
-/// The time and the number of an id's latest readings, in the order of their times.
+/// An id's latest readings as (time, value) pairs, sorted by time.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Recent(Vec<(i64, f64)>);
 

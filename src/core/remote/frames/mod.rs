@@ -1,5 +1,5 @@
-//! The transport between a node and `fogfun.serve`: one connection, which carries the calls of many
-//! addresses.
+//! The binary transport between a node and the Python function server `fogfun.serve`: one connection, which
+//! carries the calls of many addresses.
 //!
 //! ```text
 //! ToFunction, … ─ FrameWriter ─▶ one frame, which Python decodes in C
@@ -18,6 +18,6 @@ pub use self::writer::FrameWriter;
 /// the transport's [`VERSION`].
 pub const VARIABLE: &str = "FOGFUN_FRAMES";
 pub const VERSION: &str = "1";
-/// A program accepts the offered binary transport by listening on a second socket, whose path has this
+/// A program accepts the offered binary transport by listening on a second socket, whose path has this file
 /// extension.
 pub const SOCKET_EXTENSION: &str = "fast";

@@ -19,7 +19,7 @@ pub struct ReplyReader {
     head: Vec<u8>,
     /// The bytes of the current body that have not arrived.
     missing: usize,
-    /// The current reply, unless it is skipped.
+    /// The reply that is being read. `None` while an oversized or unwanted reply is discarded.
     reply: Option<Reply>,
 }
 

@@ -133,8 +133,8 @@ impl Links {
         }
         let name = self.name_at(at);
         let Some(check) = &mut self.clone_check else { return };
-        // A twin that has given up the shared identity connects under a random id. So if the undecided twin
-        // had this address, stop waiting for it.
+        // A twin (a duplicate of this board) that has given up the shared identity connects under a random
+        // id. So if the twin whose decision this board awaits had this address, stop waiting for it.
         check.undecided.take_if(|undecided| undecided.address == at);
         if check.brings == Some(other.cluster) {
             let why = format!("{name} is still running with the state from which this one was copied");
@@ -159,11 +159,11 @@ impl Links {
         contact.stage = Stage::AwaitsClose(now + HANDSHAKE_TIME_MAX.get());
         match (other.age_us, contact.origin) {
             (Some(_), Origin::Dialled(_)) => contact.connection.push(handshake),
-            // This board may have sent its handshake before it shut the twin out. After the close, the twin
-            // dials again and gets the current handshake.
+            // This board may have sent its handshake before it barred the duplicate board. After the close,
+            // that board dials again and gets the current handshake.
             (Some(_), Origin::Accepted) => self.forget(number),
-            // This twin's version cannot read that it is shut out. Keeping the connection open stops it from
-            // dialling again at once.
+            // This duplicate board runs a version too old to understand that it is barred. Keeping the
+            // connection open stops it from dialling again at once.
             (None, _) => {
                 self.refused.retain(|_, refused| now < refused.at + REFUSED_TIME);
                 if self.refused.len() < KNOWN_MAX {

@@ -1,4 +1,4 @@
-//! The status of boards that ask to join: the leader gossips its plan, and every board reports the plan.
+//! The status of boards that ask to join: the leader gossips whether there is room, and every board shows it.
 
 use fogfun_cluster::BoardId;
 use fogfun_cluster::peer_info::{Admission, ReplacementInfo};

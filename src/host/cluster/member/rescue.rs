@@ -1,10 +1,11 @@
 //! Fetches another board's LMDB base before a member starts, if the member's own base cannot be opened.
 //!
-//! The board connects under a random id and runs no Raft, so it neither votes nor counts as a copy. It keeps
-//! its log and its vote. The other boards report it as unreachable during the copy.
+//! The board connects under a random id and runs no Raft, so it neither votes nor counts as a replica. It
+//! keeps its log and its vote. The other boards report it as unreachable during the copy.
 //!
 //! The copy must include all entries up to the beginning of the board's log. The board gossips the index that
-//! it needs, as a damaged board does, so that the other boards fold their logs up to that index.
+//! it needs, as a damaged board does, so that the other boards apply their logs to their LMDB bases up to
+//! that index.
 
 use std::collections::BTreeSet;
 use std::path::Path;

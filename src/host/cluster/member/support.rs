@@ -3,7 +3,7 @@
 //! A process learns what a member supports from gossip, so it knows nothing about a member that has been
 //! offline since the process started. The last result is therefore stored in files, and used for such a
 //! member. Otherwise, if one board did not come back after a power cut, the size limits would drop and all
-//! questions would fail.
+//! requests to web services would fail.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,7 @@ impl LastSupport {
         let read = |name| std::fs::read_to_string(data.join(name)).unwrap_or_default();
         let features = match read(FEATURES_FILE).as_str() {
             // An earlier version wrote `false` to this file to record that all members support the feature
-            // "questions".
+            // "questions" (requests to web services).
             "false" => Features::before(Feature::Parameters),
             count => count.parse().map_or(Features::NONE, Features),
         };

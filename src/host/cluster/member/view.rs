@@ -1,4 +1,4 @@
-//! The cluster's status: which board is active, how current each copy is, and what this board waits for.
+//! The cluster's status: which board is active, how current each replica is, and what this board waits for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -103,7 +103,7 @@ impl<'m> View<'m> {
                 ClusterStatus { outside: Some(why.clone()), ..ClusterStatus::default() }
             }
         };
-        // The operator may have removed a directory since the start.
+        // The operator may have removed a set-aside data directory since the node started.
         let set_aside = set_aside.iter().filter(|directory| directory.exists());
         let set_aside: Vec<String> = set_aside.map(|directory| directory.display().to_string()).collect();
         let starting = own.outside.is_none() && self.member.is_starting(super::now());
@@ -375,8 +375,9 @@ impl<'m> View<'m> {
         peers
     }
 
-    /// Returns the list of problems (`which` selects faults or obstacles) that `board` last reported. Empty
-    /// if the board is unreachable, since the list may be outdated.
+    /// Returns the problems that `board` last reported: `which` selects those that need the operator, or
+    /// those that would keep it from serving. Empty if the board is unreachable, since the list may be
+    /// outdated.
     fn faults_of(&self, board: BoardId, which: fn(&PeerInfo) -> &Option<Vec<Fault>>) -> Vec<FaultStatus> {
         let peer_info = if self.is_here(board) { self.table.of(board) } else { None };
         let faults = peer_info.and_then(|peer_info| which(peer_info).as_deref()).unwrap_or_default();

@@ -1,14 +1,14 @@
 //! Monitors at the socket level whether clients can connect, for the first line of `status`.
 //!
-//! The watch reads the inputs and outputs that pass between sockets and listener. It does not ask the
+//! This monitor reads the inputs and outputs that pass between sockets and listener. It does not ask the
 //! listener, which may be stuck or missing. Clients are *shut out* while
 //!
-//! - the listener has not asked for connections yet, or
+//! - the listener is not yet ready to accept connections, or
 //! - no CONNECT is answered, and either complete CONNECTs wait or are abandoned by their clients, or the node
 //!   refuses connections.
 //!
 //! Invariants:
-//! - Any answer to a CONNECT ends a shut-out, even the refusal of a wrong password.
+//! - Any answer to a CONNECT ends a shut-out (a time when no client can connect), even a refused password.
 //! - A connection without a complete CONNECT, such as a port scan, proves nothing.
 //! - A shut-out is measured from its first failure to its latest failure, so one client's failure does not
 //!   turn into an alarm as time passes.

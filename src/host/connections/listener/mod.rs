@@ -267,9 +267,9 @@ impl ConnectorDriver for ListenerSockets {
 }
 
 impl ListenerSockets {
-    /// Starts the [`Logins`], which admit a new user at once and report the errors of the file. Logins and
-    /// sites are revoked only after the file has stopped changing, because valid users may be missing from a
-    /// half-written file.
+    /// Starts the [`Logins`], which admit a new user at once and report the errors of the users file. Logins
+    /// and sites (nodes that connect as clients) are revoked only after the file has stopped changing,
+    /// because valid users may be missing from a half-written file.
     fn watch_users(&mut self) -> Result<(), String> {
         let Some(path) = self.config.users_file.clone() else { return Ok(()) };
         let files = WatchedFiles::new(vec![path.clone()]);

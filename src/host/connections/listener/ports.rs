@@ -1,5 +1,5 @@
-//! The listener's listening sockets. A start binds them before it replays the log, so that clients wait in
-//! the backlog instead of being refused.
+//! The MQTT listener's listening sockets. A starting node binds them before it replays the log, so that
+//! clients wait in the backlog instead of being refused.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
@@ -180,6 +180,6 @@ const FILES_RESERVED: u64 = 256;
 /// after a power cut.
 const BACKLOG: i32 = 1_024;
 /// The idle time before TCP keepalive probes start. They detect a dead client that uses no MQTT keep-alive. A
-/// follower cannot read its clients' MQTT keep-alive, so this is longer than the keep-alive of a site on a
-/// metered link.
+/// follower cannot read its clients' MQTT keep-alive, so this is longer than the keep-alive of another node
+/// that connects over a metered link.
 const KEEP_ALIVE: Duration = Duration::from_secs(30 * 60);

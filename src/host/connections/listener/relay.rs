@@ -6,7 +6,8 @@
 //! ```
 //! The relay parses no MQTT, so every acknowledgement still comes from the leader. `waited` is the time from
 //! the client's handshake to the relay's own with the leader, in milliseconds. The leader uses it to
-//! recognise an outdated connection. Older leaders ignore this field, and older followers omit it.
+//! recognise a connection that its client has since replaced. Older leaders ignore this field, and older
+//! followers omit it.
 //!
 //! A TLS client is forwarded to the same port of the leader as all other clients, with the word `tls` at the
 //! end of the line. Its bytes stay encrypted, so the follower needs no key and sees no password. A leader
@@ -81,7 +82,7 @@ impl Relay {
     }
 
     /// Returns the number of connections that are being forwarded to the leader now, and the number that
-    /// could not be forwarded since the start.
+    /// could not be forwarded since this process started.
     pub fn counts(&self) -> [u64; 2] {
         [&self.passed, &self.not_passed].map(|count| count.load(Ordering::Relaxed))
     }
@@ -272,7 +273,7 @@ async fn pass(
         None
     };
     let Some(Some(first)) = timeout(time_max, or(displaced, read(&client))).await else { return Ok(()) };
-    // No valid first packet of a client begins with this letter, so this is another follower's PROXY line.
+    // No client's valid first packet begins with `P`, so this is another follower's PROXY line.
     if first.first() == PROXY.as_bytes().first() {
         return Err(io::Error::other("another board mistakes this standby for the active board"));
     }
@@ -282,8 +283,8 @@ async fn pass(
     let waited = established_at(leader.get_ref(), &clock::now).saturating_duration_since(reached_at);
     let mut line = proxy_line(peer, client.get_ref().local_addr()?, waited, transport).into_bytes();
     line.extend(first);
-    // Set no time limits here: the leader itself recognises outdated connections, and disconnects clients
-    // that do not read.
+    // Set no time limits here: the leader itself recognises a connection that its client has since replaced,
+    // and disconnects clients that do not read.
     carry(line, &client, &leader, Waits::default()).await
 }
 

@@ -1,7 +1,8 @@
 //! Tracks sockets after a large write, whose bytes may still be in transit over a slow link.
 //!
-//! A client's PINGRESP waits behind those bytes, and most clients send nothing until they have it. So this
-//! module reports the transfer's progress to the listener, which then does not time the client out.
+//! A client's PINGRESP waits behind a large write on a slow link, and most clients send nothing until they
+//! have it. So this module reports the transfer's progress to the listener, which then does not time the
+//! client out.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -1,7 +1,7 @@
 //! Distinguishes WebSocket clients from plain ones, and extracts the MQTT from their frames.
 //!
-//! The first byte decides, after decryption on a TLS port. So a follower's relay passes these connections on
-//! like any other, and the listener sees only MQTT.
+//! A connection's first byte shows whether it is a WebSocket, after decryption on a TLS port. So a follower's
+//! relay passes these connections on like any other, and the listener sees only MQTT.
 
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::io::ConnectionNumber;

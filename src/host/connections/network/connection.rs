@@ -38,8 +38,8 @@ const SILENCE_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long the peer may acknowledge all data but keep its TCP receive window closed. A proxy in front of a
 /// slow link reopens the window only in large steps (chosen: the largest record takes less at 24 kbit/s).
 const CLOSED_WINDOW_TIME_MAX: Duration = Duration::from_secs(120);
-/// After this many bytes, the task starts to check whether the link is slow. Fewer bytes take under 3 s at 24
-/// kbit/s, and light traffic should not need a timer.
+/// After this many bytes were queued, the connection's task starts to check whether the link is slow. Fewer
+/// bytes take under 3 s at 24 kbit/s, and light traffic should not need a timer.
 const UNSAMPLED_BYTES_MAX: usize = 8 * 1024;
 /// The size of the read buffer that all connections share.
 pub(super) const READ_BYTES: usize = 64 * 1024;
@@ -113,7 +113,7 @@ impl Connection {
             stream.acknowledge_quickly();
         }
         if !matches!(self.try_write(), Ok(true)) {
-            // On an error, the task's own write fails too and reports it.
+            // On an error, the write of the connection's task fails too and reports it.
             self.task_wanted.set();
         }
     }

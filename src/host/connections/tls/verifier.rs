@@ -1,8 +1,8 @@
 //! Checks a server's certificate as rustls does, but also trusts one that `caFile` itself contains.
 //!
-//! For such a certificate, only the validity dates are checked. A device's owner cannot change its issuer or
-//! its host names, and `openssl req -x509` marks it as a CA certificate, which rustls does not accept from a
-//! server.
+//! For a server certificate that is itself in `caFile`, only the validity dates are checked. A device's owner
+//! cannot change its issuer or its host names, and `openssl req -x509` marks it as a CA certificate, which
+//! rustls does not accept from a server.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};

@@ -22,7 +22,7 @@ use crate::connections::{dial, tls};
 pub(super) struct Connection {
     pub(super) sender: SendRequest<FullBody>,
     pub(super) traffic: Rc<Traffic>,
-    /// The task that does the sender's I/O.
+    /// hyper's connection task, which does the I/O for `sender`.
     driver: Task<hyper::Result<()>>,
 }
 

@@ -34,8 +34,8 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
         Ok(headers) => exchange.attempt(call, headers).await,
         Err(error) => Err(Failure::new(CallFailure::Unreachable, error.to_string())),
     };
-    // The supervisor treats `Unreachable` as proof that no process received the request. So for a program,
-    // report `Broken` instead if the request was already sent once.
+    // The programs' supervisor treats `Unreachable` as proof that no process received the request. So for a
+    // program, report `Broken` instead if the request was already sent once.
     if endpoint.is_program { attempted.map_err(|failure| exchange.in_doubt(failure)) } else { attempted }
 }
 

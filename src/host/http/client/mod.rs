@@ -126,8 +126,9 @@ impl HttpClient {
             .unwrap_or(self.shared.endpoints[call.endpoint.0].route.transport.payload_bytes_max)
     }
 
-    /// Sends a request whose status matters more than its answer, and follows no redirect. The response has
-    /// as much of the body as arrives within `body_time_max` and fits the route's `payload_bytes_max`.
+    /// Sends a request for which the response's status matters more than its body, and follows no redirect.
+    /// The response has as much of the body as arrives within `body_time_max` and fits the route's
+    /// `payload_bytes_max`.
     pub(crate) async fn send(
         &self,
         route: &Route,

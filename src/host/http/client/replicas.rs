@@ -26,8 +26,8 @@ impl ReplicaRoute {
     pub(super) fn of(module: &Specification) -> Option<Self> {
         let settings = module.replicas.clone()?;
         let first = module.endpoints.iter().position(|endpoint| endpoint.is_program())?;
-        // Set no limits here: the workers limit the number of calls, and the supervisor limits their
-        // duration.
+        // Set no limits here: the workers limit the number of calls, and the programs' supervisor limits
+        // their duration.
         let transport = Transport {
             read: None,
             write: None,

@@ -1,4 +1,5 @@
-//! Handles one request: passes its record to a worker, and responds with the first result or a timeout.
+//! Handles one HTTP request: passes its record to a worker, and responds with an acknowledgement, a
+//! function's reply, a refusal or a timeout.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ pub(super) struct UnderWay {
     answers: Sender<Answer>,
     is_taken: bool,
     is_replied: bool,
-    /// Keeps the body's bytes counted until the worker has taken the record.
+    /// Keeps the body's bytes counted against the server's memory limit until the worker has taken the
+    /// record.
     body: Option<Partial>,
 }
 

@@ -12,7 +12,7 @@
 //! - Every refusal is reported to the operator, with its reason.
 //!
 //! Authentication is left to a proxy, and compression is not supported. `http::server` parses requests and
-//! builds responses, without sockets. On a follower, the module `relay` has the ports instead.
+//! builds responses, without sockets. On a follower, the Rust module `relay` listens on the ports instead.
 
 mod exchange;
 mod refusals;
@@ -68,8 +68,8 @@ pub struct HttpPorts {
 }
 
 impl HttpPorts {
-    /// Creates a server that is not listening yet. `boot` distinguishes this start's requests from earlier
-    /// ones.
+    /// Creates a server that is not listening yet. `boot` distinguishes requests from those before the node's
+    /// last restart.
     pub fn new(
         application: Arc<Application>,
         sizes: SizeLimits,

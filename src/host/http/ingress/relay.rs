@@ -14,9 +14,9 @@
 //! - A forwarded connection is closed when its Raft term ends, and the relay never repeats a request.
 //! - Bytes that have waited here for [`WAIT_MAX`] are not passed, because their client may have sent newer
 //!   ones through another board.
-//! - All ports together have at most [`CONNECTIONS_MAX`] connections. This also stops a forwarding loop
-//!   between followers.
-//! - A port is closed while its [route](HttpRoute) says so.
+//! - All forwarded ports together have at most [`CONNECTIONS_MAX`] connections. This also stops a forwarding
+//!   loop between followers.
+//! - A port is closed while its [route](HttpRoute) is `Closed`.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;

@@ -48,7 +48,7 @@ pub(super) struct Follower {
     watchdog: Arc<Watchdog>,
     orders: Arc<Inbox<Order>>,
     snapshots: Source,
-    /// The journal of the calls that this board made while it was active.
+    /// The history of the function calls that this board made while it was active.
     journal: Journal,
     compute: Option<Compute>,
     about: HostStatus,
@@ -110,7 +110,8 @@ impl Follower {
                     }
                     Event::Admin { question, answer } => self.answer(question, answer),
                     Event::Snapshot { to } => self.send_snapshot(to),
-                    // Without workers, this can only be the store's thread requesting a fold for a snapshot.
+                    // Without workers, this can only be the store's thread asking to fold the log into the
+                    // LMDB base for a snapshot.
                     Event::Deliver(Delivery::Coordinator(CoordinatorInput::FoldWanted { .. })) => {
                         self.orders.input(ReplicatedInput::FoldWanted)
                     }

@@ -1,4 +1,5 @@
-//! Opens what a board of a cluster needs before it starts a thread: ports, data directory and links.
+//! Opens what a board of a cluster needs before it starts a thread: ports, data directory and links to the
+//! other boards.
 
 use std::path::Path;
 use std::time::Duration;
@@ -35,7 +36,8 @@ pub(super) struct BoardResources {
     pub(super) standing: Standing,
 }
 
-/// This board's links, its Raft state, and whether it may take part in the cluster, as determined at startup.
+/// This board's links to its peers, its Raft state, and whether it may take part in the cluster, as
+/// determined at startup.
 pub(super) struct Standing {
     pub(super) links: Links,
     pub(super) found: MemberStart,
@@ -68,8 +70,8 @@ pub(super) fn open(
     if found.raft.lost_end.is_some() {
         log::warn!("log-damaged: this board lost log entries, and fetches them again from the active board");
     }
-    // Use the links' id for Raft and gossip. On a board that is barred as a duplicate, this id is random, so
-    // that its gossip does not overwrite that of the board with the real id.
+    // Use the peer links' board id for Raft and gossip. On a board that is barred as a duplicate, this id is
+    // random, so that its gossip does not overwrite that of the board with the real id.
     found.raft.id = BoardId(links.board());
     let is_twin = left_behind.is_some() && start.data.join(TWIN).exists();
     found.checkpoint_every = ticks(others.compare_every);
@@ -154,8 +156,9 @@ fn fetch_copy(
     Ok(())
 }
 
-/// Opens the links and checks for duplicates of this board's state. Also returns why the board must not
-/// serve, if so. Converts the store of a board that ran alone into a shared one.
+/// Opens the links to the other boards, and checks whether one runs on a copy of this board's data. Also
+/// returns why the board must not serve, if so. Converts the store of a board that ran alone into a
+/// replicated one.
 fn open_links(
     store: &mut Store<FileDisk, LmdbBase>,
     recovered: &Recovered,
@@ -189,7 +192,7 @@ fn open_links(
         };
     }
     if left_behind.is_some() {
-        // Use a random id, so that peers do not confuse this board with its duplicate.
+        // Use a random board id, so that peers do not confuse this board with its duplicate.
         drop(links);
         return Ok((open(entropy()?)?, left_behind));
     }
@@ -219,6 +222,6 @@ pub(super) fn seconds(recovered: &Recovered) -> u32 {
 /// How long the startup check for duplicates of this board waits for boards that do not answer. A duplicate
 /// that answers later is detected then.
 const CLONE_CHECK_TIME_MAX: Duration = Duration::from_millis(500);
-/// How long the startup check for duplicates waits when a board that ran alone first brings its data into a
-/// cluster.
+/// How long the startup check for duplicates of this board waits when a board that ran alone first brings its
+/// data into a cluster.
 const FIRST_CLONE_CHECK_TIME_MAX: Duration = Duration::from_secs(3);

@@ -32,7 +32,7 @@ pub(super) struct ReportRouter {
     main: Arc<Inbox<Event>>,
     orders: Arc<Inbox<Order>>,
     store_jobs: Arc<Inbox<StoreJob>>,
-    /// The copier's thread lives as long as this sender.
+    /// The thread that copies LMDB bases between boards lives as long as this sender.
     copy_jobs: Sender<CopyJob>,
     compute: Option<Compute>,
     relay: Arc<Relay>,

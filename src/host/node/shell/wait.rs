@@ -1,8 +1,8 @@
 //! The end of a turn: thread 0 sleeps until an event, input from a broker, or a timeout.
 //!
 //! In the thread's own reactor, input from brokers does not end the sleep during the first millisecond of an
-//! append. The next epoch cannot be written before the append returns, so one turn can then handle both the
-//! commit and the input (docs/internals/decisions/0017-one-turn-per-commit.md).
+//! append to the log. The next epoch cannot be written before the append returns, so one turn can then handle
+//! both the commit and the input (docs/internals/decisions/0017-one-turn-per-commit.md).
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -15,12 +15,13 @@ use crate::connections::reactor::Reactor;
 use crate::connections::timeout::{KeptTimer, between};
 use crate::operator::ready::Attempt;
 
-/// How long after the start of an append input may stay unread. Chosen: longer than a sync on an SSD. A sync
-/// on an SD card takes much longer, and the thread invokes functions meanwhile.
+/// How long socket input may stay unread after an append to the log has begun. Chosen: longer than a sync on
+/// an SSD. A sync on an SD card takes much longer, and the thread invokes functions meanwhile.
 const INPUT_DEFERRED_MAX: Ticks = Ticks::from_millis(1);
 
 impl Shell {
-    /// Waits for the next turn. With `Work::Runnable` it only lets the executor's tasks run.
+    /// Waits for the event loop's next iteration. With `Work::Runnable` it only lets the executor's tasks
+    /// run.
     pub(super) async fn wait(&mut self, work: Work, reactor: Option<&Reactor>, timer: &mut KeptTimer) {
         let timeout = self.next_timeout();
         let mut has_yielded = false;
@@ -49,7 +50,8 @@ impl Shell {
             let deferred_until =
                 self.engine.coordinator.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
             // While the log is being written, leave socket input unread for a moment, so that one wake-up
-            // handles both. Do not if a program owes replies: it would sit idle until they are read.
+            // handles both the commit and the input. Do not if a program owes replies: it would sit idle
+            // until they are read.
             if let Some(until) = deferred_until.filter(|until| now < *until)
                 && !self.programs.owe_replies()
             {

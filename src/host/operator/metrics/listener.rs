@@ -1,7 +1,7 @@
-//! Passes metrics to the node's own listener, in memory: a task on thread 0.
+//! Passes metrics to the node's built-in MQTT broker (the listener), in memory, from a task on thread 0.
 //!
-//! The listener retains them below `$fogfun/<node>/`, where no client may publish. It stores none of them, so
-//! they cost no sync. The status is `online` for as long as there is a listener to ask.
+//! The listener retains the metrics below `$fogfun/<node>/`, where no client may publish. It writes none of
+//! them to disk, so they cost no sync. The status is `online` for as long as there is a listener to ask.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,7 +39,8 @@ pub(super) fn publish(
             if let Some(event) = left_out(values.len()) {
                 inbox.push(event);
             }
-            // Send nothing until the listener is serving, because it would queue every reading until then.
+            // Send nothing until the built-in broker is serving, because it would queue all metrics until
+            // then.
             if status.listener().is_some_and(|listener| listener.is_serving) {
                 let changes = published.update(values).into_iter();
                 let records = changes.map(|(name, payload)| (format!("{prefix}{name}"), payload));

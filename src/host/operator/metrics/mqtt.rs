@@ -44,8 +44,8 @@ use crate::connections::mqtt_client::{Client, ClientError, Dialer};
 use crate::event::Event;
 use crate::sensors;
 
-/// The timeout for CONNACK, and for the PUBACK of a test. A longer one tolerates an overloaded broker; a
-/// shorter one retries sooner.
+/// The timeout for CONNACK, and for the PUBACK of the topic test. A longer one tolerates an overloaded
+/// broker; a shorter one retries sooner.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Publishes until the executor is dropped. Fails if the node's name is not a valid topic level, or if a
@@ -105,7 +105,7 @@ struct Publisher {
     inbox: Arc<Inbox<Event>>,
     choice: RootChoice,
     backoff: Decorrelated,
-    /// The earliest time of the next reading.
+    /// The earliest time at which the metrics are read again.
     read_due: Instant,
 }
 
@@ -145,7 +145,7 @@ impl Publisher {
         }
     }
 
-    /// Publishes the values that `read` returns, until it returns `None`.
+    /// Publishes the metrics that `read` returns, until it returns `None`.
     async fn run(mut self, read: impl AsyncFn() -> Option<BTreeMap<String, f64>>) {
         while self.config.root == MetricsRoot::Dollar
             && let Err(failure) = self.choose_root().await

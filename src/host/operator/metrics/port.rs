@@ -42,7 +42,7 @@ const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 
-/// The inbox of thread 0, once the node takes requests.
+/// The inbox of thread 0, once the node accepts admin requests.
 type NodeInbox = Arc<OnceLock<Arc<Inbox<Event>>>>;
 
 /// The HTTP port for `/metrics`, `/healthz` and `/readyz`. Dropping it closes the port.

@@ -1,8 +1,8 @@
 //! Records in the data directory that a broker accepts metrics only under `fogfun/…`.
 //!
-//! Home Assistant, the will and the published values must use the same topics. So the node reads this file at
-//! its start, before it sets any of them, and the publisher retains nothing under `fogfun/…` until the file
-//! is durable. Only the operator removes the file.
+//! Home Assistant, the will and the published values must use the same topics. So the node reads the file
+//! `metrics-moved` at its start, before it sets any topic, and the publisher retains nothing under `fogfun/…`
+//! until the file is durable. Only the operator removes the file.
 
 use std::fs;
 use std::io::{self};

@@ -268,7 +268,8 @@ fn timers_of(function_type: &str, id: &str, after: Option<String>) -> AdminReque
     AdminRequest::Timers { function_type, id, after, entries_max: ENTRIES_MAX }
 }
 
-/// Requests per search for an id's timers. Timers that are due after some 100,000 others are not shown.
+/// The most admin requests per search for an id's timers. Timers that are due after some 100,000 others are
+/// not shown.
 const TIMER_QUESTIONS_MAX: usize = 50;
 
 fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<ResponseBody>, Refusal> {
@@ -300,7 +301,7 @@ fn file_answer(file: &PageFile, headers: &HeaderMap) -> Result<Response<Response
     };
     let mut response = whole(StatusCode::OK, Some(file.content_type), bytes).map(ResponseBody::Whole);
     let headers = response.headers_mut();
-    // After an upgrade, the same names have different content.
+    // After an upgrade, the same file names have different content.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     if takes_gzip {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));

@@ -67,7 +67,7 @@ struct Shared {
     started: Instant,
     data: PathBuf,
     board: String,
-    /// The token that requests need in order to change something. Each start creates a new one.
+    /// The CSRF token that requests need in order to change something. It is new at each start of the node.
     token: String,
     authenticator: auth::Authenticator,
     places: Vec<FlowBox>,
@@ -158,7 +158,8 @@ impl Shared {
         if lacks.text().is_some() { Err(damaged(&lacks)) } else { Ok(reply) }
     }
 
-    /// Sends a request, and returns the undamaged part of the reply. Records in `lacks` what is missing.
+    /// Sends an admin request, and returns the part of the reply that comes from undamaged storage. Records
+    /// in `lacks` what is missing.
     async fn ask_for_part(&self, question: AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
         match self.request(question).await? {
             AdminAnswer::Reply(reply) => lacks.take(reply).ok_or_else(|| damaged(lacks)),

@@ -1,7 +1,7 @@
-//! A standby's answer at the page's address: 503, with the name of the active board.
+//! A standby board's response at the web page's address: 503, with the name of the active board.
 //!
-//! A standby does not pass the page on, because each board has its own users, and by default serves the page
-//! only on loopback. The notice needs the same login as the page.
+//! A standby does not proxy the active board's page, because each board has its own users, and by default
+//! serves the page only on loopback. The notice needs the same login as the page.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};

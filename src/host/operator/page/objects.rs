@@ -1,5 +1,6 @@
-//! The page's changes to one object. If the function is a class, the object applies the changes itself. If it
-//! does not answer, its message is withdrawn, and its states are edited directly.
+//! The web page's changes to the states of one function instance (an object). If the function is a class, the
+//! object applies the changes itself. If it does not answer, the request to it is withdrawn, and its states
+//! are edited directly.
 
 use fogfun_advice::table::default_of;
 use fogfun_advice::value::{shown, text_of};

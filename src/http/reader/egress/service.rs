@@ -1,4 +1,4 @@
-//! The keys in which a module says what it knows of a service: `delivered` and `refused`.
+//! Reads the keys `delivered` and `refused` of `module.yaml`, which classify a server's responses.
 
 use std::ops::RangeInclusive;
 

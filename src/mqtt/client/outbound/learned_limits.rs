@@ -9,7 +9,7 @@
 //! | sends DISCONNECT 0x9B, *QoS not supported* | QoS 1 |
 //! | answers a QoS 2 PUBLISH with PUBACK (RabbitMQ) | QoS 1 |
 //! | over 3.1.1, disconnects at every QoS 2 PUBLISH and never answered one (AWS IoT, Azure IoT Hub) | QoS 1 |
-//! | never answers a QoS 2 PUBLISH of a shared session whose egresses now have less (AWS IoT) | QoS 1 |
+//! | ignores a QoS 2 PUBLISH of a shared session whose egresses no longer ask for QoS 2 (AWS IoT) | QoS 1 |
 
 use super::Peer;
 use crate::codec::RECEIVE_MAXIMUM_V311;

@@ -14,7 +14,7 @@ use crate::publish::{CORRELATION_DATA, OutboxRecord, RESPONSE_TOPIC};
 #[inline]
 pub(super) fn packet_of<'a>(record: &'a OutboxRecord, qos: Qos, id: u16, peer: &Peer) -> PublishRef<'a> {
     let is_reserved = |(name, _): &&(String, String)| name == RESPONSE_TOPIC || name == CORRELATION_DATA;
-    // Reserved properties come first.
+    // The response topic and correlation data are stored before the user properties.
     let properties = record.published_properties();
     let (reserved, user_properties) = properties.split_at(properties.iter().take_while(is_reserved).count());
     let find =

@@ -7,7 +7,7 @@
 //! 2. Suspects are sent one at a time on a connection that has proved stable. Nothing else is published
 //!    meanwhile.
 //! 3. If a connection ends with no record in flight, it had another cause, and all suspects are cleared.
-//! 4. A record is refused if the connection repeatedly ends before its acknowledgement.
+//! 4. A suspect becomes a dead letter if the connection repeatedly ends before its acknowledgement.
 //!
 //! A connection that this node closes itself does not count against any record.
 

@@ -5,8 +5,9 @@
 //! of the window free, the broker had nothing more to send. A broker may read its queue in the background, so
 //! only several such probes, over 200 ms and without a full window between them, count as the end.
 //!
-//! A steady sensor may keep a few records in flight all the time, so such a probe proves nothing by itself.
-//! The window was not full if another record then arrives before the session has acknowledged any.
+//! A steady sensor may keep a few records in flight all the time, so a probe that counts a few proves nothing
+//! by itself. The broker's window was not full if another record then arrives before the session has
+//! acknowledged any.
 //!
 //! Unlike a timeout on silence, this method does not mistake a stall of the network, the disk or this process
 //! for the end of the queue.
@@ -120,7 +121,8 @@ impl CatchUp {
     /// number of received PUBLISHes that the worker has not accepted yet.
     pub(super) fn on_probe_answered(&mut self, now: Instant, held: usize, receive_maximum: u16) {
         let Some(records) = self.probe.take() else { return };
-        // Mosquitto 2.0 may exceed its window when it resumes a queue, so only half of the peak is certain.
+        // Mosquitto 2.0 may exceed its window when it resumes a queue, so only half of the peak number in
+        // flight is certain to fit the window.
         let window = self.in_flight_peak.min(receive_maximum.into()).max(1);
         self.undecided = None;
         if held == 0 && 2 * records < window {

@@ -1,7 +1,8 @@
 //! Tracks which broker session the client has: its sequence number (*incarnation*), broker and client id.
 //!
-//! Invariant: a new incarnation's session entry is emitted before anything else of that incarnation, and the
-//! progress of an old one is deleted only after the frame that deletes its entries is committed.
+//! Invariant: the log entry that records a new broker session is emitted before anything else of that
+//! session. The handshake progress of an old one is deleted only after the deletion of its stored records is
+//! committed.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::wording::count;
@@ -69,8 +70,8 @@ impl Identity {
         self.value.incarnation
     }
 
-    /// The number of the log entry that records the current broker session. It must be durable before that is
-    /// used.
+    /// The number of the log entry that records the current broker session. The entry must be durable before
+    /// the session is used.
     pub(super) fn entry(&self) -> u64 {
         self.entry
     }
@@ -241,5 +242,5 @@ impl Identity {
     }
 }
 
-/// The sync deadline for deleting the progress of a lost session, which is not urgent.
+/// The sync deadline for deleting the handshake progress of a lost session, which is not urgent.
 const STALE_SYNC: Duration = Duration::from_secs(60);

@@ -89,8 +89,8 @@ impl Session {
             return;
         }
         // If records were skipped during the overload, reconnect so that the broker resends them. It resends
-        // the buffered ones too, so they are not accepted now: their acknowledgements would miss this
-        // connection.
+        // the buffered ones too, so they are not accepted now: this connection would close before they could
+        // be acknowledged.
         if std::mem::take(&mut self.overflow) == Overflow::Skipped {
             self.disconnect(0);
             return self.connect(now);

@@ -57,6 +57,6 @@ impl OverdueWatch {
 }
 
 /// How long an unacknowledged packet waits before the session sends PINGREQ, and again after the PINGRESP
-/// before it reconnects (chosen: both waits end before `status` reports a stall, and a broker's disk is
-/// faster).
+/// before it reconnects (chosen: both waits end before `status` reports a stall, and a broker's disk write
+/// takes less time).
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);

@@ -39,6 +39,7 @@ impl Overflow {
     }
 }
 
-/// How long the socket may stay unread while results await acknowledgement. Reading on may cost a reconnect
-/// (chosen: the worker's routine pause to write its changes to the database is shorter).
+/// How long the socket may stay unread while results await acknowledgement. After that the session skips
+/// PUBLISHes to keep reading, which costs a reconnect (chosen: the worker's routine pause to write its
+/// changes to the database is shorter).
 const BLOCKED_MAX: Duration = Duration::from_secs(1);

@@ -1,9 +1,9 @@
 //! Frees the packet ids that the broker still holds after the node lost its data, and keeps the session.
 //!
 //! The broker would mistake a new record with such an id for a repeat, and drop it. An egress with its own
-//! session starts clean instead, but that also discards the records that wait for a shared session. So a
-//! shared session spends one connection on a PUBREL for every packet id, before it begins its incarnation. A
-//! hub that has declared the session needs none of them, because it compares message ids.
+//! session starts clean instead, but in a session shared with an ingress, that would also discard the queued
+//! incoming records. So a shared session first uses one connection to send a PUBREL for every packet id. A
+//! hub that has declared the session needs no such PUBRELs, because it compares message ids.
 //!
 //! The progress of freeing the ids is not stored. After a crash, the node's data is still missing or
 //! outdated, so the session starts freeing them again.

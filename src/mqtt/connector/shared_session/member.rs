@@ -1,10 +1,10 @@
 //! An ingress or egress whose records pass through the session of another connector.
 //!
-//! It stays on the worker that owns its name, so its backlog, message ids and dead letters keep their keys.
-//! An egress passes results to the session's owner only while the session can publish. Until then they wait
-//! in the egress's backlog.
+//! The connector stays on the worker that owns its name, so its backlog, message ids and dead letters keep
+//! their keys. An egress passes results to the session's owner only while the session can publish. Until then
+//! they wait in the egress's backlog.
 //!
-//! | the member's former session has left | the member |
+//! | the member's former session has left behind | the member |
 //! |---|---|
 //! | results that may have reached the broker | runs that session until they are acknowledged |
 //! | results, and was never connected | posts them to the owner, in the epoch that deletes them |
@@ -42,18 +42,19 @@ pub(in crate::connector) struct Member {
     results: Results,
     phase: Phase,
     view: SessionView,
-    /// The number and size of the results that this egress has passed to the session's owner since the start.
+    /// The number and size of the results that this egress has passed to the session's owner since the node
+    /// started.
     posted: Amount,
     received_by_qos: [u64; 3],
-    /// The incarnation and number of each entry of a former outbox that the next frame deletes.
+    /// The keys (session generation and entry number) of former outbox entries that the next commit deletes.
     stale: Vec<(u64, u64)>,
-    /// The value for the `Session` key once the broker has ended the former session.
+    /// What to store under the `Session` key once the broker has discarded the former session.
     ended: Option<Vec<u8>>,
     has_left: bool,
-    /// Whether the broker is reachable, as last reported to the shell.
+    /// Whether the broker is reachable, as last reported to the I/O layer.
     told_reached: Option<bool>,
     of_other_kind: u64,
-    /// The time of the last flush.
+    /// The time of the last call of `flush`.
     now: Instant,
 }
 
@@ -238,8 +239,8 @@ impl Connector for Member {
     fn handle_news(&mut self, _: Instant, news: News, _: &mut dyn WorkerApi) {
         let News::Session(view) = news else { return };
         self.view = view;
-        // The owner's counts include results that were sent to it before this start. Raise this egress's
-        // counts to match, so that the difference is never negative.
+        // The session owner's counts include results that were sent to it before the node restarted. Raise
+        // this egress's counts to match, so that the difference is never negative.
         self.posted.records = self.posted.records.max(view.taken.records);
         self.posted.bytes = self.posted.bytes.max(view.taken.bytes);
     }

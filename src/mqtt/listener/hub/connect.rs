@@ -3,7 +3,7 @@
 //! | situation | rule |
 //! |---|---|
 //! | another user has the client id | it is refused, and the session's own client stays connected |
-//! | the listener's keys are damaged | it is refused, since a clean session would void its handshakes |
+//! | the listener's storage is damaged | it is refused, since a clean session would void its QoS handshakes |
 //! | the site's session has found no room | it is refused, and the log says why |
 //! | a renamed site or a copy ends its old session | it gets a clean one with an assigned id instead |
 //! | an earlier run of the site gets its session back | `status` reports that the site has a second board |
@@ -35,9 +35,9 @@ impl Hub {
         self.refusal_of(arrival, sessions, context)
     }
 
-    /// Notes a site's new connection, and logs if it reveals a second board. Unless the same process had the
-    /// last connection, saves hashes of the unfinished QoS 2 records, so that their repeats are still
-    /// recognised.
+    /// Notes a site's new connection, and logs if it shows that two boards act as this site. Unless the same
+    /// process had the last connection, saves hashes of the unfinished QoS 2 records, so that their repeats
+    /// are still recognised.
     pub(crate) fn on_admitted(
         &mut self,
         session: &mut Session,

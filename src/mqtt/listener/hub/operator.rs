@@ -1,5 +1,5 @@
-//! What the operator does to stored sessions: ends those of a retired site, and accepts what a restore has
-//! lost.
+//! What the operator does to stored sessions: ends those of a retired site, and acknowledges the records lost
+//! by restoring a backup.
 
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
@@ -13,7 +13,7 @@ pub(crate) fn named<'a>(name: &str, sessions: &'a Sessions) -> impl Iterator<Ite
 }
 
 /// Returns the numbers of the [`named`] sessions, for the operator to delete. Returns an error if one of them
-/// is still declared or connected, because its client may still resume its handshakes.
+/// is still declared or connected, because its client may still resume its QoS handshakes.
 pub(crate) fn sessions_to_end(name: &str, sessions: &Sessions) -> Result<Vec<u64>, String> {
     let mut numbers = Vec::new();
     for session in named(name, sessions) {

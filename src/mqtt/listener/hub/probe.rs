@@ -1,4 +1,4 @@
-//! Keeps a second board away from the session of a site whose first board is alive.
+//! Keeps a second board with the same login, such as a clone, from taking over a live site's session.
 //!
 //! ```text
 //! second ── CONNECT ─▶ listener ── PUBREL 65535 ─▶ first
@@ -96,7 +96,8 @@ impl Hub {
     }
 
     /// Returns whether these bytes from a site's replaced connection contain the answer to its liveness
-    /// probe, and if so reports a second board. The bytes may begin in the middle of a packet.
+    /// probe, and if so reports that two boards act as this site. The bytes may begin in the middle of a
+    /// packet.
     pub(crate) fn take_late_answer(
         &mut self,
         replaced: &ReplacedConnection,

@@ -1,7 +1,7 @@
 //! Receives the reports of sites, and detects records of declared sessions that would reach no receiver.
 //!
-//! `status` shows the topic of such a record. The record of a site is also refused, so that the site learns
-//! of the fault.
+//! `status` shows the topic of a record that reaches no receiver. If a site sent it, it is also refused, so
+//! that the site learns of the fault.
 
 use fogfun_core::admin::{AlarmKind, SiteReport};
 

@@ -19,8 +19,8 @@ pub(super) enum Succession {
     Continues,
     /// The process has not connected before, or this or the previous connection sent no run id.
     Unknown,
-    /// The process connected before, but another one at this address has used the session since: a second
-    /// board.
+    /// The process connected before, but another one has used the session since, so two boards act as this
+    /// site. Holds the other process's address.
     ReturnsAfter(IpAddr),
 }
 

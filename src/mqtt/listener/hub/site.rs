@@ -1,4 +1,4 @@
-//! What the hub knows of one session of a site: its last report, and the signs of a second board.
+//! What the hub knows of one session of a site: its last status report, and signs that two boards use it.
 
 use std::net::IpAddr;
 
@@ -41,8 +41,8 @@ impl Site {
         if let Succession::ReturnsAfter(other) = succession {
             self.on_taken(now, other, address);
         }
-        // Note a takeover if the second board that was refused earlier has now connected. That cannot be
-        // detected if both boards have the same address.
+        // Note a takeover if a second board that claims this site, and was refused earlier, has now
+        // connected. That cannot be detected if both boards have the same address.
         if let Some(second) = &mut self.second_board
             && second.persists(now.as_millis())
             && second.address == address.to_string()
@@ -53,7 +53,7 @@ impl Site {
         succession
     }
 
-    /// Keeps the report in this payload. Returns whether it is valid.
+    /// Decodes and keeps a site's status report. Returns whether it is valid.
     pub(super) fn on_report(&mut self, now: Instant, payload: &[u8]) -> bool {
         self.report = match SiteReport::decode(payload) {
             Some(report) => LastReport::Valid { report: Box::new(report), received_at: now },

@@ -1,12 +1,12 @@
 //! Keeps the sessions of the sites in step with the file of users, and the other declared sessions
 //! with module.yaml.
 //!
-//! A site's sessions are declared ones. While the file lacks its user, the site is *removed*: its sessions
+//! A site's sessions are declared ones. While `usersFile` lacks its user, the site is *removed*: its sessions
 //! still collect records, and end after `sessionExpiry`.
 //!
 //! | situation | rule |
 //! |---|---|
-//! | a new user logs in before the file has settled | the shell passes on the users before it admits one |
+//! | a new user logs in before the file has settled | the I/O layer sends the user list first |
 //! | a login finds the file half written | only a settled file removes a site |
 //! | the node restarts while a site is removed | the time of the removal is stored |
 //! | a board with an older file takes over | the newer sites are removed there, until it gets the file |
@@ -45,7 +45,7 @@ pub(crate) trait SessionOwner {
     fn make_room_to_declare(&mut self, context: &mut ListenerContext<'_>) -> Result<(), String>;
 }
 
-/// The stored sessions, by client id, that module.yaml declared before this start and still declares.
+/// The stored sessions, by client id, that module.yaml declared before the restart and still declares.
 #[derive(Default)]
 pub(crate) struct RecoveredDeclarations(BTreeMap<String, RecoveredDeclaration>);
 

@@ -1,4 +1,4 @@
-//! The order of the PUBLISHes that wait in different connections.
+//! The arrival order of the received PUBLISHes that wait in different clients' connections.
 //!
 //! Records of one topic from several clients reach their subscribers in any order if all of them have QoS 1
 //! or 2, because none is acknowledged yet. One with QoS 0 keeps its place among the others.

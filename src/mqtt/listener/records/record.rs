@@ -42,11 +42,11 @@ pub(crate) struct Parts<'a> {
     /// The size of the packet, if it was too large and its payload was skipped.
     #[n(7)]
     pub(in crate::listener) skipped_bytes: Option<u32>,
-    /// `Some(true)` if the client may have queued the record while the node was away.
+    /// `Some(true)` if the client may have queued the record while the node was unreachable.
     #[n(8)]
     pub(in crate::listener) is_queued: Option<bool>,
-    /// Set if this is a retained value for an ingress's new filter that overlaps another: that filter's
-    /// identifier.
+    /// Set if this is a retained value for an ingress's new filter that overlaps another: the new filter's
+    /// subscription identifier.
     #[n(9)]
     pub(in crate::listener) subscription_id: Option<u32>,
     /// `Some(true)` if the publisher is a site of this hub.

@@ -61,7 +61,7 @@ impl Will {
     }
 
     /// Whether the will is kept across a restart to see if its client reconnects. Its session must not end
-    /// until then.
+    /// meanwhile.
     pub(crate) fn is_held(&self) -> bool {
         self.state != State::Own
     }

@@ -61,8 +61,7 @@ impl SubscribedConnectors {
     }
 
     /// Compares the ingresses' filters with the stored ones: notes which still need retained values, and
-    /// deletes those that the module no longer has. It requests no commit, so a node without records writes
-    /// nothing.
+    /// deletes those that the module no longer has. It requests no commit, so an idle node writes nothing.
     pub(crate) fn recover(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         let mut stored = Vec::new();
         context.scan(&session_prefix(Kind::Filter, DISPATCHER), &[], &mut |key, value| {

@@ -8,7 +8,7 @@
 //! workers accept no records. Only its copy for the ingresses waits, in the client's connection.
 //!
 //! Invariants:
-//! - The frame that commits a record holds its copies, or the record itself.
+//! - The log entry that commits a record holds its queued copies, or the record itself.
 //! - No record is relayed while an earlier one of its topic waits here.
 
 use std::collections::VecDeque;

@@ -1,10 +1,11 @@
-//! Buffers results for a minute, for subscribers that a node restart or a standby's stop has disconnected.
+//! Buffers results for a minute, for subscribers that were disconnected by a node restart, or by the shutdown
+//! of the standby board that forwarded their connections.
 //!
 //! With a separate broker, these clients would have stayed connected. The [roster](super::roster) lists them,
 //! each with the number of the first result that it has missed.
 //!
-//! Such a client gets a result with the first of its filters that matches it. A persistent session still has
-//! its filters, so the dispatcher queues these results for it, even those with QoS 0.
+//! A reconnecting client gets a missed result as soon as it subscribes to a matching filter. A persistent
+//! session still has its filters, so the dispatcher queues these results for it, even those with QoS 0.
 //!
 //! | the node ends | the client gets the result |
 //! |---|---|
@@ -91,8 +92,8 @@ impl MissedResults {
         parts: &Parts<'_>,
         context: &mut ListenerContext<'_>,
     ) -> usize {
-        // Request a commit, which the result must wait for before it is sent. If the result came from a
-        // stored backlog, a crash before that commit would publish it again.
+        // Request a commit, which the result must wait for before it is sent. Otherwise a crash could publish
+        // a result from a stored backlog twice.
         context.worker.commit();
         let record = context.state.pool.share(record, parts);
         let bytes_max = (context.state.config.memory_bytes / 16).min(BYTES_MAX);
@@ -129,8 +130,8 @@ impl MissedResults {
         true
     }
 
-    /// If the newest buffered result has reached no subscriber, counts that now rather than when it is
-    /// discarded.
+    /// If the newest buffered result has reached no subscriber, counts that for `status` now rather than when
+    /// the result is discarded.
     pub(crate) fn count_last(&mut self, context: &mut ListenerContext<'_>) {
         if let Some(last) = self.results.back_mut() {
             last.count_reception(context);

@@ -1,14 +1,14 @@
 //! The stored list of connected subscribers, which are expected to reconnect after an outage.
 //!
-//! After a restart of the node or the stop of a standby, these clients get the [results that they have
-//! missed](super::missed_results).
+//! After a restart of the node or the shutdown of a standby board, the disconnected subscribers get the
+//! [results that they have missed](super::missed_results).
 //!
-//! A change of the list is written with the next commit that happens anyway, or else after 10 s or at a stop.
-//! A client that connects and disconnects between two writes causes none.
+//! A change of the subscriber list is written with the next commit that happens anyway, or else after 10 s or
+//! at shutdown. A client that connects and disconnects between two writes causes none.
 //!
-//! Older versions mistake the list's keys for filters of removed ingresses, and delete them at their start.
-//! So the list is safe to store in a cluster with such boards, and is never stale after one of them was the
-//! leader.
+//! Older versions mistake the subscriber list's keys for filters of removed ingresses, and delete them at
+//! their start. So the list is safe to store in a cluster with such boards, and is never stale after one of
+//! them was the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -37,7 +37,7 @@ pub(crate) struct Roster {
 
 #[derive(Clone, Copy)]
 enum Presence {
-    /// A downtime or the stop of a standby disconnected the client, and the client has not subscribed since.
+    /// A node restart or a standby's shutdown disconnected the client, which has not subscribed since.
     Expected(Gap),
     /// The client has reconnected and subscribed. Filters that it adds in time still get the results that it
     /// missed.
@@ -86,7 +86,7 @@ impl Roster {
         self.set(session, presence);
     }
 
-    /// Gives a connected client no more of the results that it has missed.
+    /// Stops delivering to a connected client the results that it missed while disconnected.
     pub(crate) fn owe_nothing(&mut self, session: &Session) {
         self.set(session, Presence::Connected);
     }
@@ -121,7 +121,7 @@ impl Roster {
         true
     }
 
-    /// Writes the list's changes if a commit is coming anyway, or if they have waited for 10 s.
+    /// Writes the subscriber list's changes if a commit is coming anyway, or if they have waited for 10 s.
     pub(crate) fn advance(&mut self, context: &mut ListenerContext<'_>) {
         let due = self.write_at.unwrap_or(context.now + LAZILY);
         while let Some(&hash) = self.unwritten.first()
@@ -134,7 +134,7 @@ impl Roster {
         self.write_at = (!self.unwritten.is_empty()).then_some(next);
     }
 
-    /// Writes all changes now, for a stop.
+    /// Writes all changes of the subscriber list now, at shutdown.
     pub(crate) fn write_all(&mut self, context: &mut ListenerContext<'_>) {
         while let Some(&hash) = self.unwritten.first() {
             self.write(hash, Duration::MIN, context);
@@ -160,7 +160,7 @@ impl Roster {
         self.gaps().map(|gap| gap.first).min()
     }
 
-    /// The number of clients that have not returned yet.
+    /// The number of subscribers that have not reconnected and subscribed since an outage.
     pub(crate) fn expected(&self) -> usize {
         self.clients.values().filter(|it| matches!(it, Presence::Expected(_))).count()
     }
@@ -210,8 +210,8 @@ impl Roster {
         self.note_change(hash);
     }
 
-    /// Marks a client's addition or removal as unwritten. If the opposite change is still unwritten, the two
-    /// cancel.
+    /// Marks a client's addition to or removal from the subscriber list as unwritten. If the opposite change
+    /// is still unwritten, the two cancel.
     fn note_change(&mut self, hash: u64) {
         if !self.unwritten.remove(&hash) {
             self.unwritten.insert(hash);

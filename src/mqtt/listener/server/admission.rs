@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A connection that its client has given up never replaces a later one.
-//! - Only an abandoned session, which has no record and no open handshake, is evicted for a new one.
+//! - Only an abandoned session, which has no record and no open QoS handshake, is evicted for a new one.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
@@ -84,8 +84,8 @@ impl Server {
             .map_or(ConnectionOrder::Newer, |last| ConnectionOrder::of(arrival.reached, Some(last), now))
     }
 
-    /// Closes, without CONNACK, a delayed connection that its client has abandoned. Only its QoS 0 records
-    /// are published, since the client resends the others.
+    /// Closes, without CONNACK, a connection that the network delayed and its client has abandoned. Only its
+    /// QoS 0 records are published, since the client resends the others.
     fn dismiss(&mut self, arrival: Arrival, order: ConnectionOrder, context: &mut ListenerContext<'_>) {
         let id = quoted_excerpt(&arrival.connect.client_id);
         let address = arrival.peer.ip();

@@ -9,7 +9,7 @@
 //! | a new card starts clean, and uses the old packet ids | their delete is committed before CONNACK |
 //! | a leader's module or version lacks the declaration | the session is an ordinary one from that start on |
 //!
-//! The keys are those of any persistent session, so boards of older versions read them.
+//! A declared session is stored like any persistent one, so boards of older versions can read it.
 
 use std::sync::Arc;
 
@@ -123,7 +123,7 @@ impl Server {
     }
 }
 
-/// Drops the unfinished handshakes of a declared session whose client connects for the first time or with
+/// Drops the unfinished QoS handshakes of a declared session whose client connects for the first time or with
 /// Clean Start. Returns the epoch whose commit the CONNACK must wait for.
 pub(super) fn begin_anew(session: &mut Session, context: &mut ListenerContext<'_>) -> Epoch {
     session.unreleased.forget_all(context);

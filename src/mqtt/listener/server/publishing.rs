@@ -70,7 +70,8 @@ impl Server {
     }
 
     /// Sends a client's QoS 0 record to its subscribers at once, unless an earlier record of its topic still
-    /// waits. The record stays in the connection if it could not be sent, or if an ingress must get it too.
+    /// waits. The record stays buffered in the connection if it could not be sent, or if an ingress must get
+    /// it too.
     pub(super) fn relay(
         &mut self,
         session_number: u64,

@@ -1,4 +1,4 @@
-//! Gives subscribers that reconnect after an outage the results that they have missed.
+//! Gives subscribers that reconnect after an outage the egress records that they have missed.
 
 use smol_str::SmolStr;
 
@@ -7,8 +7,8 @@ use crate::listener::context::ListenerContext;
 use crate::listener::routing::missed_results::Lack;
 
 impl Server {
-    /// Reads the stored list of the subscribers that were connected before the start. Read the sessions
-    /// first.
+    /// Reads the stored list of the subscribers that were connected before the restart. Call it after the
+    /// sessions are recovered.
     pub(super) fn recover_roster(&mut self, context: &mut ListenerContext<'_>) -> Option<()> {
         // Allow twice `connections_max`, because all clients from before the restart may reconnect under new
         // ids.
@@ -41,8 +41,9 @@ impl Server {
         }
     }
 
-    /// Queues a client's missed results again after its connection is removed. An interrupted connection with
-    /// a will is kept for a while, and the QoS 0 results queued in that time were discarded with it.
+    /// Queues the egress records that a client has missed again, after its connection is removed. An
+    /// interrupted connection with a will is kept for a while, and the QoS 0 records queued in that time were
+    /// discarded with it.
     pub(super) fn requeue_missed(&mut self, session_number: u64, context: &mut ListenerContext<'_>) {
         if let Some(session) = self.sessions.get_mut(session_number)
             && !self.dispatcher.roster.is_subscribed(session)
@@ -52,8 +53,8 @@ impl Server {
         }
     }
 
-    /// Stops the delivery of missed results to a client that removed a filter which matches one. Only its
-    /// filters show which results it has received, so it could otherwise get some twice.
+    /// Stops the delivery of missed egress records to a client that removed a filter which matches one. Only
+    /// its filters show which records it has received, so it could otherwise get some twice.
     pub(super) fn on_unsubscribed(&mut self, session_number: u64, removed: &[SmolStr]) {
         if let Some(session) = self.sessions.get(session_number)
             && self.dispatcher.roster.is_owed(session)
@@ -63,8 +64,8 @@ impl Server {
         }
     }
 
-    /// Discards the buffered results for the clients that did not reconnect in time, and stops expecting
-    /// those clients.
+    /// Discards the egress records buffered for the clients that did not reconnect in time, and stops
+    /// expecting those clients.
     pub(super) fn end_returns_if_due(&mut self, context: &mut ListenerContext<'_>) {
         if !self.dispatcher.roster.expire(context.now) {
             return;

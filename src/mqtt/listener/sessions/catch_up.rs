@@ -1,6 +1,6 @@
 //! After an outage of the node, detects when each client has finished sending the records that it had queued.
 //!
-//! The functions' timers wait until then for each client that may publish to an ingress.
+//! The functions' timers are held back until each client that may publish to an ingress has sent its backlog.
 //!
 //! A client with a queue publishes again as soon as it has its CONNACK, or its last acknowledgement. So a
 //! client is done once it has been *idle*, with nothing unanswered, for 200 ms. A sensor that sends steadily
@@ -30,8 +30,8 @@ pub(crate) struct CatchUp {
     watched: BTreeMap<u64, WatchedClient>,
     stage: Stage,
     next_beat: Option<Instant>,
-    /// After the process was frozen, a record read before this time counts as queued: it may have waited in a
-    /// socket.
+    /// After the process was frozen, a record read before this time counts as backlog, not as live: it may
+    /// have waited in a socket.
     reading_until: Option<Instant>,
 }
 
@@ -74,7 +74,8 @@ enum Activity {
     Absent,
     /// A packet of the client waits for the worker to accept it, or has only partly arrived.
     Blocked,
-    /// The client's acknowledgement waits for a commit. Its last record arrived this many 10 ms ticks ago.
+    /// The acknowledgement to the client waits for a commit. The client's last record arrived this many 10 ms
+    /// ticks ago.
     Unanswered {
         beats: u32,
     },
@@ -92,7 +93,7 @@ impl CatchUp {
         };
     }
 
-    /// Called after the node was frozen. Starts marking as queued the records that have waited in sockets or
+    /// Called after the node was frozen. Starts marking as backlog the records that have waited in sockets or
     /// in the connected clients.
     pub(crate) fn on_freeze(&mut self, now: Instant, sessions: &Sessions) {
         self.reading_until = Some(now + BEAT * SILENCE_BEATS);
@@ -224,8 +225,8 @@ impl WatchedClient {
     }
 
     fn on_record(&mut self) {
-        // The client sent this record without waiting for its acknowledgement. So it could have sent it
-        // earlier, and the time since its last record counts as idle.
+        // The client sent this record without waiting for the previous one's acknowledgement. So it could
+        // have sent it earlier, and the time since its last record counts as idle.
         if let Activity::Unanswered { beats } = &mut self.activity {
             self.slack += std::mem::take(beats);
         }

@@ -1,4 +1,5 @@
-//! The connection of a client that the listener has accepted: what waits in it, and whether it is alive.
+//! The connection of a client that the listener has accepted: the packets that wait in it, and whether it is
+//! alive.
 //!
 //! A PUBLISH waits here while the workers accept no records, and the packets after it are still handled. The
 //! listener stops reading the socket only when too many PUBLISHes wait. That time does not count against the
@@ -137,7 +138,7 @@ impl Connection {
         self.doubted_until = None;
     }
 
-    /// Sends the CONNACK and the answers that are committed.
+    /// Sends the CONNACK and the acknowledgements whose epochs are committed.
     pub(crate) fn release(&mut self, context: &mut ListenerContext<'_>) {
         if let Some((_, connack)) = self.connack.take_if(|(awaited, _)| context.is_committed(*awaited)) {
             if !self.is_ended {

@@ -25,7 +25,7 @@ pub(crate) enum Repeat {
 }
 
 impl Delivery {
-    /// The memory of the record and its identifiers.
+    /// The memory of the record and its subscription identifiers.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.record.bytes().len() + self.identifiers.len()
     }

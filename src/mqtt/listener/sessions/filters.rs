@@ -62,7 +62,7 @@ pub(crate) struct Subscriber<'a> {
 pub(crate) enum Pause {
     /// The client's queue is long enough for now, or all retained values are delivered.
     Done,
-    /// The work had to yield, or lacked memory or storage. A retry is already scheduled.
+    /// The delivery had to yield to other work, or lacked memory or storage. A retry is already scheduled.
     Retry,
 }
 

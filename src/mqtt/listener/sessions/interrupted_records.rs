@@ -1,16 +1,16 @@
-//! Recognises the records that a site resends after a second board has had its session.
+//! Recognises the records that a site (a remote node) resends after a clone of it has used its session.
 //!
-//! A packet id identifies a repeat only while one client uses the session. So before another process of a
-//! site gets the session, the hub notes the [`Fingerprint`] of each QoS 2 record that awaits PUBREL. No
-//! packet from a client removes a fingerprint.
+//! A packet id identifies a repeat only while one client uses the session. So before a restarted or cloned
+//! site (a remote node) gets the session, the listener notes the [`Fingerprint`] of each QoS 2 record that
+//! awaits PUBREL. No packet from a client removes a fingerprint.
 //!
 //! | situation | rule |
 //! |---|---|
 //! | a clone starts clean, or frees or uses the packet ids | the fingerprints stay |
-//! | a copy of the card resends the records, and releases them | they are repeats from both boards |
-//! | the hub crashes in between | no frame drops a packet id before its fingerprint is stored |
+//! | a copy of the SD card resends the records, and releases them | they are repeats from both boards |
+//! | the hub crashes in between | no commit drops a packet id before its fingerprint is stored |
 //! | both boards leave records in flight | there is room for two windows, and the oldest go first |
-//! | a copy or an old image of the card makes new results | each start skips some message ids |
+//! | a copy or an old image of the card makes new results | each start of a site skips some message ids |
 //! | a site of an older version uses ids again | it resends first, so its first new record ends the search |
 
 use std::num::NonZeroU64;
@@ -23,11 +23,11 @@ use crate::listener::wire::reader::Publish;
 
 #[derive(Debug, Default)]
 pub(crate) struct InterruptedRecords {
-    /// The hashes of the QoS 2 records that awaited PUBREL when another process took over the session, oldest
-    /// first.
+    /// The hashes of the QoS 2 records that awaited PUBREL when a restarted or cloned client took over the
+    /// session, oldest first.
     fingerprints: Vec<Fingerprint>,
-    /// Whether the site's current process has sent a new record. It resends old ones first, so no more
-    /// repeats follow.
+    /// Whether the current process of the site (a remote node) has sent a new record. It resends old ones
+    /// first, so no more repeats follow.
     has_caught_up: bool,
 }
 
@@ -40,7 +40,7 @@ impl InterruptedRecords {
         self.fingerprints = value.chunks(Fingerprint::BYTES).filter_map(Fingerprint::decode).collect();
     }
 
-    /// Remembers the records that await PUBREL, because another process of the site is taking over the
+    /// Remembers the records that await PUBREL, because a restarted or cloned client is taking over the
     /// session. When room runs out, they are forgotten in the given order.
     pub(super) fn begin_run(
         &mut self,

@@ -7,10 +7,11 @@
 //! | [`unreleased_ids`], [`interrupted_records`] | what recognises a repeated record with QoS 2 |
 //! | [`filters`] | a session's subscriptions |
 //! | [`queue`], [`unnumbered_records`], [`delivery`], [`lateness`] | the records for a session's client |
-//! | [`catch_up`], [`inherited_wills`] | the clients that are expected back after a start |
+//! | [`catch_up`], [`inherited_wills`] | the clients that are expected back after a restart |
 //! | [`cleanup`] | the keys of sessions that have ended |
 //!
-//! A session does not know where its client's records go. It returns them to the server.
+//! A session does not know where its client's records go. It returns them to the listener's `Server`, which
+//! routes them.
 
 pub(super) mod catch_up;
 pub(super) mod cleanup;

@@ -1,4 +1,4 @@
-//! The records for one session, and their handshakes.
+//! The queue of records for one session's client, and their QoS 1 and 2 acknowledgements.
 //!
 //! ```text
 //! number   settled ……… in flight ……… unsent ……… on storage, some also in memory ……… next
@@ -596,7 +596,8 @@ const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 const RELEASE_BYTES: u32 = 24;
 /// The number of packet ids in use. Some clients cannot handle the packet id 65,535.
 const PACKET_IDS: u64 = 65_534;
-/// The packet id that no record uses. The hub sends a PUBREL with it to test whether a site is alive.
+/// The packet id that no record uses. The listener sends a PUBREL with it to test whether a site (a remote
+/// node) is alive.
 pub(crate) const UNUSED_ID: u16 = u16::MAX;
 const _: () = assert!(PACKET_IDS < UNUSED_ID as u64);
 /// Once a queue has this many bytes in memory, further stored records are not cached, but read back when due.

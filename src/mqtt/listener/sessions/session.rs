@@ -1,4 +1,4 @@
-//! A client session: its filters, queue and held packet ids, and its connection if it has one.
+//! A client session: its filters, queue and unreleased QoS 2 packet ids, and its connection if it has one.
 //!
 //! A *persistent* session (`is_persistent`) is stored and outlives its connection; its client is then
 //! *absent*. A *clean* session stores nothing but a retained will and its entry in the list of connected
@@ -44,7 +44,7 @@ pub(crate) struct Session {
     pub(crate) is_persistent: bool,
     /// Set if module.yaml declares the session.
     pub(crate) declared: Option<Arc<DeclaredSession>>,
-    /// For a site's session: since when the site's user has been missing from `usersFile`.
+    /// For the session of a site (a remote node): since when its login has been missing from `usersFile`.
     pub(crate) removed_at: Option<Instant>,
     /// Whether a client has ever connected. Only a session that module.yaml declares exists before that.
     pub(crate) has_connected: bool,
@@ -73,8 +73,8 @@ pub(crate) struct Session {
     pub(crate) reached_at: Option<Instant>,
     expiry_s: u32,
     pub(crate) absent_since: Instant,
-    /// A record number above all that the queue has used. If the queue is empty after a restart, it continues
-    /// here.
+    /// A record number above all that the queue has used. If the queue is empty after a restart, its
+    /// numbering continues here.
     unused_number: Option<u64>,
     pub(crate) will: Option<Box<Will>>,
     /// Whether this session is currently written to storage.
@@ -89,7 +89,7 @@ pub(crate) struct Session {
 /// The limits that currently apply to a client, given the listener's load and free memory.
 #[derive(Clone, Copy)]
 pub(crate) struct Allowance {
-    /// Whether the dispatcher accepts records. The worker's intake must be open too.
+    /// Whether the listener can route published records now. The worker must accept input too.
     pub(crate) may_publish: bool,
     pub(crate) waiting: WaitingBounds,
     /// The memory that is left for new filters.
@@ -109,7 +109,7 @@ pub(crate) enum Step {
     Subscribed(Vec<SmolStr>),
     /// The client has removed these filters.
     Unsubscribed(Vec<SmolStr>),
-    /// The client, a site, has answered the PUBREL that tests whether it is alive.
+    /// The client, a site (a remote FogFun node), has answered the PUBREL that tests whether it is alive.
     Alive,
     /// The client has ended its connection.
     Left,
@@ -231,8 +231,8 @@ impl Session {
         will
     }
 
-    /// Notes that the site's user was removed. The session expires `sessionExpiry` after the removal was
-    /// first noticed.
+    /// Notes that the login of this session's site (a remote node) has left `usersFile`. The session expires
+    /// `sessionExpiry` after the removal was first noticed.
     pub(crate) fn on_user_removed(&mut self, context: &mut ListenerContext<'_>) {
         self.expiry_s = granted_expiry_s(NEVER_EXPIRES, context);
         if self.removed_at.is_none() {
@@ -241,8 +241,8 @@ impl Session {
         }
     }
 
-    /// Notes that the site's user exists again. This is committed at once, so that a later removal does not
-    /// count its expiry from the time of the earlier one.
+    /// Notes that the login of this session's site (a remote node) is back in `usersFile`. This is committed
+    /// at once, so that a later removal does not count its expiry from the time of the earlier one.
     pub(crate) fn on_user_returned(&mut self, context: &mut ListenerContext<'_>) {
         self.removed_at = None;
         self.store(context);
@@ -304,7 +304,7 @@ impl Session {
     }
 
     /// Since when the client has been offline, if the session can be evicted: it is persistent, is not
-    /// declared, and holds no records, handshakes or will.
+    /// declared in module.yaml (or its user is removed), and holds no records, QoS 2 packet ids or will.
     pub(super) fn abandoned_since(&self) -> Option<Instant> {
         let is_empty = self.queue.is_empty() && self.unreleased.count() == 0 && self.will.is_none();
         let may_end = self.is_persistent && (self.declared.is_none() || self.removed_at.is_some());
@@ -451,8 +451,8 @@ impl Session {
         if self.declared.is_some() { NEVER_EXPIRES } else { granted_expiry_s(wanted_s, context) }
     }
 
-    /// When the session expires. Returns `None` while it is declared, and while it holds a will from before a
-    /// restart whose countdown has not begun.
+    /// When the session expires. Returns `None` while module.yaml declares it and its user is not removed,
+    /// and while it holds a will from before a restart whose countdown has not begun.
     pub(crate) fn expires_at(&self) -> Option<Instant> {
         let since = if self.declared.is_some() { self.removed_at? } else { self.absent_since };
         let at = since + Duration::from_secs(self.expiry_s.into());
@@ -482,7 +482,7 @@ pub(crate) const SESSION_BYTES: usize = size_of::<Session>() + 256;
 /// Even if memory is full, a session gets this many bytes for its filters, and as many for its will (chosen:
 /// six filters, where Tasmota has three). `connectionsMax` bounds the number of such sessions.
 pub(crate) const SMALL_SESSION_BYTES: usize = 2 * 1024;
-/// How many record numbers one write of the session reserves. A start skips at most this many packet ids
+/// How many record numbers one write of the session reserves. A restart skips at most this many packet ids
 /// (chosen).
 const NUMBERS_RESERVED: u64 = 64;
 /// A client that resumes its session repeats its unfinished QoS 2 records at once. A packet id that it has

@@ -1,7 +1,8 @@
 //! All client sessions, the lists of those that have work to do, and their total use of memory and storage.
 //!
 //! Invariant: a session that has changed is marked as *touched*, and is served (gets a *turn*) before the
-//! listener's call ends. So a packet or a commit costs no work for the sessions that it does not concern.
+//! listener returns from the current event. So a packet or a commit costs no work for the sessions that it
+//! does not concern.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -45,7 +46,7 @@ pub(crate) struct Usage {
     pub(crate) sessions: usize,
     /// The memory of queues, without the shared records.
     pub(crate) queues: usize,
-    /// The bytes that the host buffers for clients whose sockets are full.
+    /// The bytes that the I/O layer buffers for clients whose sockets are full.
     pub(super) sockets: usize,
     /// The memory of large packets that are partly received, or wait for the worker to accept them.
     pub(crate) large: usize,
@@ -98,7 +99,7 @@ impl Sessions {
         self.get_mut(session_number)?.connection.as_deref_mut()
     }
 
-    /// Returns a session for a change, and schedules it to be served before the listener's call ends.
+    /// Returns a session for a change, and schedules it to be served before the current event is finished.
     pub(crate) fn touch(&mut self, session_number: u64) -> Option<&mut Session> {
         self.touch_slot(session_number).map(|slot| &mut slot.session)
     }

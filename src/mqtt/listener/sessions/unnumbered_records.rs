@@ -21,7 +21,7 @@ pub(crate) struct UnnumberedRecords {
     after_commit: VecDeque<Entry>,
     /// The topics in `after_commit`.
     topics: WaitingTopics,
-    /// The position of the next record.
+    /// The sequence number for the next queued record, which orders the two lanes.
     next: u64,
     entry_bytes: usize,
 }

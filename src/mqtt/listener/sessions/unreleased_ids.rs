@@ -4,9 +4,9 @@
 //! content is the same [4.3.3-10]. Otherwise the device has rebooted and forgotten its ids, and the record is
 //! new. The DUP flag is ignored, because FogFun's own egress resends without it.
 //!
-//! A site with a new or copied SD card reuses the packet ids of its declared session. So for declared
-//! sessions the compared content includes the message id, and for a site [`InterruptedRecords`] remembers the
-//! records even after their packet ids are gone.
+//! A site (a remote node) with a new or copied SD card reuses the packet ids of its declared session. So for
+//! declared sessions the compared content includes the message id, and for a site [`InterruptedRecords`]
+//! remembers the records even after their packet ids are gone.
 
 use super::interrupted_records::{Fingerprint, InterruptedRecords};
 use crate::listener::context::{LAZILY, ListenerContext};
@@ -25,10 +25,10 @@ pub(crate) struct UnreleasedIds {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entry {
     hash: u64,
-    /// The hash of the record with its message id. Set only if the session is declared and the record has
-    /// such an id.
+    /// The hash of the record with its `fogfun-message-id`. Set only if module.yaml declares the session and
+    /// the record has such an id.
     fingerprint: Option<Fingerprint>,
-    /// Whether the current connection has sent a PUBLISH with the id.
+    /// Whether the current connection has sent a PUBLISH with this packet id.
     is_mentioned: bool,
     /// Whether the client repeated the PUBLISH, so that a second PUBREC is sent. The PUBCOMP must not
     /// overtake it.
@@ -72,16 +72,16 @@ impl UnreleasedIds {
         !is_repeated
     }
 
-    /// Notes that the record with this packet id was accepted as new. That shows that a site has finished
-    /// resending.
+    /// Notes that the record with this packet id was accepted as new. That shows that a site (a remote node)
+    /// has finished resending its old records.
     pub(crate) fn on_accepted(&mut self, id: u16) {
         if self.ids.get(&id).is_some_and(|entry| entry.fingerprint.is_some() && entry.is_mentioned) {
             self.interrupted.on_new_record();
         }
     }
 
-    /// Saves hashes of the records that await PUBREL, so that their repeats are recognised even if another
-    /// board takes over the session and reuses their packet ids.
+    /// Saves hashes of the records that await PUBREL, so that their repeats are recognised even if a clone of
+    /// the client takes over the session and reuses their packet ids.
     pub(crate) fn keep_fingerprints(&mut self, context: &mut ListenerContext<'_>) {
         let Some(session_number) = self.stored_as else { return };
         // Pass the records in reverse, so that the last one is evicted first. A resent record whose hash was

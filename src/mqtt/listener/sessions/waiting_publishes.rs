@@ -1,6 +1,6 @@
 //! The PUBLISHes that wait in one connection, in their order.
 //!
-//! Invariant: `bytes` is the memory of all of them.
+//! Invariant: `bytes` is the memory of all waiting PUBLISHes.
 
 use std::collections::VecDeque;
 

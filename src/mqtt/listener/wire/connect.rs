@@ -30,7 +30,8 @@ pub(crate) struct Connect {
     pub(crate) run_id: Option<RunId>,
 }
 
-/// The hash of the random id that a site sends in CONNECT. It changes with each start of the site's process.
+/// The hash of the random id that a site (a remote node) sends in CONNECT. It changes whenever the site
+/// restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RunId(u64);
 

@@ -1,8 +1,8 @@
 //! The connections that have no session yet: their CONNECT is incomplete, or waits to be admitted. A
 //! connection that has lost its session may wait here too, until its socket is closed.
 //!
-//! The listener refuses only a wrong login, a foreign web page and what it cannot understand. Otherwise a
-//! CONNECT waits, since some clients give up for good when they are refused.
+//! The listener refuses only a wrong login, a web page from an unlisted origin, and what it cannot
+//! understand. Otherwise a CONNECT waits, since some clients give up for good when they are refused.
 //!
 //! Any web page can make the visitor's browser open a WebSocket into the local network, even to the loopback
 //! address. But the browser sends the page's origin, and the page knows no password. So a client with an
@@ -35,7 +35,7 @@ enum Stage {
         bytes: Vec<u8>,
         since: Instant,
     },
-    /// The CONNECT is complete, and the host is checking the login and that this board is the leader. If
+    /// The CONNECT is complete, and the I/O layer is checking the login and that this board is the leader. If
     /// `held_until` is set, that check is done and the connection is being delayed.
     Complete {
         arrival: Box<Arrival>,
@@ -65,12 +65,12 @@ impl Arrival {
     }
 }
 
-/// A site's old connection after a new one took over its session. The socket stays open for a while, because
-/// an answer on it would reveal a second board.
+/// The old connection of a site (a remote node) after a new one took over its session. The socket stays open
+/// for a while, because an answer on it would reveal a clone of the site.
 pub(crate) struct ReplacedConnection {
     pub(crate) client_id: SmolStr,
     pub(crate) address: IpAddr,
-    /// The address of the client that has got the session.
+    /// The address of the client that has taken over the session.
     pub(crate) successor: IpAddr,
     pub(crate) closes_at: Instant,
 }

@@ -5,8 +5,8 @@
 //!        ── CONNECT, PUBLISH 1, PUBREL 1 ─────────▶ leader: counts
 //! ```
 //! A connection may wait for any time: in the kernel of a frozen board, at a standby without a leader, or for
-//! its password. It is *outdated* if its client id has had a connection that reached a board later. So each
-//! session knows when its last connection did, and a persistent session stores that for the next leader.
+//! its password check. It is *outdated* if its client id has had a connection that reached a board later. So
+//! each session knows when its last connection did, and a persistent session stores that for the next leader.
 //!
 //! An outdated connection gets no answer, and affects no session and no will. Its client resends the records
 //! with QoS 1 and 2, since they were never acknowledged. Those with QoS 0 are sent only once, so the listener
@@ -106,5 +106,5 @@ const ERROR_MAX: Duration = Duration::from_millis(30);
 /// For how many ended sessions the last connection's arrival time is remembered, in 16 KiB (chosen: the
 /// default `connectionsMax`).
 const ENDED_MAX: usize = 1_024;
-/// The flag in the first byte of a PUBLISH.
+/// The retain flag in the first byte of a PUBLISH.
 const RETAIN: u8 = 1;

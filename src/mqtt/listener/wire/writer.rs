@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - PUBACKs and PUBRECs leave in the order of their records [4.6.0-2, -3].
-//! - Answers end with their connection, since the next one may use their packet ids for other records.
-//! - The shell buffers at most [`UNWRITTEN_BYTES_MAX`] of records for the socket, and one more packet.
+//! - Unsent acknowledgements are dropped with their connection, since the next one may reuse their ids.
+//! - The I/O layer buffers at most [`UNWRITTEN_BYTES_MAX`] of records for the socket, and one more packet.
 //! - A large record counts towards the listener's memory until the socket has taken it.
 
 use std::collections::VecDeque;
@@ -28,8 +28,8 @@ use crate::listener::records::record::SHARED_BYTES_MIN;
 pub(crate) struct Writer {
     pub(crate) connection: ConnectionNumber,
     pub(crate) version: Version,
-    /// Whether [`close`](Self::close) leaves the socket open, to see if a replaced site still answers its
-    /// liveness probe.
+    /// Whether [`close`](Self::close) leaves the socket open, to see if a site (a remote node) whose session
+    /// was taken over still answers on it, which reveals a clone.
     pub(crate) leaves_socket: bool,
     /// The most records that may be in flight to the client.
     pub(crate) window: usize,
@@ -39,20 +39,21 @@ pub(crate) struct Writer {
     answer_bytes: usize,
     /// How many of the waiting `answers` are PUBACKs or PUBRECs.
     unanswered: usize,
-    /// The bytes that were transmitted since the socket was last known to have taken all.
+    /// The bytes passed to the I/O layer since the socket was last known to have accepted everything.
     unwritten: usize,
     /// A large record that the socket has not accepted yet, and how many of the unwritten bytes are shared
     /// with it rather than copied.
     in_socket: Option<(Rc<SharedRecord>, usize)>,
-    /// Set while the socket may be full, until the host reports with `Drained` that it has accepted all
-    /// bytes.
+    /// Set while the socket may be full, until the I/O layer reports with `Drained` that the socket has
+    /// accepted all bytes.
     draining: Option<Drain>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Drain {
     since: Instant,
-    /// The bytes of the acknowledgements that were transmitted while waiting for the socket to drain.
+    /// The bytes of the acknowledgements that were passed to the I/O layer while waiting for the socket to
+    /// drain.
     answer_bytes: usize,
 }
 
@@ -146,7 +147,7 @@ impl Writer {
         self.answer_bytes + self.draining.map_or(0, |draining| draining.answer_bytes)
     }
 
-    /// The bytes that the host buffers for a client that reads slowly, without those shared with a large
+    /// The bytes that the I/O layer buffers for a client that reads slowly, without those shared with a large
     /// record.
     pub(crate) fn buffered_bytes(&self) -> usize {
         let shared_bytes = self.in_socket.as_ref().map_or(0, |(_, bytes)| *bytes);
@@ -167,8 +168,8 @@ impl Writer {
         self.unwritten < UNWRITTEN_BYTES_MAX && self.draining.is_none()
     }
 
-    /// Called after the client was served. If the socket may be full, asks the host to report when it has
-    /// room.
+    /// Called after the client was served. If the socket may be full, asks the I/O layer to report when it
+    /// has room.
     pub(crate) fn finish(&mut self, context: &mut ListenerContext<'_>) {
         if self.unwritten >= UNWRITTEN_BYTES_MAX && self.draining.is_none() {
             self.on_congested(context.now);

@@ -1,5 +1,5 @@
 //! Wires [`MoveState`](super::MoveState) to the worker's other parts: the check at a start, the answers to
-//! the gateway, and the messages to and from functions that have left.
+//! the gateway, and the messages to and from functions that have moved to Flink.
 
 use embassy_time::Instant;
 use fogfun_core::connector::io::{ConnectorIndex, Parcel};

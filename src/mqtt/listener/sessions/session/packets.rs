@@ -161,7 +161,7 @@ impl Session {
         false
     }
 
-    /// Answers a PUBLISH, once all that has happened so far is committed.
+    /// Acknowledges a PUBLISH once all changes made so far are committed.
     pub(in crate::listener) fn acknowledge(
         &mut self,
         publish: &Publish,
