@@ -309,7 +309,8 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
         problems.push(problem);
     } else if let Some(lost) = &node.degraded {
         let text = format!("Storage has lost data: {}", short(lost));
-        let advice = "Check your data and replace the disk. Then restore a snapshot, or accept the loss.";
+        let advice = "Look for missing or outdated states, and replace the disk. Then restore a snapshot, or \
+                      accept the loss with this command.";
         problems.push(Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept"));
     }
     problems

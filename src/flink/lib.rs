@@ -1,4 +1,4 @@
-//! The same application on Flink StateFun: the node as its gateway, and its functions as an endpoint.
+//! Runs an application on Flink StateFun: the node relays its records, and Flink calls its functions.
 //!
 //! ```text
 //! ingresses ─▶ workers ─▶ gateway ─▶ Kafka NAME.in ──▶ Flink ◀─ HTTP ─▶ serve ─▶ Rust, programs, URLs

@@ -76,8 +76,8 @@ fn of_idle_schedule(ServedClass { class, fields, .. }: &ServedClass) -> Option<S
         return None;
     }
     Some(format!(
-        "{}: this schedule calls each {} that has stored something, but no input creates one: add \
-         `id = \"main\"` to `#[function]`",
+        "{}: this schedule never runs, because it calls only existing {} objects and no input creates any: \
+         add `id = \"main\"` to `#[function]`",
         inputs.next()?.place,
         class.title
     ))

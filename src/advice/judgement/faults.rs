@@ -127,7 +127,8 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
         ),
         FaultKind::Degraded => {
             let text = because(format!("The storage of {name} has lost data"), &fault.text);
-            let advice = "Check your data and replace the disk. Then accept the loss on that board.";
+            let advice = "Look for missing or outdated states, and replace the disk. Then accept the loss on \
+                          that board.";
             return Problem::new(AlarmKind::Degraded, text, advice).with_command("fogfun doctor --accept");
         }
         // Any other fault, including a kind from a later version, is reported as a failed write.

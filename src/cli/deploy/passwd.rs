@@ -113,7 +113,7 @@ fn find_list(name: &str, mode: Mode, survey: &Survey) -> Result<UserList, Failur
         return Ok(UserList::of_boards(name, &survey.boards).unwrap_or_default());
     }
     let remedy = match names.is_empty() {
-        true => "Give the listener a `usersFile` in the folder, and run `fogfun deploy`.".to_owned(),
+        true => "Set the listener's `usersFile` in module.yaml, and run `fogfun deploy`.".to_owned(),
         false => format!("Write --file {}.", names.join(" or --file ")),
     };
     Err(Failure(Exit::NotFound, format!("The boards have no users file named {name}. {remedy}")))

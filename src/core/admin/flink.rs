@@ -31,10 +31,11 @@ pub struct FlinkStatus {
     pub heard_ms: Option<u64>,
     /// Describes a problem of the application on Flink that exists although Flink answers the node.
     pub trouble: Option<String>,
-    /// Whether Flink has started from an older checkpoint or none, so that the node holds its results back.
+    /// Whether Flink restarted from an older checkpoint, or without one. The node then holds back Flink's
+    /// results.
     pub has_restarted: bool,
-    /// Whether the node's data was reset to an older state after the move. The node then waits for the
-    /// operator.
+    /// Whether the node's data was reset to an older state after the move to Flink. The node then forwards
+    /// no messages until the operator confirms.
     pub is_outdated: bool,
     /// Whether the application has already moved to Flink, although the node's data is from before that move.
     pub has_missed_move: bool,

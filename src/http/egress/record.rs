@@ -97,11 +97,12 @@ impl Record {
             return Err(SendError::Unfit(HAS_TOPIC.to_owned()));
         }
         let (request, timeout_ms) = match argument.typename.as_str() {
-            QUESTION_TYPENAME if caller.is_some() && format != BodyFormat::Influx => {
+            QUESTION_TYPENAME if caller.is_none() => return Err(unfit(NO_CALLER)),
+            QUESTION_TYPENAME if format == BodyFormat::Influx => return Err(unfit(NO_ANSWERS)),
+            QUESTION_TYPENAME => {
                 let question = Question::for_egress(argument.bytes()).map_err(unfit)?;
                 (Some(question.request), question.timeout_ms.and_then(NonZeroU64::new))
             }
-            QUESTION_TYPENAME => return Err(unfit(NO_ANSWER)),
             REQUEST_TYPENAME if format == BodyFormat::Influx => return Err(unfit(NO_PARAMETERS)),
             REQUEST_TYPENAME => (Some(HttpRequest::parse(argument.bytes()).map_err(unfit)?), None),
             _ => (None, None),
@@ -286,7 +287,8 @@ const VERSION: u8 = 1;
 const QUESTION_VERSION: u8 = 2;
 const PARAMETERS_VERSION: u8 = 3;
 const NO_PARAMETERS: &str = "`format: influx` has no named placeholders: send the plain value";
-const NO_ANSWER: &str = "only a function can ask a question, and `format: influx` does not support questions";
+const NO_CALLER: &str = "only a function can ask a question, because the HTTP response goes back to it";
+const NO_ANSWERS: &str = "`format: influx` does not support questions: send the plain value";
 const HAS_TOPIC: &str = "the record names a topic, but an HTTP egress has none: send the plain value";
 
 #[cfg(test)]

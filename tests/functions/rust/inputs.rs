@@ -263,7 +263,7 @@ fn a_schedule_that_would_never_call_an_object_is_a_warning() {
         }
     }
     let printed = Module::from(App::new("home").with::<Poller>()).built_in().objects.unwrap();
-    assert_says(&printed, "calls each Poller that has stored something, but no input creates one");
+    assert_says(&printed, "calls only existing Poller objects and no input creates any");
 }
 
 #[test]
