@@ -221,9 +221,16 @@ def classes(site: Site, release: Release) -> None:
 
     # No device can send while the broker's board is away.
     site.insert_new_cards("attic")
+    list_nodes = "ssh root@cellar docker node ls --format {{.Hostname}},{{.Status}}"
+    # If attic led the Swarm, the status of the others is unknown until they report to its successor.
+    until(
+        "the Swarm has a leader that knows the other boards",
+        lambda: {"cellar,Ready", "kitchen,Ready"} <= set(user.type(f"{list_nodes} || true").split()),
+        seconds=PATIENCE_SECONDS,
+    )
     user.type("fogfun deploy")
     with user.books("°C", "after a new card in the first board, the broker has its old address"):
-        nodes = user.type("ssh root@cellar docker node ls --format {{.Hostname}},{{.Status}}")
+        nodes = user.type(list_nodes)
         assert sorted(nodes.split()) == [f"{name},Ready" for name in NAMES], nodes
         assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
 
