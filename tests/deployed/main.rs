@@ -302,14 +302,14 @@ fn deploy_and_the_node_warn_of_a_hub_whose_results_reach_no_site() {
         r#"cp {hub:?}/{{access,app.py,module.yaml}} .
         "$FOGFUN" passwd --file users --random north
         deploy 0 attic --dry-run
-        ! said 'collect no result' || exit 1
+        ! said 'no egress publishes to a topic that is queued for the sites' || exit 1
         sed -i 's|"to/|"set/|' app.py
         deploy 0 attic --dry-run
-        said 'collect no result'
+        said 'no egress publishes to a topic that is queued for the sites'
 
         "$FOGFUN" run >../log 2>&1 &
         until grep -s ^ready ../log; do kill -0 $!; sleep 0.1; done
-        grep 'collect no result' ../log"#
+        grep 'no egress publishes to a topic that is queued for the sites' ../log"#
     ));
 }
 
@@ -330,7 +330,7 @@ fn a_board_keeps_its_site_and_the_values_of_that() {
         said 'is a board of the site `north`'
         deploy 0 south --new-user --dry-run
         deploy 1 away
-        said 'there are north, south.'
+        said 'sites are: north, south.'
 
         rm sites/north/{deploy.env,cloud-token}
         deploy 0 north

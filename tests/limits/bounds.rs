@@ -88,7 +88,7 @@ fn an_oversized_module_or_board_file_is_refused() {
     for arguments in [&["check"][..], &["check", "examples/fridge/module.yaml", "--board"]] {
         let output = Command::new(FOGFUN).args(arguments).arg(large.path()).output().unwrap();
         let text = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && text.contains("more than 1048576 bytes"), "{text}");
+        assert!(!output.status.success() && text.contains("larger than 1048576 bytes"), "{text}");
     }
 }
 
