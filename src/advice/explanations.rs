@@ -312,7 +312,7 @@ explain! {
         QuestionsFailing =>
             "[Questions](../guide/questions.md#when-there-is-no-answer) failed in the last hour: a service \
              is overloaded, has not answered or does not know the path, an asked function keeps failing, or \
-             an answer does not fit its type or the asker's state.";
+             an answer has the wrong type or is too large to store in the asking object's state.";
         BacklogFilling =>
             "Waiting results fill an egress's storage, and the node stops accepting messages when it is \
              full. `fogfun messages drop EGRESS` deletes them.";

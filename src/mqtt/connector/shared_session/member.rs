@@ -95,7 +95,9 @@ impl Member {
     pub(in crate::connector) fn damaged(config: Arc<SessionConfig>, opening: &Opening<'_>) -> Self {
         let index_of = |name: Option<&TypeName>| {
             let found = sessions_of(opening.module).find(|(_, other)| Some(&other.name) == name);
-            let Some((index, _)) = found else { unreachable!("the module has a member and its owner") };
+            let Some((index, _)) = found else {
+                unreachable!("the module lacks this connector, or the owner of its shared session")
+            };
             index
         };
         Self {
