@@ -372,6 +372,8 @@ class Events(Trial):
             return "rollback_completed" in docker("service", "inspect", service)
 
         until("the Swarm rolls back", is_rolled_back, seconds=300)
+        # The Swarm may report that before the board's new container runs.
+        until("all boards are up to date", self.stack.is_whole, seconds=120)
         assert len(before - set(map(self.stack.container, self.stack.engines))) == 1, "the update has reached a second board"
         return "a program that cannot start reached one board, and was rolled back"
 
