@@ -359,7 +359,8 @@ fn busy_ids_give_way_to_a_door_all_day_within_the_bound() {
     let evening = CallQuery { since_unix_ms: Some(data.now().unix_ms - DAY_MS / 4), ..all };
     let plug = search_for("plug3", &data, Some(&writer), evening);
     assert!((1..72).contains(&plug.calls.len()), "{}", plug.calls.len());
-    assert!(!plug.gaps.is_empty() && gaps(&plug).iter().all(|cause| cause.contains("a/f/plug3 ")));
+    let names_plug = |cause: &str| cause.trim_start_matches("the function ").starts_with("a/f/plug3 ");
+    assert!(!plug.gaps.is_empty() && gaps(&plug).iter().all(|cause| names_plug(cause)));
 }
 
 #[test]
