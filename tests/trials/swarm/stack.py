@@ -187,6 +187,12 @@ class Guests:
         with open(self.heard_path, "a", encoding="utf-8") as heard:
             return subprocess.Popen(command, stdout=heard, stderr=subprocess.DEVNULL)
 
+    def listen_again(self) -> None:
+        """Reconnects after the broker's power cut. An idle client would notice it only at its next ping, after 60 s."""
+        self.listener.terminate()
+        self.listener.wait()
+        self.listener = self.listen("-F", "%U %t %p")
+
     def hears_that_a_board_serves(self):
         command = self.client("mosquitto_sub", *self.account, "-t", f"$fogfun/{STACK}/status", "-C", "1", "-W", "30")
         return run(*command).strip() == "online"
@@ -293,6 +299,7 @@ class Trial:
         begin = time.time()
         until("the broker answers", self.guests.reach_the_broker)
         broker = time.time() - begin
+        self.guests.listen_again()
         self.guests.come()
         time.sleep(1)
         self.guests.wait_for_all()
