@@ -374,7 +374,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
     if group.dropped > 0 {
         summary.push_str(&format!(" and {} dropped, because there were too many", group.dropped));
     }
-    if is_function && group.letters > 1 && newest.is_some() {
+    if group.letters > 1 && newest.is_some() {
         summary.push_str("; the last one");
     }
     let reason = newest.map_or(kind, |newest| &newest.reason);
@@ -404,6 +404,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
                  retry or drop them."
             }
             (false, true) => "Fix the cause and retry, or drop the messages if they are bad or late.",
+            (false, false) if group.letters == 1 => "Fix the cause, then retry or drop it.",
             (false, false) => "Fix the cause, then retry or drop them.",
         },
         since_ms: group.first_at_ms.and_then(|first| clock.wall(first)),
@@ -674,6 +675,15 @@ mod tests {
     }
 
     #[test]
+    fn the_advice_for_one_dead_letter_is_in_the_singular() {
+        let dead_letter_piles = vec![group("a/in", "not-number", 1, "why", 5_000)];
+        let worker = WorkerStatus { dead_letter_piles, ..Default::default() };
+        let judgement = judged(NodeStatus::default(), vec![worker]);
+        assert_eq!(texts(&judgement), ["1 message of a/in is set aside: home/attic: why"]);
+        assert_eq!(judgement.problems[0].advice, "Fix the cause, then retry or drop it.");
+    }
+
+    #[test]
     fn dead_letters_of_all_workers_are_one_need_with_the_newest_reason() {
         let of = |piles| WorkerStatus { dead_letter_piles: piles, ..Default::default() };
         let workers = vec![
@@ -691,7 +701,7 @@ mod tests {
             texts(&judgement),
             [
                 "a/bill could not handle 1 message: no price",
-                "7 messages of a/in are set aside: home/attic: `y` is no number"
+                "7 messages of a/in are set aside; the last one: home/attic: `y` is no number"
             ]
         );
         let [bill, readings] = &judgement.problems[..] else { panic!("{judgement:?}") };
