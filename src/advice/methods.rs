@@ -27,7 +27,9 @@ pub fn describe_skips(status: &Status) -> Vec<String> {
             let reason = skipped().next()?.reason.as_str();
             (format!("{recent} of {}", first_of(&ids, IDS_NAMED_MAX, ", ")), reason)
         };
-        Some(format!("{records} for {}, for example on {reason}", title(&method)))
+        let is_single = !method.has_taken_record && method.skipped == 1;
+        let on = if is_single { "on" } else { "for example on" };
+        Some(format!("{records} for {}, {on} {reason}", title(&method)))
     };
     of(status).into_iter().filter_map(describe).collect()
 }

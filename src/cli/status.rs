@@ -49,7 +49,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         return Ok(exit);
     }
     if !is_running {
-        judgement.headline = format!("No node runs on {}", arguments.data.display());
+        judgement.headline = format!("No node runs on the directory `{}`", arguments.data.display());
     }
     let colour = Colour::choose();
     let problems_max = if arguments.all { usize::MAX } else { PROBLEMS_MAX };
@@ -98,16 +98,9 @@ pub(super) fn answer(
             0 => format!("{mark} {line}"),
             _ => format!("{INDENT}{line}"),
         }));
-        let command = problem.command.as_deref().map(|command| with_data(command, data)).unwrap_or_default();
-        // A command is never wrapped, so that it can be copied.
-        let together = format!("{} {command}", problem.advice);
-        let advice = if INDENT.len() + together.chars().count() <= width {
-            vec![together]
-        } else {
-            let mut advice = wrap(problem.advice, width.saturating_sub(INDENT.len()));
-            advice.extend((!command.is_empty()).then_some(command));
-            advice
-        };
+        let mut advice = wrap(problem.advice, width.saturating_sub(INDENT.len()));
+        // A command has its own line and is never wrapped, so that it can be copied.
+        advice.extend(problem.command.as_deref().map(|command| with_data(command, data)));
         lines.extend(advice.iter().map(|line| format!("{INDENT}{}", paint(line.trim_end(), FAINT, colour))));
     }
     if judgement.problems.len() > problems_max {
@@ -270,7 +263,9 @@ fn boards(status: &Status) -> Option<(&'static str, String)> {
         None => format!("{} is {} behind", copy.name, count(copy.lacks, "epoch")),
     };
     let mut words: Vec<String> = behind.map(describe).collect();
-    words.insert(0, format!("{} of {} are up to date", here.len() - words.len(), copies.len()));
+    let current = here.len() - words.len();
+    let are = if current == 1 { "is" } else { "are" };
+    words.insert(0, format!("{current} of {} {are} up to date", copies.len()));
     let names = &status.node.cluster.as_ref()?.away;
     words.extend((!away.is_empty()).then(|| format!("unreachable: {}", names.join(", "))));
     (!copies.is_empty()).then(|| ("Boards", words.join("; ")))
@@ -358,6 +353,25 @@ const INDENT: &str = "  ";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_has_its_own_line_even_if_it_would_fit_behind_the_advice() {
+        let worker = serde_json::json!({ "messages_unbound": [["a/f", 1]] });
+        let status = serde_json::json!({ "node": { "serving": true }, "workers": [worker] }).into();
+        let lines = answer(&judge(&status, 0), Path::new("data"), usize::MAX, 500, Colour::choose());
+        assert!(lines.iter().any(|line| line.contains("1 message waits for a/f")), "{lines:?}");
+        let command = lines.iter().find(|line| line.contains("fogfun messages drop")).unwrap();
+        assert!(!command.contains("Add the function"), "{command}");
+    }
+
+    #[test]
+    fn a_single_skipped_record_is_not_called_an_example() {
+        let method = serde_json::json!({
+            "function_type": "a/f", "name": "m", "skipped": 1, "skip_reason": "t: why",
+        });
+        let status = serde_json::json!({ "workers": [{ "endpoints": [{ "methods": [method] }] }] }).into();
+        assert_eq!(describe_skips(&status), ["the only record for `m` of a/f, on t: why"]);
+    }
 
     #[test]
     fn a_catch_up_is_shown_only_if_there_are_timers() {

@@ -51,7 +51,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     let width = size().0;
     let Some(line) = ask::running(data, &AdminRequest::Status)? else {
         history.moments.clear();
-        let headline = format!("No node runs on {}", data.display());
+        let headline = format!("No node runs on the directory `{}`", data.display());
         return Ok(answer(&Judgement { headline, problems: Vec::new() }, data, 0, width, colour));
     };
     let status = Status::decode(&line)?;

@@ -125,8 +125,9 @@ pub(super) fn of_unbound(status: &Status) -> Vec<Problem> {
     for (function_type, count) in status.workers.iter().flat_map(|worker| &worker.messages_unbound) {
         *waiting.entry(function_type).or_default() += count;
     }
-    let problem = |(function_type, count)| {
-        let text = format!("{count} messages wait for {function_type}, and the module has no such function");
+    let problem = |(function_type, count): (&str, u64)| {
+        let messages = if count == 1 { "message waits" } else { "messages wait" };
+        let text = format!("{count} {messages} for {function_type}, and the module has no such function");
         let advice = "Add the function to the module again, and they are delivered. Or drop them.";
         Problem::new(AlarmKind::MessagesUnbound, text, advice).with_command(&drop_command(function_type))
     };
