@@ -125,8 +125,10 @@ fn add_messages(data: &Path, function_type: &str, count_max: u64) -> Result<Exit
     if count > 0 {
         print(&format!("set aside: {count}; `fogfun dlq list --type {function_type}` shows them"));
     } else if outcome.is_ok() {
-        let text =
-            format!("not found: {function_type} has answered none of its waiting messages with an error");
+        let text = format!(
+            "not found: no waiting message of {function_type} is known to cause a failure. If the endpoint \
+             also fails without messages, fix the endpoint; `fogfun status` shows its error"
+        );
         return Err(Failure(Exit::NotFound, text));
     }
     outcome
@@ -165,7 +167,7 @@ fn count(data: &Path, letters: &DeadLetterFilter, yes: bool, what: &str) -> Resu
     }
     let is_named = letters.key.is_some();
     if !is_named && !yes {
-        print(&format!("dead letters: {count}; --yes to {what}"));
+        print(&format!("dead letters: {count}; add --yes to {what}"));
     }
     Ok((is_named || yes).then_some(count))
 }

@@ -38,7 +38,8 @@ impl ModuleFile {
                 print_error(&why);
                 log::warn!(
                     "the node uses the ingresses and egresses of its last start, and stores incoming \
-                     records; fix the application and restart the node"
+                     records. Fix the application: the node keeps trying to start it. Restart the node only \
+                     if you have also changed its classes, topics, schedules or outputs"
                 );
                 Ok(Review { wiring: kept, ..Review::default() })
             }

@@ -119,7 +119,7 @@ pub(super) fn remove(data: &Path, address: [&str; 2], yes: bool) -> Result<Exit,
     }
     preview.print(address);
     if !yes {
-        print("--yes to remove it permanently");
+        print("add --yes to remove it permanently");
         return Ok(Exit::Done);
     }
     if let Some(class) = &class {

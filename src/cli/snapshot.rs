@@ -5,6 +5,7 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use fogfun_core::admin::wording::shell_quoted;
 use fogfun_core::connector::moving::{Phase, is_phase_key};
 use fogfun_core::state::frame::take_record;
 use fogfun_core::state::key::Key;
@@ -110,6 +111,10 @@ fn create_on_standard_output(data: &Path) -> Result<Option<String>, Failure> {
 /// Opens a snapshot, and passes it to `take` with a name for errors.
 fn read<T>(file: &str, take: impl FnOnce(&mut dyn Read, &str) -> Result<T, Failure>) -> Result<T, Failure> {
     if file != STANDARD_STREAM {
+        if Path::new(file).is_dir() {
+            let list = format!("fogfun snapshot list {}", shell_quoted(file));
+            return Err(format!("`{file}` is a directory: name one of the files that `{list}` shows").into());
+        }
         let (place, name) = Destination::of(file)?;
         let mut input = place.open(&name)?;
         return take(&mut *input, file);
@@ -224,4 +229,15 @@ pub(super) fn names_in(description: &str) -> Vec<&str> {
 
 fn made(at_ms: u64) -> String {
     clock_with_seconds(LocalTime::of(at_ms), LocalTime::of(wall_ms()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_refused_with_the_command_that_lists_its_snapshots() {
+        let Failure(_, text) = read(".", |_, _| Ok(())).unwrap_err();
+        assert_eq!(text, "`.` is a directory: name one of the files that `fogfun snapshot list .` shows");
+    }
 }

@@ -176,7 +176,7 @@ fn dead_letters_are_retried_and_dropped_by_type_id_and_reason_after_a_count() {
         (code.unwrap(), text.trim_end().to_owned())
     };
     let of_type = ["retry", "--type", "trouble/count", "--reason", "is open"];
-    assert_eq!(said(&of_type), (0, "dead letters: 2; --yes to send them again".to_owned()));
+    assert_eq!(said(&of_type), (0, "dead letters: 2; add --yes to send them again".to_owned()));
     assert_eq!(rig.node.dead_letters().len(), 3);
     assert_eq!(said(&[&of_type[..], &["--yes"]].concat()), (0, "sent again: 2".to_owned()));
     rig.wait_records("a", &["1 fail"]);

@@ -1,6 +1,7 @@
 //! Opens a worker's connectors, passes inputs and values to them, and moves backlogs to outboxes.
 
 use embassy_time::Instant;
+use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
 use fogfun_core::connector::{
@@ -196,8 +197,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn set_aside(&mut self, now: Instant, egress: &str) -> Result<u64, String> {
         let Some(index) = self.connectors.find(egress) else {
             return Err(format!(
-                "no egress `{egress}` is running, and no message waits for a function of that name: check \
-                 that the node is running, and use the name that the alarm shows"
+                "nothing to set aside: no message waits for a function `{egress}`, and no egress of that \
+                 name is running"
             ));
         };
         self.check_may_answer(index)?;
@@ -579,7 +580,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let slot = &mut self.connectors.slots[index];
         if let lost @ 1.. = slot.backlog.take_lost() {
-            let reason = format!("storage has lost {lost} records");
+            let reason = format!("storage has lost {}", wording::count(lost, "record"));
             self.outputs
                 .event(AlarmKind::BacklogDamaged, EventText::about(slot.home().address.id(), &reason));
         }
