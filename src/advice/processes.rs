@@ -1,6 +1,7 @@
 //! Describes where a node's programs run, in the same words for `status`, `top` and the page.
 
 use fogfun_core::admin::status::{HostStatus, ProgramStatus};
+use fogfun_core::admin::wording;
 use fogfun_core::admin::{ProgramState, ReplicaStatus};
 use serde::Serialize;
 
@@ -29,7 +30,11 @@ fn of_process(process: &ProgramStatus) -> Server {
 fn of_replica(replica: &ReplicaStatus) -> Server {
     let state = match &replica.trouble {
         Some(trouble) => format!("is not used: {trouble}"),
-        None => format!("has had {} calls, with {} in progress", replica.calls, replica.in_flight),
+        None => format!(
+            "has had {}, with {} in progress",
+            wording::count(replica.calls, "call"),
+            replica.in_flight
+        ),
     };
     Server { name: replica.url.clone(), state }
 }

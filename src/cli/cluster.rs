@@ -195,9 +195,10 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
     let here = left.iter().filter(|copy| copy.away_ms.is_none()).count();
     match here.checked_sub(left.len() / 2 + 1) {
         None => Some(format!(
-            "only {here} of the remaining {} boards are reachable, which is not a majority. Remove the \
+            "only {here} of the remaining {} boards {} reachable, which is not a majority. Remove the \
              unreachable boards instead",
-            left.len()
+            left.len(),
+            if here == 1 { "is" } else { "are" }
         )),
         Some(0) if !is_meant => {
             let what =
@@ -255,7 +256,7 @@ mod tests {
         assert!(risk(&[], &["attic", "cellar", "loft", "shed"], false).unwrap().contains("all state"));
         assert_eq!(risk(&[], &["attic", "cellar", "loft", "shed"], true), None);
         let none = risk(&["attic", "cellar"], &["loft", "shed"], true).unwrap();
-        assert!(none.starts_with("only 1 of the remaining 3 boards are reachable"), "{none}");
+        assert!(none.starts_with("only 1 of the remaining 3 boards is reachable"), "{none}");
     }
 
     #[test]

@@ -146,7 +146,8 @@ impl Founding {
         } else if there > wanted {
             format!("{there} boards are reachable, but --boards is {wanted}")
         } else {
-            format!("{there} of {wanted} boards are reachable, and the first start needs all of them")
+            let are = if there == 1 { "is" } else { "are" };
+            format!("{there} of {wanted} boards {are} reachable, and the first start needs all of them")
         }
     }
 }

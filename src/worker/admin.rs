@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use embassy_time::Instant;
 pub(super) use find::Search;
 use find::SearchFilter;
+use fogfun_core::admin::wording;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, AlarmKind, Counter, DeadLetterFilter, EventText, IdCalls,
     QueueKind, StateEntry, Stopped, WorkerStatus,
@@ -480,7 +481,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         if count > 0 {
-            let what = format!("the operator dropped {count} messages");
+            let what = format!("the operator dropped {}", wording::count(count, "message"));
             self.outputs.event(AlarmKind::MessagesDropped, EventText::about(function_type, &what));
         } else if let Some(error) = unread {
             return Err(error.to_string());

@@ -16,6 +16,7 @@ mod returning_clients;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::wording;
 use fogfun_core::connector::io::ConnectionNumber;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Kind;
@@ -430,9 +431,8 @@ impl Server {
                 self.expel(session_number, refusal, context);
             } else if session.is_expired(now) {
                 if session.is_persistent {
-                    let records = session.queue.records();
-                    let text =
-                        format!("the session of {} expired with {records} records queued", session.name());
+                    let records = wording::count(session.queue.records(), "record");
+                    let text = format!("the session of {} expired with {records} queued", session.name());
                     context.event(AlarmKind::ClientExpired, &text);
                     hub::on_expired(session, &text, context);
                 }

@@ -2,6 +2,7 @@
 //! client of the listener, it ends their sessions.
 
 use embassy_time::Instant;
+use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::ConnectorRole;
 use fogfun_core::state::base::{BaseError, BaseRead};
@@ -65,7 +66,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             None => self.drop_of_orphan(now, &address),
         };
         let count = dropped.map_err(|error| error.to_string())?;
-        let what = format!("the operator dropped {count} results");
+        let what = format!("the operator dropped {}", wording::count(count, "result"));
         self.outputs.event(AlarmKind::MessagesDropped, EventText::about(name, &what));
         Ok(count)
     }
@@ -77,7 +78,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let mut ended = Ok(());
         self.drive(now, ConnectorIndex(index), |listener, api| ended = listener.end_queues(now, name, api));
         ended?;
-        let what = format!("the operator dropped its queue of {count} records");
+        let what = format!("the operator dropped its queue of {}", wording::count(count, "record"));
         self.outputs.event(AlarmKind::MessagesDropped, EventText::about(name, &what));
         Ok(count)
     }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use embassy_time::Instant;
 use fogfun_core::admin::AlarmKind;
-use fogfun_core::admin::wording::lacks_feature;
+use fogfun_core::admin::wording::{self, lacks_feature};
 use fogfun_core::connector::Retired;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::{Key, group_of};
@@ -119,9 +119,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn end_session(&mut self, now: Instant, orphan: Orphan) {
         let name = &orphan.name;
         if let unsent @ 1.. = orphan.unsent() {
+            let records = wording::count(unsent, "record");
             let text = format!(
-                "module.yaml no longer declares `{name}`, which still has {unsent} records to send: they \
-                 are sent once you add it again"
+                "module.yaml no longer declares `{name}`, which still has {records} to send: the node \
+                 resumes sending once you add it again"
             );
             if let Ok(all) = &mut self.connectors.orphans {
                 all.push(orphan);

@@ -2,6 +2,7 @@
 //! drops no other one. Otherwise the backlog [holds it](super::refused_results), and the worker retries it.
 
 use embassy_time::Instant;
+use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, EventText};
 use fogfun_core::connector::expiry::SentAt;
 use fogfun_core::connector::{ConnectorRole, Reason, RefusedTopic};
@@ -100,7 +101,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         if let lost @ 1.. = self.connectors.slots[index].backlog.refused.end_read(end) {
-            let reason = format!("storage has lost {lost} records");
+            let reason = format!("storage has lost {}", wording::count(lost, "record"));
             self.outputs.event(AlarmKind::BacklogDamaged, EventText::about(address.id(), &reason));
         }
         self.connectors.read_condition(index);

@@ -3,6 +3,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::wording;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::program::ProcessIndex;
 
@@ -76,10 +77,10 @@ impl Remote {
 
     pub(super) fn report_up(&self, name: &str, breaker: usize, down_for: Duration, outputs: &mut Outputs) {
         let seconds = down_for.as_secs();
-        let waited = self.batches_at(breaker).count();
+        let ids = wording::count(self.batches_at(breaker).count() as u64, "id");
         outputs.event(
             AlarmKind::EndpointUp,
-            format!("{name} answers again after {seconds} s; messages for {waited} ids had to wait"),
+            format!("{name} answers again after {seconds} s; messages for {ids} had to wait"),
         );
     }
 }

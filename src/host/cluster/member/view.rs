@@ -443,7 +443,8 @@ impl<'m> View<'m> {
         let here = members.voters.iter().filter(|board| self.is_here(**board)).count();
         // A joining board does not know the members yet.
         if here < majority && all > 0 {
-            return Some(format!("{here} of {all} boards are reachable, and {majority} are needed"));
+            let are = if here == 1 { "is" } else { "are" };
+            return Some(format!("{here} of {all} boards {are} reachable, and {majority} are needed"));
         }
         let is_silent = members.voters.contains(&self.own()) && self.member.is_leaderless(super::now());
         is_silent.then(|| "the other boards are connected, but no majority answers".to_owned())

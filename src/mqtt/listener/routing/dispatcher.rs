@@ -15,6 +15,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::wording;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::value::to_cbor;
 
@@ -313,7 +314,8 @@ impl Dispatcher {
         }
         let given_up = self.missed.push(record, parts, context);
         if given_up > 0 && self.roster.expected() > 0 {
-            let text = format!("clients that have not reconnected yet may miss {given_up} results");
+            let results = wording::count(given_up as u64, "result");
+            let text = format!("clients that have not reconnected yet may miss {results}");
             context.event(AlarmKind::ResultsNotKept, &format!("{text}: their buffer is full"));
         }
         true

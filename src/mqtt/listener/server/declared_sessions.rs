@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::wording;
 use fogfun_core::state::epoch::Epoch;
 
 use super::Server;
@@ -95,8 +96,8 @@ impl Server {
             return Some(session_number);
         }
         if let records @ 1.. = session.queue.records() {
-            let text =
-                format!("{} is now declared for another user, and loses {records} records", session.name());
+            let records = wording::count(records, "record");
+            let text = format!("{} is now declared for another user, and loses {records}", session.name());
             context.event(AlarmKind::ClientSessionReplaced, &text);
         }
         session.discard_held_will(context);

@@ -122,7 +122,7 @@ fn the_queue_of_a_removed_user_ends_after_the_expiry_even_through_restarts() {
         assert_eq!(rig.declared().expires_ms, Some(expires_ms));
     }
     rig.wait(11_000);
-    assert!(rig.trouble("client-expired").contains("1 records") && rig.site_ids().is_empty());
+    assert!(rig.trouble("client-expired").contains("1 record queued") && rig.site_ids().is_empty());
     assert!(rig.trouble("site-removed").contains("north-hub"));
 }
 
