@@ -34,7 +34,11 @@ pub struct FileDisk {
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// Another process holds the lock; nothing was changed.
-    #[error("{} is in use by {}", path.display(), holder(*pid))]
+    #[error(
+        "{} is in use by {}: another node or command uses this directory. Stop it, or use another `--data`",
+        path.display(),
+        holder(*pid)
+    )]
     InUse {
         path: PathBuf,
         /// The holder's process id, if it recorded one.
@@ -192,8 +196,9 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
         if !std::mem::replace(&mut is_logged, true) {
             let limit = wait_max.as_secs();
             log::info!(
-                "{}: waiting for it, at most {limit} s if a node is using the directory",
-                in_use(path, lock)
+                "{} is in use by {}: waiting for it, at most {limit} s if a node is using the directory",
+                path.display(),
+                holder(read_process(lock).map(|(pid, _)| pid))
             );
         }
         std::thread::sleep(LOCK_POLL_INTERVAL);
