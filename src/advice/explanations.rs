@@ -514,7 +514,7 @@ explain! {
         EndpointUp => "An endpoint or function answers again.";
         MessagesDropped,
         StatesMigrated,
-        FlinkDecided => "The node has carried out your command.";
+        FlinkDecided => "The node has carried out your command, or a rename that the module declares.";
         SpareBoard =>
             "The cluster is complete, so this board is a spare. It will replace a board that stays offline \
              for `--replace-after`.";

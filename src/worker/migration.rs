@@ -330,11 +330,10 @@ impl Migrator {
                     }
                     Decision::EndUnchanged(outcome) => self.end(parts, outcome),
                     Decision::Finish(outcome) => {
+                        let text = describe_done(coordinator.migration());
                         store(parts, &MIGRATION_KEY, None);
                         if !self.has_found_nothing(&outcome) {
-                            parts
-                                .outputs
-                                .event(AlarmKind::StatesMigrated, format!("`{}` is done", outcome.command));
+                            parts.outputs.event(AlarmKind::StatesMigrated, text);
                         }
                         self.end(parts, outcome);
                     }
@@ -406,6 +405,16 @@ impl Migrator {
 
 fn coordinator_of(config: &WorkerConfig) -> WorkerIndex {
     config.placement.owner_of(MIGRATION_ID)
+}
+
+/// Describes a finished migration without naming a command, because the module may have declared it.
+fn describe_done(migration: &Migration) -> String {
+    let function_type = &migration.function_type;
+    match (migration.rename(), &migration.name) {
+        (Some(rename), _) => format!("the rename of {rename} is done"),
+        (None, Some(name)) => format!("the state `{name}` of {function_type} is deleted for all ids"),
+        (None, None) => format!("the states of {function_type} are deleted for all ids"),
+    }
 }
 
 /// Writes or deletes a key in the working epoch.
