@@ -164,7 +164,8 @@ impl Cause {
             }
             Self::LoginRefused => {
                 "The client of this declared session is offline, and its records wait. Compare the client's \
-                 user and password with `sessions` and the `usersFile`."
+                 user and password with `sessions` and the `usersFile`. If it is a site that you have \
+                 removed, delete its queue with `fogfun messages drop SITE --yes`."
             }
             Self::Away => {
                 "Its records wait. Check the site's power and link. If such an outage is normal, raise \

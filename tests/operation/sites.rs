@@ -99,6 +99,7 @@ fn the_queue_of_a_site_can_be_dropped_once_its_user_is_removed() {
     send(&hub, port, 2);
     wait_status(&hub, "2 records queued");
     expect(&hub, "messages drop north --yes", 1, "is still a site");
+    expect(&hub, "messages drop north --yes", 1, "fogfun passwd --file FILE --delete north");
     let users = hub.module_path().with_file_name("users");
     expect(&hub, &format!("passwd --file {} --delete north", users.display()), 0, "Removed");
     wait_status(&hub, "was removed with 2 records");

@@ -1,6 +1,8 @@
 //! What the operator does to stored sessions: ends those of a retired site, and acknowledges the records lost
 //! by restoring a backup.
 
+use fogfun_core::admin::wording::shell_quoted;
+
 use crate::listener::context::{ListenerContext, quoted_excerpt};
 use crate::listener::sessions::session::Session;
 use crate::listener::sessions::table::Sessions;
@@ -19,10 +21,14 @@ pub(crate) fn sessions_to_end(name: &str, sessions: &Sessions) -> Result<Vec<u64
     for session in named(name, sessions) {
         let why_not = match session.expires_at() {
             None if session.is_site() => {
-                "is still a site: first remove its user with `fogfun passwd --delete`"
+                let user = shell_quoted(session.user.as_deref().unwrap_or(name));
+                let command = format!("fogfun passwd --file FILE --delete {user}");
+                format!(
+                    "is still a site: first remove its user with `{command}`, where FILE is the `usersFile`"
+                )
             }
-            None => "is declared: first remove it from `sessions`",
-            Some(_) if session.connection.is_some() => "is connected: first stop it",
+            None => "is declared: first remove it from `sessions`".to_owned(),
+            Some(_) if session.connection.is_some() => "is connected: first stop it".to_owned(),
             Some(_) => {
                 numbers.push(session.session_number);
                 continue;
