@@ -98,8 +98,9 @@ impl SessionCleanup {
                 let broker = former.broker.place();
                 match outcome {
                     Outcome::Ended => log::info!(
-                        "`{name}` no longer uses the broker {broker}: deleted its MQTT session there, with \
-                         any queued records, unless the broker is a FogFun hub that declares that session"
+                        "`{name}` no longer uses the broker {broker}, so the node \
+                         deleted its MQTT session there, with any queued records. Only a FogFun hub that \
+                         declares the session keeps it"
                     ),
                     Outcome::InUse => {
                         log::info!("keeping the MQTT session of `{name}` at {broker}: it is still in use")

@@ -222,7 +222,7 @@ impl Egress {
     ) {
         for RemovedRecords { sender, records, failure } in removed {
             for record in records {
-                let text = with_failure(what(&record.1), failure.as_ref());
+                let text = with_failure(what(&record.1), &record.1, failure.as_ref());
                 self.delete(std::slice::from_ref(&record), End::GivenUp(&text));
                 self.dead_letter(vec![record], kind, &text, worker);
             }
@@ -543,11 +543,20 @@ impl Connector for Egress {
 
 /// Returns the reason to report for a record that has expired.
 fn expired(record: &Record) -> &'static str {
-    if record.is_question() { "the timeout has passed" } else { "it waited longer than `giveUpAfter`" }
+    if record.is_question() {
+        "the timeout has passed"
+    } else {
+        "it waited longer than `giveUpAfter` (`give_up_after`)"
+    }
 }
 
-fn with_failure(what: &str, failure: Option<&String>) -> String {
-    failure.map_or_else(|| what.to_owned(), |failure| format!("{what}, because {failure}"))
+fn with_failure(what: &str, record: &Record, failure: Option<&String>) -> String {
+    match failure {
+        None => what.to_owned(),
+        // A function may quote this text in an error, which `deploy` compares between versions.
+        Some(failure) if record.is_question() => format!("{what}, because {failure}"),
+        Some(failure) => format!("{what}; the last error: {failure}"),
+    }
 }
 
 /// The storage key under which this egress saves its [`PointTimes`].

@@ -54,7 +54,7 @@ impl Slot {
 }
 
 pub(super) fn reason() -> Reason {
-    Reason::new(DeadLetterKind::Expired, "it waited longer than `giveUpAfter`")
+    Reason::new(DeadLetterKind::Expired, "it waited longer than `giveUpAfter` (`give_up_after`)")
 }
 
 /// The interval between checks of a record that has not expired. It is short because the clock may jump.

@@ -98,7 +98,10 @@ fn h15_a_result_keeps_its_age_in_the_backlog_and_through_a_restart() {
     let first = rig.requests();
     rig.end(&first[0], failed(Cause::Unreachable));
     assert_eq!(bodies(&rig.serve_all_but("", 10)), ["200"]);
-    assert_eq!(rig.dead_letters()[0], "it waited longer than `giveUpAfter`, because no way");
+    assert_eq!(
+        rig.dead_letters()[0],
+        "it waited longer than `giveUpAfter` (`give_up_after`); the last error: no way"
+    );
     assert_eq!(bodies(&rig.retry_dead_letters()), ["0"], "a retry is a new result");
 }
 
