@@ -77,7 +77,7 @@ impl<'n> Fields<'n> {
         words: &[(&str, T)],
         report: &mut Report,
     ) -> Option<T> {
-        one_of(self.optional(key)?, words, report)
+        word(self.optional(key)?, Some(key), words, report)
     }
 
     /// Returns the value of `key`. If it is missing, [`finish`](Self::finish) reports that with `example`.
@@ -203,14 +203,22 @@ pub fn boolean(node: &Yaml, report: &mut Report) -> Option<bool> {
 }
 
 pub fn one_of<T: Copy>(node: &Yaml, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+    word(node, None, words, report)
+}
+
+/// Reads one of `words`. An error in an application's wiring shows no line of YAML, so it names the `key`.
+fn word<T: Copy>(node: &Yaml, key: Option<&str>, words: &[(&str, T)], report: &mut Report) -> Option<T> {
+    if let Some((_, meaning)) = words.iter().find(|(word, _)| node.text() == Some(*word)) {
+        return Some(*meaning);
+    }
     let all: Vec<String> = words.iter().map(|(word, _)| format!("`{word}`")).collect();
-    let all = all.join(" or ");
+    let all = match key {
+        Some(key) if report.is_wiring(node.place) => format!("{} for `{key}`", all.join(" or ")),
+        _ => all.join(" or "),
+    };
     let Value::Text(text) = &node.value else {
         return expected(node.place, &all, &node.value, report);
     };
-    if let Some((_, meaning)) = words.iter().find(|(word, _)| word == text) {
-        return Some(*meaning);
-    }
     let near = suggest::nearest(text, words.iter().map(|(word, _)| *word));
     let message = format!("expected {all}, found {}", node.value.describe());
     report.reject(node.place, message, near.map(|near| format!("did you mean `{near}`?")))
@@ -244,7 +252,9 @@ pub fn duration(node: &Yaml, least: Duration, most: Duration, report: &mut Repor
     if duration < least || duration > most {
         let message =
             format!("expected a duration from {least:?} to {most:?}, found {}", node.value.describe());
-        return report.reject(node.place, message, None);
+        let lacks_unit = !duration.is_zero() && text.trim().bytes().all(|byte| byte.is_ascii_digit());
+        let help = "a number without a unit means milliseconds; add a unit such as `s`, `min` or `h`";
+        return report.reject(node.place, message, lacks_unit.then(|| help.to_owned()));
     }
     Some(duration)
 }

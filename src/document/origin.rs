@@ -5,6 +5,14 @@
 /// The line that separates the user's documents in a module's text from those that the application generated.
 pub const SEPARATOR: &str = "--- # The application has printed the rest.";
 
+/// The language in which the user wrote a setting. Advice uses its spelling.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Language {
+    Yaml,
+    Python,
+    Rust,
+}
+
 /// The number of the [`SEPARATOR`]'s line, counted from 1.
 pub fn separator_line(text: &str) -> Option<usize> {
     text.lines().position(|line| line == SEPARATOR).map(|index| index + 1)

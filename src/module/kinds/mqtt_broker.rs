@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::{Specification, mqtt, mqtt_one_session, twice};
-use crate::error::Report;
+use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
 use crate::suggest;
 use crate::yaml::{Entry, Value, Yaml};
@@ -62,15 +62,24 @@ fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut Report) -> Vec<Entry>
         let help = near.map_or_else(add, |near| format!("did you mean `{near}`?"));
         report.add(node.place, format!("module.yaml has no broker with the name `{name}`"), help);
     }
-    // Insert an `address` that is marked as broken, so that the unknown broker causes no second error about a
-    // missing address.
-    let value = Yaml { value: Value::Broken, place: node.place };
-    vec![Entry { key: "address".to_owned(), key_place: node.place, value }]
+    vec![broken_address(node.place)]
 }
 
 fn keys_of(broker: &Yaml) -> Vec<Entry> {
     let entries = broker.find("spec").map_or(&[][..], Yaml::entries);
-    entries.iter().filter(|entry| KEYS.contains(&entry.key.as_str())).cloned().collect()
+    let mut keys: Vec<Entry> =
+        entries.iter().filter(|entry| KEYS.contains(&entry.key.as_str())).cloned().collect();
+    // `check` reports a missing address at the broker's document.
+    if keys.iter().all(|entry| entry.key != "address") {
+        keys.push(broken_address(broker.begin()));
+    }
+    keys
+}
+
+/// Returns an `address` that is marked as broken, so that a mistake about a broker causes no second error
+/// about a missing address.
+fn broken_address(place: Span) -> Entry {
+    Entry { key: "address".to_owned(), key_place: place, value: Yaml { value: Value::Broken, place } }
 }
 
 fn name_of(broker: &Yaml) -> Option<&str> {

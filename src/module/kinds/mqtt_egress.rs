@@ -53,6 +53,34 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         spacing: keys::spacing(&mut fields, "records", report),
     });
     let session = mqtt::session(&mut fields, role, report);
+    reject_url_arguments(&mut fields, report);
     fields.finish(report);
     session.map(|(config, files)| Declared::new(config, spec, files))
 }
+
+/// Reports the arguments of an `Output` that only an HTTP egress has, in the spelling of Python and Rust.
+fn reject_url_arguments(fields: &mut Fields<'_>, report: &mut Report) {
+    for (key, argument) in URL_ARGUMENTS {
+        if let Some(place) = fields.key_place(key)
+            && report.is_wiring(place)
+        {
+            let message = format!("`{argument}` is only for an output to a URL");
+            report.add(
+                place,
+                message,
+                "remove it, because this output publishes to an MQTT topic".to_owned(),
+            );
+            fields.skip(&[key]);
+        }
+    }
+}
+
+/// Each key of module.yaml with the argument that sets it.
+const URL_ARGUMENTS: [(&str, &str); 6] = [
+    ("method", "method"),
+    ("headers", "headers"),
+    ("delivered", "delivered"),
+    ("refused", "refused"),
+    ("timeout", "timeout"),
+    ("requestsMax", "requests_max"),
+];

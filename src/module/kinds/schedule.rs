@@ -18,6 +18,7 @@ use super::schedule_place;
 use super::time::{TimeSettings, has_unit, read_zone};
 use crate::error::Report;
 use crate::fields::{self, Fields, parse_duration};
+use crate::origin::Language;
 use crate::settings::Declared;
 use crate::suggest;
 use crate::yaml::Yaml;
@@ -113,7 +114,12 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
         (None, None, Some(at)) => (at, read_at(at, offset, location, report)),
         (None, None, None) if is_misspelt => return None,
         _ => {
-            let help = "for example `cron: '0 7 * * MON-FRI'`, `every: 30 s` or `at: sunset`".to_owned();
+            let examples = match report.language(node.begin()) {
+                Language::Yaml => "`cron: '0 7 * * MON-FRI'`, `every: 30 s` or `at: sunset`",
+                Language::Python => r#"`cron="0 7 * * MON-FRI"`, `every=30` (seconds) or `at="sunset"`"#,
+                Language::Rust => r#"`cron = "0 7 * * MON-FRI"`, `every = "30 s"` or `at = "sunset"`"#,
+            };
+            let help = format!("for example {examples}");
             return report.reject(
                 node.begin(),
                 "a schedule needs exactly one of `cron`, `every` and `at`",
@@ -241,8 +247,13 @@ fn read_at(
     };
     let offset_ms = offset.map_or(Some(0), |offset| read_offset(offset, report))?;
     let Some(location) = location else {
-        let help = "add `latitude: 52.52` and `longitude: 13.40` to `spec`; south and west are negative";
-        return report.reject(node.place, format!("`{text}` needs the board's location"), help.to_owned());
+        let remedy = match report.language(node.place) {
+            Language::Yaml => "add `latitude: 52.52` and `longitude: 13.40` to `spec`",
+            Language::Python => "add it to the application: `App(…, latitude=52.52, longitude=13.40)`",
+            Language::Rust => "add it to the application: `App::new(…).position(52.52, 13.40)`",
+        };
+        let help = format!("{remedy}; south and west are negative");
+        return report.reject(node.place, format!("`{text}` needs the board's location"), help);
     };
     Some(Rule::Sun(Sun { location, horizon, is_rising, offset_ms }))
 }

@@ -41,6 +41,7 @@ fn each_mistake_is_named_without_quoting_a_secret() {
         ("format: text; url: http://h/; rate: 1/5", "requests per time"),
         ("format: influx; url: http://h/; answers: true", "it cannot answer a single one"),
         ("format: text; url: http://h/; giveUpAfter: 60", "expected a duration"),
+        ("format: text; url: http://h/; giveUpAfter: 5", "a number without a unit means milliseconds"),
         ("format: influx; url: http://h/{caller.id}", "its only placeholder"),
         ("format: influx; url: http://h/write?db=d&precision=s", "remove `precision`"),
         ("format: influx; url: http://h/; method: GET", "a GET has no body"),
