@@ -1,6 +1,6 @@
 //! The keys that documents of several kinds have: formats, targets, rates, logins and the files for TLS.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -116,7 +116,10 @@ pub fn served(node: &Yaml, report: &mut Report) -> Option<ServedTypes> {
 
 pub fn ip_address(node: &Yaml, report: &mut Report) -> Option<IpAddr> {
     let text = fields::text(node, report)?;
-    let help = "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned();
+    let help = match text.parse::<SocketAddr>() {
+        Ok(both) => format!("the port has its own key: `address: {}` and `port: {}`", both.ip(), both.port()),
+        Err(_) => "for example `127.0.0.1`, `::1`, or `0.0.0.0` for every interface".to_owned(),
+    };
     text.parse().map_err(|_| report.add(node.place, format!("`{text}` is not an IP address"), help)).ok()
 }
 

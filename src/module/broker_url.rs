@@ -30,6 +30,11 @@ impl BrokerUrl {
             "ssl" | "tls" => return unknown(&format!("did you mean `mqtts://{rest}`?")),
             _ => return unknown("use `mqtt://`, `mqtts://`, `ws://` or `wss://`"),
         };
+        if let Some((second, _)) = rest.split_once("://")
+            && second.bytes().all(|byte| byte.is_ascii_alphabetic())
+        {
+            return two_schemes(scheme, second);
+        }
         let (rest, web_socket_path) = if scheme.starts_with("ws") { split_path(rest)? } else { (rest, None) };
         if rest.contains('@') {
             return wrong(
@@ -59,6 +64,19 @@ impl BrokerUrl {
         }
         Ok(Self { host: host.to_owned(), port, tls, web_socket_path })
     }
+}
+
+/// The usual cause is a whole URL in the variable of the default address, `mqtt://${BROKER:-localhost}`.
+fn two_schemes<T>(first: &str, second: &str) -> Result<T, (String, String)> {
+    let remedy = if first == second {
+        format!("leave out `{second}://` in the variable")
+    } else {
+        "write the whole URL as `address` in a document of kind `fogfun.mqtt.v1/broker`".to_owned()
+    };
+    wrong(
+        &format!("the broker URL has two schemes: `{first}://{second}://`"),
+        &format!("remove one; if a variable such as `BROKER` adds the second, {remedy}"),
+    )
 }
 
 /// Splits a WebSocket URL into authority and path. The path must already be percent-encoded, because it is
@@ -137,6 +155,7 @@ mod tests {
             ("ws://hub", 80, false, "/"),
             ("ws://hub:9001/mqtt", 9001, false, "/mqtt"),
             ("wss://hub/a/b?c=d@e", 443, true, "/a/b?c=d@e"),
+            ("wss://hub/a?b=mqtt://c", 443, true, "/a?b=mqtt://c"),
         ] {
             let url = BrokerUrl { host: "hub".to_owned(), port, tls, web_socket_path: Some(path.to_owned()) };
             assert_eq!(BrokerUrl::parse(text), Ok(url), "{text}");
@@ -165,6 +184,15 @@ mod tests {
         ] {
             assert_eq!(BrokerUrl::parse(text).unwrap_err().0, message, "{text}");
         }
+    }
+
+    #[test]
+    fn a_second_scheme_is_reported_with_advice_that_keeps_tls() {
+        let (message, help) = BrokerUrl::parse("mqtt://mqtt://127.0.0.1:21001").unwrap_err();
+        assert_eq!(message, "the broker URL has two schemes: `mqtt://mqtt://`");
+        assert!(help.ends_with("leave out `mqtt://` in the variable"), "{help}");
+        let (_, help) = BrokerUrl::parse("mqtt://mqtts://hub").unwrap_err();
+        assert!(help.contains("write the whole URL as `address`"), "{help}");
     }
 
     proptest! {

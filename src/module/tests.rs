@@ -52,6 +52,7 @@ fn mistakes_at_the_listener_are_reported() {
                    spec: {id: a/in, address: listener, topics: [{topic: '$share/g/{id}', targets: [a/f]}]}";
     for (yaml, text) in [
         (listener("address: 0.0.0.0"), "every device in the network"),
+        (listener("address: '127.0.0.1:21003'"), "`address: 127.0.0.1` and `port: 21003`"),
         (listener("tls: {certificateFile: a}"), "keyFile"),
         (listener("port: 8883, tls: {certificateFile: a, keyFile: b}"), "with and without TLS"),
         (listener("anonymous: false"), "requires `usersFile`"),
