@@ -297,6 +297,7 @@ spec: {{id: app/clock, schedules: [{{name: far, cron: '0 0 0 1 1 * 2090', target
     let example = r#"radio {"model": "a", "sensor": {"id": "a"}, "your_field": 1}"#;
     user.expect(example);
     user.expect(&format!("curl -d your_field=1 http://127.0.0.1:{port}/app/room/kitchen"));
+    user.expect("Replace the example's payload with one that your function expects.");
     user.enter("far");
     user.expect("No id of app/room has state");
     user.enter(example);

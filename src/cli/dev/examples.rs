@@ -1,6 +1,7 @@
 //! The lines with which `dev` shows how to send a first record.
 
 use fogfun_core::remote::config::ServedTypes;
+use fogfun_core::value::Value as _;
 use fogfun_http::config::{Dialect, HttpConfig, HttpRole, Targets};
 use fogfun_mqtt::config::{Format, IdPart, IdSource, Subscription};
 use serde_json::Value;
@@ -8,7 +9,15 @@ use serde_json::Value;
 /// Returns a line that sends a record to `subscription`.
 pub(super) fn record(subscription: &Subscription) -> String {
     let topic = subscription.pattern.example();
+    if subscription.format == Format::Number && may_be_whole(subscription.value_type.as_deref()) {
+        return format!("{topic} 21");
+    }
     format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
+}
+
+/// Whether a number of this `valueType` may have to be whole. A class's `int` has the type of JSON.
+fn may_be_whole(value_type: Option<&str>) -> bool {
+    value_type.is_some_and(|name| name != f64::TYPENAME && name != f32::TYPENAME)
 }
 
 /// Returns a `curl` command that sends a record to `http`, if that is an ingress with FogFun's own HTTP API.
@@ -78,6 +87,24 @@ fn add_field(mut json: &mut Value, pointer: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_number_has_a_fraction_only_if_its_type_accepts_one() {
+        for (keys, expected) in [
+            ("", " 21.5"),
+            ("valueType: io.statefun.types/float,", " 21.5"),
+            ("valueType: io.statefun.types/int,", " 21"),
+            ("valueType: fogfun.types/json,", " 21"),
+        ] {
+            let yaml = format!(
+                "kind: fogfun.mqtt.v1/ingress\nspec: {{id: a/in, address: 'mqtt://b', \
+                 topics: [{{topic: 'in/{{id}}', format: number, {keys} targets: [a/f]}}]}}"
+            );
+            let module = fogfun_module::Specification::parse("m", &yaml, &|_| None).unwrap();
+            let line = record(&module.at_brokers[0].subscriptions()[0]);
+            assert!(line.ends_with(expected), "{line}");
+        }
+    }
 
     #[test]
     fn only_a_topic_of_temperatures_gets_a_temperature() {

@@ -159,6 +159,9 @@ impl Records {
                     "To send a record to Kafka, run in another terminal, for example:\n    {command}"
                 ));
             }
+            if self.subscriptions().next().is_some() || self.webhook.is_some() || self.kafka.kcat.is_some() {
+                print("Replace the example's payload with one that your function expects.");
+            }
             if self.kafka.has_records {
                 print("Kafka's records are not shown here. `fogfun why` shows what a function got and sent.");
             }
