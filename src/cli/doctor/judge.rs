@@ -262,7 +262,8 @@ pub(super) fn broker(
             } else {
                 "check that the broker is running and listens for other machines \
                  (docs/reference/mosquitto.md). The node keeps trying to connect. To do without a broker, \
-                 write `address: listener` in each ingress and egress"
+                 write `address: listener` in a document of kind `fogfun.mqtt.v1/broker` in module.yaml, and \
+                 in each ingress or egress that has its own `address`"
             };
             // A refused connection's error already begins with the address.
             let error = error.to_string();
@@ -508,6 +509,14 @@ mod tests {
         assert!(session_in_use(&one, &status("waiting")).is_none());
         assert!(session_in_use(&one, &Status::default()).is_none());
         assert!(session_in_use(&own, &status("connected")).is_none());
+    }
+
+    #[test]
+    fn the_advice_for_a_silent_broker_names_the_broker_document() {
+        let results = super::broker(&session(), &[], &Err(ClientError::Silent));
+        let advice = results[0].advice.as_deref().unwrap();
+        let expected = "`address: listener` in a document of kind `fogfun.mqtt.v1/broker`";
+        assert!(advice.contains(expected), "{advice}");
     }
 
     fn session() -> SessionConfig {

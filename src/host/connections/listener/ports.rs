@@ -123,9 +123,9 @@ pub fn remedy(port: u16, error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::AddrInUse => format!(
             "if a broker such as Mosquitto is using the port, stop and disable that broker{how}; or use that \
-             broker: write `address: mqtt://localhost:{port}` in each ingress and egress, and remove the \
-             document of kind `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in \
-             such a document"
+             broker: write `address: mqtt://localhost:{port}` in a document of kind `fogfun.mqtt.v1/broker` \
+             and in place of each `address: listener`, and remove the document of kind \
+             `fogfun.mqtt.v1/listener` if there is one; or choose another `port` in a listener's document"
         ),
         ErrorKind::AddrNotAvailable => "set `address` to one of this board's IP addresses".to_owned(),
         _ => "choose another `address` or `port`".to_owned(),
@@ -183,3 +183,15 @@ const BACKLOG: i32 = 1_024;
 /// follower cannot read its clients' MQTT keep-alive, so this is longer than the keep-alive of another node
 /// that connects over a metered link.
 const KEEP_ALIVE: Duration = Duration::from_secs(30 * 60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_port_in_use_names_the_broker_document() {
+        let advice = remedy(1884, &ErrorKind::AddrInUse.into());
+        let expected = "`address: mqtt://localhost:1884` in a document of kind `fogfun.mqtt.v1/broker`";
+        assert!(advice.contains(expected), "{advice}");
+    }
+}
