@@ -64,12 +64,13 @@ def timedelta_as_text(value: object) -> object:
     return duration_text(value) if isinstance(value, timedelta) else value
 
 
-def lacking_unit(place: Place, argument: str, value: object) -> str | None:
+def lacking_unit(place: Place, argument: str, value: object, least_ms: int = 0) -> str | None:
     """Returns the warning for a bare number, which module.yaml reads as milliseconds."""
     if not str(value).strip().isdecimal():
         return None
     number = int(str(value))
+    in_milliseconds = f' or "{number} ms"' if number >= least_ms else ""
     return (
         f"{place}: `{argument}` is {number} without a unit, which means milliseconds, so {number / 1000:g} s."
-        f' Write a `timedelta`, or a text such as "{number} s" or "{number} ms"'
+        f' Write a `timedelta`, or a text such as "{number} s"{in_milliseconds}'
     )

@@ -45,6 +45,8 @@ EGRESS = "fogfun egress"
 
 # This leaves half of an egress's id for the application's name.
 _NAME_CHARACTERS_MAX = 60
+# The shortest `giveUpAfter` that the node accepts.
+_AGE_MS_MIN = 1000
 
 
 class Output(Generic[T, A]):
@@ -260,7 +262,7 @@ class Egress:
         return bool(self._levels)
 
     def lacking_unit(self) -> str | None:
-        return lacking_unit(self.place, "give_up_after", self._keys["giveUpAfter"])
+        return lacking_unit(self.place, "give_up_after", self._keys["giveUpAfter"], _AGE_MS_MIN)
 
     def unused_value(self) -> str | None:
         """Returns the warning for a GET whose value goes nowhere."""

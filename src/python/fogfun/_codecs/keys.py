@@ -80,7 +80,9 @@ class KeyReader:
         has_no_key = plain.keys().isdisjoint(self._attributes)
         for name, key, _, _ in self._attributes.values():
             similar = None if key in plain else _nearest(key, unknown, _MISSPELT)
-            remedy = _remedy(similar) if similar and _digits(similar) == _digits(key) else None
+            remedy = None
+            if similar and _digits(similar) == _digits(key):
+                remedy = f"{_remedy(similar)}. Import `Annotated` from `typing`, and `Key` from `fogfun`"
             if has_no_key and new and not remedy:
                 remedy = _remedy_for_nested(key, plain)
             if remedy:

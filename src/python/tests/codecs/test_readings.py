@@ -11,6 +11,7 @@ from typing import Any
 import fogfun
 from fogfun import Late, Reject
 from fogfun._application.wiring import wiring
+from fogfun._checks.review import lacking_units
 from fogfun.testing import Harness
 
 from tests.support import load, run_in
@@ -139,6 +140,11 @@ class Durations(unittest.TestCase):
                 UserWarning, "is 3600 without a unit, which means milliseconds, so 3.6 s"
             ):
                 Harness(load(DURATIONS, (old, new)))
+
+    def test_the_warning_suggests_no_age_under_the_minimum(self) -> None:
+        for number, texts in [(5, '"5 s"'), (1000, '"1000 s" or "1000 ms"')]:
+            [warning] = lacking_units(load(DURATIONS, ("give_up_after=HOUR", f"give_up_after={number}")))
+            self.assertRegex(warning, f"a text such as {texts}$")
 
 
 class Logging(unittest.TestCase):
