@@ -204,8 +204,10 @@ impl Import<'_> {
 
     fn accept(&self, answer: &ObjectAnswer, row: &Row) -> Result<(), Failure> {
         if let Some(why) = &answer.unanswered {
-            let function_type = &self.arguments.function_type;
-            return Err(format!("{function_type}/{}: {why}", answer.id).into());
+            let address = format!("{}/{}", self.arguments.function_type, answer.id);
+            return Err(
+                format!("an import needs the running class, but {address} did not answer: {why}").into()
+            );
         }
         let Some(error) = &answer.error else { return Ok(()) };
         Err(match answer.state.as_ref().and_then(|state| self.class.field(state)) {

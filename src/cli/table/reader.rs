@@ -44,7 +44,28 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
     };
     let columns = columns_of(&header, class).map_err(|error| format!("line {line}: {error}"))?;
     let filled = records.filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
-    Ok(Box::new(filled.map(move |(line, record)| csv_row(line, &record, &columns, decimals))))
+    Ok(Box::new(filled.map(move |(line, record)| {
+        if has_unclosed_quote(text, &record) {
+            return Err(format!(
+                "line {line}: a quote is not closed, so the following lines would become part of one cell. \
+                 Close it, and write a quote inside a cell as `\"\"`"
+            ));
+        }
+        csv_row(line, &record, &columns, decimals)
+    })))
+}
+
+/// Whether a cell spans several lines although `text` does not have it between two quotes. The CSV reader
+/// accepts that, and reads on to the next quote or to the end of the file.
+fn has_unclosed_quote(text: &str, record: &StringRecord) -> bool {
+    let rest = &text[start_of(record).unwrap_or_default()..];
+    let is_quoted = |cell: &str| rest.contains(&format!("\"{}\"", cell.replace('"', "\"\"")));
+    record.iter().any(|cell| cell.contains(['\r', '\n']) && !is_quoted(cell))
+}
+
+/// The byte at which the CSV reader began to read the record.
+fn start_of(record: &StringRecord) -> Option<usize> {
+    usize::try_from(record.position()?.byte()).ok()
 }
 
 /// Returns each record with the line on which it begins.
@@ -58,7 +79,7 @@ fn records(text: &str, separator: u8) -> impl Iterator<Item = (usize, StringReco
     // `flatten` drops no record, because a string in memory has neither I/O errors nor invalid UTF-8.
     reader.into_records().flatten().map(move |record| {
         // The CSV reader reports the position before any empty lines that it skipped, so they are added here.
-        let at = record.position().and_then(|it| usize::try_from(it.byte()).ok()).unwrap_or(counted);
+        let at = start_of(&record).unwrap_or(counted);
         let begin = text.len() - text[at..].trim_start_matches(['\r', '\n']).len();
         line += text[counted..begin].matches('\n').count();
         counted = begin;
@@ -190,6 +211,7 @@ mod tests {
             "Tariffs, 2027;;\r\n\r\nID;Tariff;Street name;\r\n007;0,35;\"a;\nb\";\r\n;;;\r\n\r\n8;;x\r\n";
         assert_eq!(read(text).unwrap(), [r#"4 007 ["a;\nb", "0.35"]"#, r#"8 8 ["x"]"#]);
         assert_eq!(read("id\ttariff\n1\t0.5").unwrap(), [r#"2 1 ["0.5"]"#]);
+        assert_eq!(read("id,street_name\n1,\"a\r\n\"\"b\"\"\"").unwrap(), [r#"2 1 ["a\r\n\"b\""]"#]);
     }
 
     #[test]
@@ -206,6 +228,8 @@ mod tests {
             ("id,tariff,Tariff\n1,2,3", "line 1: the column `Tariff` appears twice"),
             ("id,tariff\n1,0,35", "line 2: `35` is in column 3"),
             ("id;tariff\n1;2\n2;1.500", "line 3, column `tariff`: `1.500` is ambiguous"),
+            ("id,street_name\n1,\"Main St\n2,b\n", "line 2: a quote is not closed"),
+            ("id,street_name\n1,a\n2,\"Main St\n3,\"b\"\n4,c", "line 3: a quote is not closed"),
         ] {
             let error = read(text).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
