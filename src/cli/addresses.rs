@@ -39,10 +39,17 @@ pub(super) fn class_of(data: &Path, function_type: &str) -> Option<Class> {
 
 /// Prints a warning if the application has no such function type. A command calls this when it finds nothing.
 pub(super) fn warn_of_unknown_type(data: &Path, function_type: &str) {
+    if let Err(text) = check_type(data, function_type) {
+        print_error(&text);
+    }
+}
+
+/// Fails if the application is known to have no such function type.
+pub(super) fn check_type(data: &Path, function_type: &str) -> Result<(), String> {
     let declared = declarations::read(data);
     let known: Vec<&str> = declared.objects.keys().chain(&declared.functions).map(String::as_str).collect();
     if known.contains(&function_type) {
-        return;
+        return Ok(());
     }
     // The node routes every type in a Python application's namespace to that application, so only the stored
     // declarations show which of these types exist.
@@ -54,8 +61,9 @@ pub(super) fn warn_of_unknown_type(data: &Path, function_type: &str) {
     };
     if is_of_application || is_unbound() {
         let others = if known.is_empty() { String::new() } else { format!("; it has {}", known.join(", ")) };
-        print_error(&format!("the application has no function type `{function_type}`{others}"));
+        return Err(format!("the application has no function type `{function_type}`{others}"));
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
                 ));
             }
             if held.is_none() {
-                addresses::warn_of_unknown_type(&data, &function_type);
+                addresses::check_type(&data, &function_type).map_err(|text| Failure(Exit::NotFound, text))?;
             }
             let text = format!(
                 "there is no `{name}` yet; to create it, give the type that its function reads: --type io.statefun.types/long"
@@ -151,13 +151,14 @@ fn set_directly(set: StateSet, class: &Class) -> Result<Exit, Failure> {
     };
     let value = AdminValue::read(&value, &typename).map_err(|error| Failure::usage(error.to_string()))?;
     let shown = decode::show(&value);
-    let before = entries(ask::reply(
-        &data,
-        &AdminRequest::StateSet { function_type, id, name, value, expected: None },
-    )?)?;
-    match before.first() {
-        Some(before) => print(&format!("set to {shown}; it was {}", decode::show(&before.value))),
-        None => print(&format!("set to {shown}; there was none")),
+    let request =
+        AdminRequest::StateSet { function_type: function_type.clone(), id, name, value, expected: None };
+    let before = entries(ask::reply(&data, &request)?)?;
+    if let Some(before) = before.first() {
+        print(&format!("set to {shown}; it was {}", decode::show(&before.value)));
+    } else {
+        print(&format!("set to {shown}; there was none"));
+        addresses::warn_of_unknown_type(&data, &function_type);
     }
     Ok(Exit::Done)
 }

@@ -87,6 +87,9 @@ fn a_correction_is_checked_published_and_shown() {
     expect(&node, "why city/meter/007", 0, "set litres to 70");
     expect(&node, "state set city/meter/007 mean -5", 0, "set to -5");
     expect(&node, "state set city/meter/007 litre 5", 3, "has no field `litre`; its fields are `litres`");
+    expect(&node, "state set city/metre/007 litres 5", 3, "no function type `city/metre`");
+    expect(&node, "state set city/metre/007 litres 5 --type long", 0, "no function type `city/metre`");
+    expect(&node, "state delete city/metre/007 litres", 0, "deleted");
     expect(&node, "timers city/metre", 0, "no function type `city/metre`; it has city/meter");
     expect(&node, "timers cancel city/meter/007 reading", 0, "cancelled: reading(0)");
     expect(&node, "timers cancel city/meter/007 reading", 3, "add one of these timers");
