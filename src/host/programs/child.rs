@@ -193,6 +193,9 @@ impl Child {
         // The last output may still be in the pipe.
         timeout(LAST_WORDS_TIME_MAX, output::read(&mut output, take)).await;
         self.output.borrow_mut().end();
+        if self.has_listened.get() {
+            self.output.borrow_mut().on_exit_after_serving(&end);
+        }
         drop(smol::unblock(move || shim.wait()).await);
         Ok(end)
     }

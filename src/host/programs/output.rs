@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use fogfun_core::admin::wording;
 use smol::Timer;
 use smol::io::AsyncReadExt;
 
@@ -27,6 +28,8 @@ const READ_PAUSE: Duration = Duration::from_millis(10);
 /// How long a process may keep answering calls after some output, for that output to still count as the cause
 /// of its exit (chosen).
 const DYING_TIME_MAX: Duration = Duration::from_secs(2);
+/// How Python ends after an uncaught exception.
+const STATUS_OF_EXCEPTION: &str = "exit status: 1";
 
 /// The last lines of a program.
 pub(super) struct Output {
@@ -117,6 +120,20 @@ impl Output {
         if !self.begun.is_empty() {
             self.end_line();
         }
+    }
+
+    /// Called when a process that has served exits with `status`. Unless an exception has ended it, its last
+    /// traceback is that of a failed call, and does not explain the exit.
+    pub(super) fn on_exit_after_serving(&mut self, status: &str) {
+        if status != STATUS_OF_EXCEPTION && self.ends_with_traceback() {
+            self.own = 0;
+        }
+    }
+
+    fn ends_with_traceback(&self) -> bool {
+        let lines = self.kept.iter().rev().take(self.own).skip_while(|line| line.is_empty());
+        let head = lines.skip(1).find(|line| !line.starts_with(' '));
+        head.is_some_and(|line| line.starts_with("Traceback"))
     }
 
     pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
@@ -220,7 +237,8 @@ impl Output {
         }
         self.room -= 1.0;
         if self.left_out > 0 {
-            log::warn!("{}: skipped {} lines of output to limit the log rate", self.name, self.left_out);
+            let lines = wording::count(self.left_out, "line");
+            log::warn!("{}: skipped {lines} of output to limit the log rate", self.name);
             self.left_out = 0;
         }
         true
@@ -297,6 +315,23 @@ mod tests {
         assert_eq!(output.cause().as_deref(), Some("ValueError: one message fails"));
         output.on_answer(output.written_at + 2 * DYING_TIME_MAX);
         assert_eq!((output.cause(), output.lines().count()), (None, 1));
+    }
+
+    #[test]
+    fn the_traceback_of_a_failed_call_is_not_the_cause_of_a_later_crash() {
+        let cause = |text: &str, status: &str| {
+            let mut output = Output::new("test".to_owned());
+            output.take(text.as_bytes());
+            output.on_exit_after_serving(status);
+            output.cause()
+        };
+        let traceback = "Traceback (most recent call last):\n  File \"/a/f.py\", line 2, in f\nKeyError: 7\n";
+        assert_eq!(cause(traceback, "signal: 9 (SIGKILL)"), None);
+        assert_eq!(cause(traceback, "exit status: 3"), None);
+        let uncaught = std::process::Command::new("false").status().unwrap().to_string();
+        assert_eq!(cause(traceback, &uncaught).as_deref(), Some("KeyError: 7, in f.py, line 2"));
+        let last_words = format!("{traceback}last words\n");
+        assert_eq!(cause(&last_words, "exit status: 3").as_deref(), Some("last words"));
     }
 
     #[test]
