@@ -89,7 +89,7 @@ fn drop_client_queue(arguments: MessagesDrop) -> Result<Exit, Failure> {
 }
 
 fn print_waiting(what: &str, waiting: u64) {
-    print(&format!("waiting {what}: {waiting}; --yes to drop them permanently"));
+    print(&format!("waiting {what}: {waiting}; add --yes to drop them permanently"));
 }
 
 /// Whether `name` is a site whose user was removed. Its sessions remain even if their queues are empty, and

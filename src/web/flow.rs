@@ -62,7 +62,7 @@ pub fn first_message(application: &Application) -> Option<String> {
         let Role::Ingress { subscriptions } = &connector.role else { return None };
         let subscription = subscriptions.first()?;
         let payload = match subscription.format {
-            Format::Number => "21.5",
+            Format::Number => "21",
             Format::Text => "hello",
             Format::Json | Format::Raw => "{}",
         };

@@ -359,8 +359,8 @@ pub(crate) enum MessagesCommand {
             running. If a function and an egress share the name and messages wait for the\n\
             function, only the function's messages are deleted.\n\
             A name without a slash means a removed site, or a disconnected client of the\n\
-            node's MQTT listener. Its session and queue are deleted, and the node must be\n\
-            running."
+            node's MQTT listener for which records wait. Its session and queue are deleted,\n\
+            and the node must be running."
 )]
 pub(crate) struct MessagesDrop {
     /// function type or egress, namespace/name; or a site (a node that connects to this one) or an MQTT
