@@ -604,6 +604,16 @@ mod tests {
     }
 
     #[test]
+    fn advice_spells_a_setting_for_module_yaml_and_for_classes() {
+        let away = connector("a/out", "waiting", Some(940_000));
+        let away = ConnectorStatus { peer: Some("attic:80".to_owned()), is_on_demand: true, ..away };
+        let worker = WorkerStatus { connectors: vec![away], ..WorkerStatus::default() };
+        let judgement = judged(NodeStatus::default(), vec![worker]);
+        let advice = &judgement.problems[0].advice;
+        assert!(advice.contains("`giveUpAfter`") && advice.contains("`give_up_after`"), "{advice}");
+    }
+
+    #[test]
     fn a_broker_that_is_connected_and_silent_is_not_well() {
         let silent = |since| {
             let connector =

@@ -187,6 +187,23 @@ fn a_snapshot_at_rest_is_restored_into_an_empty_directory_only() {
 }
 
 #[test]
+fn a_restore_tells_the_user_to_start_the_node_unless_deploy_does_that() {
+    let directory = scratch("snapshots");
+    let mut node = quiet();
+    node.stop();
+    let snapshot = create(&node, directory.path());
+    let restore = |data: &str, variables: &[(&str, &str)]| {
+        let mut command = Command::new(BINARY);
+        command.args(["snapshot", "restore"]).arg(&snapshot).arg("--data").arg(directory.path().join(data));
+        let output = command.envs(variables.iter().copied()).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(restore("by-hand", &[]).contains("start the node"));
+    assert!(!restore("by-deploy", &[("FOGFUN_IN_DEPLOY", "yes")]).contains("start the node"));
+}
+
+#[test]
 fn what_is_not_whole_is_refused() {
     let directory = scratch("snapshots");
     let node = quiet();

@@ -364,6 +364,22 @@ mod tests {
     }
 
     #[test]
+    fn a_question_needs_a_function_that_asks_and_a_format_with_answers() {
+        let refusal = |format, caller| {
+            let json = br#"{"ticket":"7","timeout_ms":9,"value":"on"}"#;
+            let value = TypedValue::new(QUESTION_TYPENAME, &json[..]);
+            let envelope = Envelope { caller, value, headers: None };
+            match Record::new(format, &envelope, MessageId::from_text("1-2-3").unwrap(), |_| Some(1_000)) {
+                Err(SendError::Unfit(reason)) => reason,
+                other => panic!("{other:?}"),
+            }
+        };
+        let caller = Address::new(TypeName::from_static("a/b"), "c").ok();
+        assert_eq!(refusal(BodyFormat::Single(Format::Text), None), NO_CALLER);
+        assert_eq!(refusal(BodyFormat::Influx, caller), NO_ANSWERS);
+    }
+
+    #[test]
     fn a_record_of_a_later_version_is_not_read() {
         let mut bytes = stored(&record(BodyFormat::Single(Format::Text), "c", "on".into()));
         bytes[1] = VERSION + 1;

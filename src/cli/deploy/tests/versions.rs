@@ -1,5 +1,7 @@
 //! Tests which versions a board keeps, and to which it returns.
 
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use crate::cli::deploy::Mode;
@@ -134,4 +136,47 @@ fn a_board_returns_only_to_a_program_with_the_fogfun_that_it_runs() {
         assert!(may_return([known, &format!("{known} # Other code.")]));
         assert!(!may_return([known, "echo fogfun 0.1.1 features 7"]));
     }
+}
+
+/// Runs commands of the service's script in `home`, which stands for the board's directory of versions.
+fn run_steps(home: &Path, commands: &str) {
+    let script = Call::Versions.script(Some(Mode::Service), "a");
+    let (functions, _) = script.rsplit_once('\n').unwrap();
+    let script = format!("{functions}\nset -euo pipefail\nhome=$PWD\n{commands}");
+    let output = Command::new("bash").args(["-c", &script]).current_dir(home).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn a_repeated_stage_keeps_the_version_that_the_first_has_saved() {
+    let home = tempfile::tempdir().unwrap();
+    let commands = r#"
+        for needs_root in receive adopt_variables service_option variables_file; do
+            eval "$needs_root() { :; }"
+        done
+        installed() { echo running; }
+        settings=running/app
+        mkdir -p running/app
+        for version in one two; do
+            echo $version >running/app/version
+            stage '' known '' save baseline two
+        done
+    "#;
+    run_steps(home.path(), commands);
+    assert_eq!(fs::read_to_string(home.path().join("previous/app/version")).unwrap(), "one\n");
+}
+
+#[test]
+fn a_repeated_finish_keeps_the_version_for_back() {
+    let home = tempfile::tempdir().unwrap();
+    let commands = "
+        mkdir back previous
+        echo zero >back/version
+        echo one >previous/version
+        finish replace two
+        finish replace two
+    ";
+    run_steps(home.path(), commands);
+    assert_eq!(fs::read_to_string(home.path().join("back/version")).unwrap(), "one\n");
+    assert_eq!(fs::read_to_string(home.path().join("back/successor")).unwrap(), "two\n");
 }
