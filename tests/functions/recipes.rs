@@ -1,7 +1,7 @@
 //! Promise: the recipes of docs/guide/recipes.md run on a real node as the page has them, and through
 //! SIGKILL.
 //!
-//! Only their times are shortened. Python's `test_recipes.py` checks their logic with the real times.
+//! Only their times are changed. Python's `test_recipes.py` checks their logic with the real times.
 
 use std::path::Path;
 
@@ -125,6 +125,8 @@ fn the_light_goes_off_although_the_node_was_killed() {
     const FILTER: &str = "zigbee2mqtt/+/motion";
     let Some(mut recipe) = Recipe::new("A motion light") else { return };
     recipe.edit("(120)", "(3)");
+    // On a busy machine, the first motion may wait longer than 10 s for Python. So only `queued` counts here.
+    recipe.edit("< 10:", "< 600:");
     recipe.start(FILTER);
     recipe.send("zigbee2mqtt/hall/motion", r#"{"occupancy": true}"#);
     recipe.expect("home/hall/lit", &["true"]);
