@@ -14,8 +14,9 @@ from user import PATIENCE_SECONDS, User, claim
 
 BANDITS = Path(__file__).resolve().parents[3] / "examples/bandits"
 PROGRAM = "import fogfun\nfrom functions import functions\n\nprint('version 1')\nfogfun.serve(functions)\n"
-# The houses ask five times a second until the last event is over, and then as fast as they can.
-QUESTIONS = 4_000
+# The houses ask five times a second until the last event is over, and then as fast as they can. The questions
+# must outlast the events, which take a quarter of an hour on a busy machine.
+QUESTIONS = 8_000
 HEAR = (
     "mosquitto_sub -q 2 -F '%U %t %p' -t 'prediction/+' -t 'report/+' | tee ~/times | "
     'while read -r _ line; do echo "$line"; [ -e ~/hurry ] || sleep 0.2; done >~/heard'
