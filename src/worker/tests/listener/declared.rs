@@ -214,6 +214,7 @@ fn a_changed_topic_keeps_the_queue_and_a_changed_user_ends_it() {
     rig.publish("new", "4", 0);
     rig.change_module(&hub_module(&NORTH.replace("user: north", "user: south")));
     assert!(rig.trouble("client-session-replaced").contains("loses 1 record"));
+    assert!(!rig.trouble("client-session-replaced").contains("1 records"));
     assert_eq!(rig.fetch(Hello { login: Some(("south", "right")), ..SITE }), "");
 }
 

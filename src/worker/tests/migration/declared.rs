@@ -206,6 +206,7 @@ fn after_a_rename_only_its_function_waits_for_the_program_at_each_start() {
 fn a_misspelt_former_name_is_not_logged_as_done() {
     for (spec, text) in [
         (FORWARD, "the rename of "),
+        (FORWARD, "is done"),
         ("function: test/new, formerly: test/odd", "check `formerly`"),
         ("function: test/old, state: total, formerly: cont", "check `formerly`"),
     ] {
