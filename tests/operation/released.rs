@@ -7,6 +7,8 @@
 
 mod classes;
 mod connectors;
+mod objects;
+mod outputs;
 mod python;
 mod questions;
 mod sites;
@@ -92,6 +94,13 @@ fn assert_whole(node: &Node, readings: u64) {
 fn findings_of(node: &Node) -> Value {
     let output = node.command(&["doctor", "--json"]);
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
+}
+
+fn has_sent_all(node: &Node) -> bool {
+    let (status, _) = node.status();
+    let workers = status["workers"].as_array().unwrap();
+    let mut sessions = workers.iter().flat_map(|worker| worker["sessions"].as_array().unwrap());
+    sessions.all(|session| session["outbox_entries"] == 0)
 }
 
 /// Every file's bytes, by name.
@@ -209,7 +218,7 @@ fn a_node_goes_on_from_a_released_directory() {
 #[test]
 fn names_of_released_versions_keep_working() {
     let binary = env!("CARGO_BIN_EXE_fogfun");
-    let commits = ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc"];
+    let commits = ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc", "0d7a165"];
     let names = commits.map(|commit| released(commit).join("names.txt"));
     let names = names.map(|path| std::fs::read_to_string(path).unwrap()).concat();
     let mut missing = parse_names(&names);
@@ -238,10 +247,11 @@ fn names_of_released_versions_keep_working() {
 
     let port = free_port();
     let metrics = free_port();
-    let documents = ["251d80b/small.yaml", "b7648e9/sessions.yaml"];
+    let documents = ["251d80b/small.yaml", "b7648e9/sessions.yaml", "0d7a165/certificate.yaml"];
     let module = documents.map(|name| std::fs::read_to_string(released(name)).unwrap()).join("---\n");
     let arguments = ["--page", "off", "--metrics", &format!("127.0.0.1:{metrics}")];
     let mut node = Node::new(Path::new(binary), &module, &arguments);
+    node.write_file("authority.pem", include_str!("../support/authority.pem"));
     node.start_with(&[("PORT", &port.to_string()), ("LISTENER", &free_port().to_string())]);
     node.wait_ready();
     let mut posted = begin_request(port, "POST /example/function/k HTTP/1.1");

@@ -88,3 +88,15 @@ mod commit_b7648e9 {
 mod commit_8ab88cc {
     mod names;
 }
+
+// `shelf` runs as a node, so it is the example `released_shelf`.
+#[path = "0d7a165"]
+mod commit_0d7a165 {
+    #[path = "billing/main.rs"]
+    mod billing;
+    mod names;
+    #[path = "new/main.rs"]
+    mod new;
+    #[path = "order/main.rs"]
+    mod order;
+}

@@ -18,7 +18,7 @@ use crate::support::wait_until;
 use crate::support::wire::{Qos, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVES: [&str; 3] = ["ef6d19e-classes", "b7648e9-classes", "8ab88cc-classes"];
+const ARCHIVES: [&str; 4] = ["ef6d19e-classes", "b7648e9-classes", "8ab88cc-classes", "0d7a165-classes"];
 
 fn meter(archive: &str) -> Node {
     let node = Node::new(Path::new(FOGFUN), "", &["--page", "off"]);

@@ -28,6 +28,7 @@ fn states_timer_dead_letter_and_snapshot_are_whole() {
     assert_fridges_are_whole("ef6d19e-fridges");
     assert_fridges_are_whole("b7648e9-fridges");
     assert_fridges_are_whole("8ab88cc-fridges");
+    assert_fridges_are_whole("0d7a165-fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -59,6 +60,7 @@ fn a_persistent_session_and_retained_values_are_whole() {
     assert_listener_is_whole("ef6d19e-listener");
     assert_listener_is_whole("b7648e9-listener");
     assert_listener_is_whole("8ab88cc-listener");
+    assert_listener_is_whole("0d7a165-listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {

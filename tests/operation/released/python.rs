@@ -12,6 +12,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use super::{released, unpack};
+use crate::support::effort::is_thorough;
 use crate::support::fetched::{is_there, python_sdk};
 use crate::support::http::{read_request, response};
 use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
@@ -23,7 +24,7 @@ use crate::support::wire::{Qos, Version};
 
 const NEW: &str = "35cf874/python/new";
 pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
-const TESTED_FOLDERS: [&str; 12] = [
+const TESTED_FOLDERS: [&str; 14] = [
     NEW,
     "35cf874/python",
     "638647f/python",
@@ -36,6 +37,8 @@ const TESTED_FOLDERS: [&str; 12] = [
     "b7648e9/python/questions",
     "b7648e9/python/shop",
     "8ab88cc/python",
+    "0d7a165/python",
+    "0d7a165/python/water",
 ];
 
 /// Returns a `PATH` whose `python3` has StateFun's SDK.
@@ -54,6 +57,7 @@ fn released_tests_pass() {
             .env("PYTHONPATH", MODULE)
             .env("FOGFUN", env!("CARGO_BIN_EXE_fogfun"))
             .env("SHOP", "north")
+            .env("METERS", "8")
             .output()
             .unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -157,17 +161,39 @@ fn waiting_requests_and_an_open_window_are_whole() {
     assert_home_is_whole("ef6d19e-home", &python);
     assert_home_is_whole("b7648e9-home", &python);
     assert_home_is_whole("8ab88cc-home", &python);
+    assert_home_is_whole("0d7a165-home", &python);
 }
 
-fn assert_home_is_whole(archive: &str, python: &Path) {
+/// The node gives the client a minute to reconnect, so only a thorough run waits for the will.
+#[test]
+fn a_stored_will_is_published() {
+    if !is_thorough() {
+        return;
+    }
+    let Some(python) = is_there("the python SDK", python_sdk()) else { return };
+    let port = free_port();
+    let mut node = start_home("0d7a165-home", &python, port, free_port());
+    let wills = Subscriber::start(port, Version::Mqtt5, "s", "lamp/state", Qos::ExactlyOnce);
+    wait_until("the will is published", 6 * PATIENCE, || {
+        wills.records().iter().any(|record| record.text() == "offline")
+    });
+    node.stop();
+}
+
+fn start_home(archive: &str, python: &Path, port: u16, web: u16) -> Node {
     let mut node = Node::new(Path::new(env!("CARGO_BIN_EXE_fogfun")), "", &["--page", "off"]);
     unpack(archive, &node);
     let module = std::fs::read_to_string(node.module_path()).unwrap();
     node.set_module(&module.replace("python3", python.to_str().unwrap()));
-    let port = free_port();
-    let (web, bodies) = serve_web();
     node.start_with(&[("PYTHONPATH", MODULE), ("PORT", &port.to_string()), ("WEB", &web.to_string())]);
     node.wait_ready();
+    node
+}
+
+fn assert_home_is_whole(archive: &str, python: &Path) {
+    let port = free_port();
+    let (web, bodies) = serve_web();
+    let mut node = start_home(archive, python, port, web);
 
     // The second reading confirms the first, which leaps if this machine's clock is behind that of the data.
     let readings = [21, 22].map(|number| ToPublish {

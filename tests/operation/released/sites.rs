@@ -2,7 +2,7 @@
 //!
 //! The hub has received the values 1 and 2. The values 3 to 5 wait at the shop, and the commands 1 to 5 wait
 //! at the hub. The shop also has a receipt for a web service, and two retained records at its own listener.
-//! The password in the archive was made for this sample.
+//! The password in each archive was made for that sample.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::python::{MODULE, path_with_sdk};
 use super::web_service::serve_echo;
-use super::{parse_names, released, take_fields, take_metrics, unpack_folder};
+use super::{has_sent_all, parse_names, released, take_fields, take_metrics, unpack_folder};
 use crate::support::connection::Connection;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{Node, PATIENCE};
@@ -21,11 +21,17 @@ use crate::support::wait_until;
 use crate::support::wire::{self, Publish, Qos, Received, Version};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
-const ARCHIVE: &str = "8ab88cc-sites";
+const SAMPLES: [Sample; 2] = [
+    Sample { archive: "8ab88cc-sites", key: "579c550982691df7-64-1-40883006" },
+    Sample { archive: "0d7a165-sites", key: "5ecacf8984299b42-64-1-40883006" },
+];
 
-/// The `Idempotency-Key` with which 8ab88cc sends the waiting receipt. With another key, a service that
-/// already has the receipt would accept it again.
-const KEY: &str = "579c550982691df7-64-1-40883006";
+struct Sample {
+    archive: &'static str,
+    /// The `Idempotency-Key` with which the sample's commit sends the waiting receipt. With another key, a
+    /// service that already has the receipt would accept it again.
+    key: &'static str,
+}
 
 /// The variables that the sample's modules and programs need.
 struct Environment {
@@ -53,9 +59,9 @@ impl Environment {
 }
 
 /// Returns a stopped node on the sample's folder `hub` or `shop`.
-fn node_of(folder: &str) -> Node {
+fn node_of(archive: &str, folder: &str) -> Node {
     let node = Node::new(Path::new(FOGFUN), "", &["--page", "off"]);
-    unpack_folder(ARCHIVE, folder, &node);
+    unpack_folder(archive, folder, &node);
     node
 }
 
@@ -78,10 +84,16 @@ fn north(hub: &Node) -> Value {
 
 #[test]
 fn values_commands_and_the_receipt_arrive_once_and_in_order() {
+    for Sample { archive, key } in SAMPLES {
+        assert_queues_are_whole(archive, key);
+    }
+}
+
+fn assert_queues_are_whole(archive: &str, key: &str) {
     let (web_port, requests) = serve_echo(200);
     let Some(environment) = Environment::new(web_port) else { return };
-    let mut hub = node_of("hub");
-    let mut shop = node_of("shop");
+    let mut hub = node_of(archive, "hub");
+    let mut shop = node_of(archive, "shop");
     assert_eq!(seen(&hub).as_deref(), Some("12"));
     assert_eq!(seen(&shop), None);
 
@@ -91,7 +103,7 @@ fn values_commands_and_the_receipt_arrive_once_and_in_order() {
 
     environment.start(&mut shop);
     let receipt = requests.recv_timeout(2 * PATIENCE).unwrap_or_else(|_| panic!("{}", shop.log_tail()));
-    assert_eq!([receipt.path, receipt.body, receipt.idempotency_key], ["/receipts?page=a%20b", "15", KEY]);
+    assert_eq!([receipt.path, receipt.body, receipt.idempotency_key], ["/receipts?page=a%20b", "15", key]);
     for node in [&hub, &shop] {
         wait_until("five records have arrived", 2 * PATIENCE, || seen(node).is_some_and(|it| it.len() >= 5));
     }
@@ -109,19 +121,18 @@ fn values_commands_and_the_receipt_arrive_once_and_in_order() {
     assert!(requests.try_recv().is_err(), "the receipt was sent twice");
 }
 
-fn has_sent_all(node: &Node) -> bool {
-    let (status, _) = node.status();
-    let workers = status["workers"].as_array().unwrap();
-    let mut sessions = workers.iter().flat_map(|worker| worker["sessions"].as_array().unwrap());
-    sessions.all(|session| session["outbox_entries"] == 0)
-}
-
 /// The hub is absent, so no call of the shop can publish the total again.
 #[test]
 fn the_shop_retains_its_total_and_the_announcement() {
+    for Sample { archive, .. } in SAMPLES {
+        assert_retained_records_are_whole(archive);
+    }
+}
+
+fn assert_retained_records_are_whole(archive: &str) {
     let (web_port, _requests) = serve_echo(200);
     let Some(environment) = Environment::new(web_port) else { return };
-    let mut shop = node_of("shop");
+    let mut shop = node_of(archive, "shop");
     environment.start(&mut shop);
 
     let subscriber = Subscriber::start(environment.shop_port, Version::Mqtt5, "s", "#", Qos::ExactlyOnce);
@@ -140,12 +151,12 @@ fn the_shop_retains_its_total_and_the_announcement() {
 /// `sites.txt` lists the JSON fields and the metrics that a hub has for a site that reports an alarm.
 #[test]
 fn a_released_report_is_shown_under_the_released_names() {
-    let read = |name: &str| std::fs::read_to_string(released("8ab88cc").join(name)).unwrap();
+    let read = |name: &str| std::fs::read_to_string(released(name)).unwrap();
     let [port, metrics] = [free_port(), free_port()];
-    let mut hub = Node::new(Path::new(FOGFUN), &read("sites.yaml"), &["--page", "off"]);
+    let mut hub = Node::new(Path::new(FOGFUN), &read("8ab88cc/sites.yaml"), &["--page", "off"]);
     hub.add_arguments(&["--metrics", &format!("127.0.0.1:{metrics}")]);
-    unpack_folder(ARCHIVE, "hub/users", &hub);
-    unpack_folder(ARCHIVE, "shop/north.password", &hub);
+    unpack_folder("8ab88cc-sites", "hub/users", &hub);
+    unpack_folder("8ab88cc-sites", "shop/north.password", &hub);
     let password = std::fs::read_to_string(hub.module_path().with_file_name("north.password")).unwrap();
     hub.start_with(&[("HUB", &port.to_string())]);
     hub.wait_ready();
@@ -170,7 +181,7 @@ fn a_released_report_is_shown_under_the_released_names() {
         assert_eq!(&shown["report"][name], value, "{name}");
     }
 
-    let names = read("sites.txt");
+    let names = ["8ab88cc/sites.txt", "0d7a165/sites.txt"].map(read).concat();
     let mut missing = parse_names(&names);
     take_fields(&mut missing, "sites", "", &sites(&hub));
     take_fields(&mut missing, "status", "", &hub.status().0);

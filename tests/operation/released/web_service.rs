@@ -16,6 +16,11 @@ pub(super) struct Request {
 
 /// Answers each request with this status, and with its path and body. Returns the port and the requests.
 pub(super) fn serve_echo(status: u16) -> (u16, Receiver<Request>) {
+    serve(status, |request| format!("{} {}", request.path, request.body))
+}
+
+/// Answers each request with this status and the text from `answer_to`. Returns the port and the requests.
+pub(super) fn serve(status: u16, answer_to: fn(&Request) -> String) -> (u16, Receiver<Request>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let (sender, requests) = channel();
@@ -31,9 +36,10 @@ pub(super) fn serve_echo(status: u16) -> (u16, Receiver<Request>) {
             };
             let mut body = String::new();
             reader.take(header("content-length").parse().unwrap()).read_to_string(&mut body).unwrap();
-            let answer = response(status, "text/plain", format!("{path} {body}").as_bytes());
             let idempotency_key = header("idempotency-key").to_owned();
-            _ = sender.send(Request { path: path.to_owned(), body, idempotency_key });
+            let request = Request { path: path.to_owned(), body, idempotency_key };
+            let answer = response(status, "text/plain", answer_to(&request).as_bytes());
+            _ = sender.send(request);
             _ = (&stream).write_all(&answer);
         }
     });
