@@ -318,6 +318,9 @@ pub(super) struct ClusterStatus {
     /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
+    /// print JSON
+    #[argh(switch)]
+    pub(super) json: bool,
 }
 
 /// Add two boards that are already running with empty data directories.

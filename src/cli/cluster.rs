@@ -1,22 +1,19 @@
 //! The command `cluster`: creates the key, shows the boards, changes membership, and recovers from a loss.
 
 use std::io::{self, ErrorKind, IsTerminal as _};
-use std::path::Path;
 
 use fogfun_advice::copies::{BoardCopy, copies};
-use fogfun_advice::judgement::{Problem, judge};
 use fogfun_cluster::LifeWatch;
 use fogfun_core::admin::AdminRequest;
-use fogfun_core::admin::backups::{self, BackupStatus};
 use fogfun_core::admin::status::LinksStatus;
 use fogfun_host::cluster::key::ClusterKey;
-use fogfun_process::clock::wall_ms;
 
 use super::arguments::ClusterCommand;
 use super::data::with_data;
-use super::terminal::{Colour, put, size};
-use super::words::{count, duration};
+use super::words::duration;
 use super::{Exit, Failure, ask, print, status};
+
+mod boards;
 
 pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
     match command {
@@ -35,7 +32,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
                 None => print(&key.text()),
             }
         }
-        ClusterCommand::Status(arguments) => return boards(&arguments.data),
+        ClusterCommand::Status(arguments) => return boards::show(arguments),
         ClusterCommand::Recover(arguments) => {
             let node = status::of_running(&arguments.data)?.node;
             let boards = copies(&node);
@@ -78,62 +75,6 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Done)
-}
-
-fn boards(data: &Path) -> Result<Exit, Failure> {
-    let status = status::of_running(data)?;
-    let node = &status.node;
-    let Some(cluster) = &node.cluster else {
-        print("This board is not part of a cluster.");
-        return Ok(if node.serving { Exit::Done } else { Exit::Failed });
-    };
-    let copies = copies(node);
-    let version = copies.iter().find(|copy| copy.is_here).and_then(|copy| copy.version.as_deref());
-    let row = |copy: &BoardCopy| {
-        [copy.name.clone(), describe(copy, version)].into_iter().chain(copy.computes.clone())
-    };
-    let mut rows: Vec<Vec<_>> = copies.iter().map(|copy| row(copy).collect()).collect();
-    rows.extend(
-        cluster.joining.iter().map(|name| vec![name.clone(), "joining, receiving a copy".to_owned()]),
-    );
-    let judgement = judge(&status, wall_ms());
-    let lines = status::answer(&judgement, data, usize::MAX, size().0, Colour::choose());
-    put(&format!("{}\n", lines.join("\n")));
-    // The table is empty, and not printed, while the boards have not formed a cluster yet.
-    if !rows.is_empty() {
-        let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-        rows.iter_mut().for_each(|row| row.resize(columns, String::new()));
-        print(&ask::table(&["BOARD", "STATE", "COMPUTES"][..columns], &rows));
-    }
-    if let Some(words) = status::compared(&status) {
-        print(&format!("\nCompared: {words}"));
-    }
-    if !cluster.backups.is_empty() {
-        print_backups(&cluster.backups);
-    }
-    let is_missing = copies.iter().any(|copy| copy.away_ms.is_some())
-        || judgement.problems.iter().any(Problem::is_of_board);
-    Ok(match copies.iter().any(|copy| copy.serves) {
-        false => Exit::Failed,
-        true if is_missing || cluster.has_obstacles() || judgement.is_stalled() => Exit::Degraded,
-        true => Exit::Done,
-    })
-}
-
-/// Prints the newest snapshot that any board knows, and the boards that fail to store one.
-fn print_backups(reports: &[BackupStatus]) {
-    let newest = backups::newest(reports).map(|report| {
-        let name = report.newest.as_deref().unwrap_or_default();
-        let age = duration(wall_ms().saturating_sub(report.made_ms));
-        let verb = if report.is_writer { "stored" } else { "found" };
-        format!("{age} old, {verb} by {}: {name}", report.board)
-    });
-    print(&format!("\nBackup: {}", newest.as_deref().unwrap_or("none yet")));
-    for report in reports {
-        if let Some(why) = &report.failure {
-            print(&format!("  {} cannot store snapshots: {why}", report.board));
-        }
-    }
 }
 
 /// The warning before `recover`.
@@ -209,30 +150,6 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
     }
 }
 
-/// Describes a board's state for `cluster status`. Adds the board's FogFun version if it differs from
-/// `version`, which is the version of the queried board.
-fn describe(copy: &BoardCopy, version: Option<&str>) -> String {
-    let describe = match (copy.away_ms, copy.lacks) {
-        (Some(away), _) if copy.heard_by.is_empty() => format!("unreachable for {}", duration(away)),
-        (Some(away), _) => format!(
-            "unreachable from here for {}, but reached by {}",
-            duration(away),
-            copy.heard_by.join(", ")
-        ),
-        _ if copy.serves => "active".to_owned(),
-        _ if copy.keeps_no_copy => "standby, cannot write".to_owned(),
-        _ if copy.cannot_serve => "standby, cannot serve".to_owned(),
-        _ if copy.flaw.is_some() => copy.flaw.unwrap_or_default().to_owned(),
-        // Scripts wait for the words "standby, up to date".
-        (None, 0) => "standby, up to date".to_owned(),
-        (None, lacks) => format!("standby, {} behind", count(lacks, "epoch")),
-    };
-    match &copy.version {
-        Some(other) if Some(&other[..]) != version => format!("{describe}, has version {other}"),
-        _ => describe,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -284,22 +201,5 @@ mod tests {
             "{recover_warning}"
         );
         assert!(recover_warning.contains("permanently broken: attic, cellar?"), "{recover_warning}");
-    }
-
-    #[test]
-    fn a_row_says_what_is_special_about_a_board() {
-        let away = BoardCopy { away_ms: Some(60_000), version: Some("1".to_owned()), ..BoardCopy::default() };
-        let heard = BoardCopy { heard_by: vec!["attic".to_owned()], ..away.clone() };
-        let newer = BoardCopy { serves: true, version: Some("2".to_owned()), ..BoardCopy::default() };
-        let describe = [away, heard, newer, BoardCopy::default()].map(|copy| describe(&copy, Some("1")));
-        assert_eq!(
-            describe,
-            [
-                "unreachable for 1 minute",
-                "unreachable from here for 1 minute, but reached by attic",
-                "active, has version 2",
-                "standby, up to date"
-            ]
-        );
     }
 }

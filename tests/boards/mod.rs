@@ -11,6 +11,7 @@ mod lost_logs;
 mod no_broker;
 mod recover;
 mod rename;
+mod scripts;
 mod shared_snapshots;
 mod takeovers;
 mod twins;
