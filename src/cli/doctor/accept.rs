@@ -58,7 +58,7 @@ fn of_running(data: &Path, lost: Option<String>) -> Result<AcceptedDamage, Failu
     let answer = admin::ask(data, &AdminRequest::AcceptDegraded).ok().flatten();
     match answer.map(|answer| AdminReply::decode(answer.as_bytes())) {
         Some(Ok(AdminReply::Done { .. })) => return Ok(AcceptedDamage { lost, rebuilt: None }),
-        Some(Ok(reply)) if DamagedBaseReply::decode(&reply) == Some(DamagedBaseReply::Pauses) => {}
+        Some(Ok(reply)) if reply == DamagedBaseReply::Pauses.encode() => {}
         Some(Ok(AdminReply::Error { text })) => return Err(text.into()),
         // No answer is not an error, because the node may stop for the rebuild before it has sent one.
         _ => {}

@@ -33,14 +33,9 @@ impl DamagedBaseReply {
         AdminReply::Error { text: self.text().to_owned() }
     }
 
-    /// Recognises this reply in an error by its exact text. Released versions exchange the same texts, so
-    /// they must not change.
-    pub fn decode(reply: &AdminReply) -> Option<Self> {
-        [Self::Pauses, Self::CannotPause, Self::GetsCopy].into_iter().find(|known| known.encode() == *reply)
-    }
-
     fn text(self) -> &'static str {
         match self {
+            // `doctor --accept` of every release recognises this text, so it must not change.
             Self::Pauses => {
                 "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it"
             }
@@ -97,3 +92,14 @@ pub(super) fn wait_at_most(time: Duration, is_done: impl Fn() -> bool) {
 /// How long the node waits for `doctor --accept` to lock the directory. If the command has exited, the node
 /// restarts after this time, with its base still damaged.
 const COMMAND_WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_announced_in_the_words_that_released_commands_expect() {
+        let text = "the base is damaged: the node pauses, so that `fogfun doctor --accept` can rebuild it";
+        assert_eq!(DamagedBaseReply::Pauses.encode(), AdminReply::Error { text: text.to_owned() });
+    }
+}
