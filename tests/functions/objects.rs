@@ -13,7 +13,7 @@ use crate::support::mosquitto::free_port;
 use crate::support::node::{Node, PATIENCE};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
-use crate::support::{boards, ingress, wait_until};
+use crate::support::{HANG, boards, ingress, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 const METER: &str = include_str!("classes/meter.py");
@@ -97,6 +97,23 @@ fn a_correction_is_checked_published_and_shown() {
     node.stop();
     expect(&node, "state set city/meter 007 litres 80", 0, "neither checked nor published to out/007/litres");
     node.start();
+    wait_topic(&home.out, "out/007/litres", "80");
+}
+
+#[test]
+fn a_field_is_restored_although_python_starts_after_the_last_attempt() {
+    let Some((home, mut node)) = with_meter() else { return };
+    node.stop();
+    expect(&node, "state set city/meter 007 litres 80", 0, "neither checked nor published");
+    let obstacle = node.write_file("obstacle", "");
+    let fails = format!("import os\nassert not os.path.exists({obstacle:?})\n");
+    node.write_file("app.py", &format!("{METER}\n{fails}"));
+    node.start();
+    wait_until("the last attempt has failed", HANG, || node.log().contains("cannot compare the fields"));
+    let starts = || node.log().matches("is serving").count();
+    assert_eq!(starts(), 1);
+    std::fs::remove_file(obstacle).unwrap();
+    wait_until("Python has started", HANG, || starts() > 1);
     wait_topic(&home.out, "out/007/litres", "80");
 }
 

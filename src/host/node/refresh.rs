@@ -4,6 +4,9 @@
 //! fields that are entities, through a separate connection. It then asks each object whose value is missing
 //! or differs to publish that field again.
 //!
+//! A comparison that fails is attempted a few times. If objects have not answered, it is also repeated when
+//! a program begins to serve, however late that is.
+//!
 //! Invariants:
 //! - A republished value can act as a command. So the task never republishes an `Output`, a field published
 //!   to a named broker, or a topic that the module subscribes to.
@@ -11,8 +14,11 @@
 //!   never overwrites a newer one. A wrong comparison only causes an unnecessary publish.
 //! - The task's requests occupy the workers at most a fifth of the time.
 
+use std::cell::Cell;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,10 +33,12 @@ use fogfun_mqtt::config::{EgressConfig, Qos, Role, SessionConfig};
 use fogfun_process::inbox::Inbox;
 use serde_json::Value;
 use smol::channel::{Receiver, Sender};
+use smol::future::or;
 use smol::{LocalExecutor, Task, Timer};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::connections::mqtt_client::{ClientError, Dialer, REFUSED};
+use crate::connections::timeout::timeout;
 use crate::event::Event;
 use crate::operator::{admin, declarations};
 
@@ -38,7 +46,9 @@ use crate::operator::{admin, declarations};
 /// task.
 pub(super) struct Refresh {
     application: Arc<Application>,
-    wake: Sender<()>,
+    connected: Sender<()>,
+    serving: Sender<()>,
+    serving_since: Rc<Cell<Instant>>,
     _task: Task<()>,
 }
 
@@ -46,6 +56,22 @@ struct Comparison {
     application: Arc<Application>,
     inbox: Arc<Inbox<Event>>,
     data: PathBuf,
+    /// Holds a signal if a session has connected since the last attempt began.
+    connected: Receiver<()>,
+    /// Holds a signal if a program has begun to serve since the last attempt began.
+    serving: Receiver<()>,
+    /// When a program last began to serve, or else when the task started.
+    serving_since: Rc<Cell<Instant>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ComparisonError {
+    #[error(transparent)]
+    Broker(#[from] ClientError),
+    #[error("{0}")]
+    Node(String),
+    #[error("{0}. The node compares them again when a program starts")]
+    Unanswered(String),
 }
 
 /// The hash of each retained value, by the hash of its topic.
@@ -63,18 +89,35 @@ impl Refresh {
         if application.is_dry || !application.at_brokers.iter().any(|it| egress_of_entities(it).is_some()) {
             return None;
         }
-        let (wake, woken) = smol::channel::bounded(1);
-        let comparison = Comparison { application: Arc::clone(application), inbox: Arc::clone(inbox), data };
+        let (connected, connected_receiver) = smol::channel::bounded(1);
+        let (serving, serving_receiver) = smol::channel::bounded(1);
+        let serving_since = Rc::new(Cell::new(Instant::now()));
+        let comparison = Comparison {
+            application: Arc::clone(application),
+            inbox: Arc::clone(inbox),
+            data,
+            connected: connected_receiver,
+            serving: serving_receiver,
+            serving_since: Rc::clone(&serving_since),
+        };
         Some(Self {
             application: Arc::clone(application),
-            wake,
-            _task: executor.spawn(comparison.repeat(woken)),
+            connected,
+            serving,
+            serving_since,
+            _task: executor.spawn(comparison.repeat()),
         })
+    }
+
+    /// Called when a process or a replica of a program begins to serve.
+    pub(super) fn on_serving(&self) {
+        self.serving_since.set(Instant::now());
+        let _is_woken_already = self.serving.try_send(());
     }
 
     pub(super) fn on_connected(&self, connector: ConnectorIndex) {
         if self.application.at_brokers.get(connector.0).and_then(egress_of_entities).is_some() {
-            let _is_woken_already = self.wake.try_send(());
+            let _is_woken_already = self.connected.try_send(());
         }
     }
 }
@@ -88,32 +131,50 @@ fn egress_of_entities(session: &Declared<SessionConfig>) -> Option<&EgressConfig
 }
 
 impl Comparison {
-    async fn repeat(self, woken: Receiver<()>) {
-        while woken.recv().await.is_ok() {
-            for attempt in 1..=ATTEMPTS_MAX {
-                // Wait before comparing, because the other sessions connect at about the same time and still
-                // have results to publish.
-                Timer::after(SETTLE).await;
-                let _is_covered = woken.try_recv();
-                let Err(why) = self.run().await else { break };
-                if attempt == ATTEMPTS_MAX {
-                    log::warn!(
-                        "cannot compare the fields that Home Assistant shows with the broker's retained \
-                         values, so they may be out of date: {why}"
-                    );
-                }
-                Timer::after(RETRY_PAUSE).await;
+    async fn repeat(self) {
+        let mut woken = self.connected.recv().await;
+        while woken.is_ok() {
+            let outcome = self.run_with_retries().await;
+            if let Err(why) = &outcome {
+                log::warn!(
+                    "cannot compare the fields that Home Assistant shows with the broker's retained values, \
+                     so they may be out of date: {why}"
+                );
             }
+            woken = match outcome {
+                Err(ComparisonError::Unanswered(_)) => or(self.connected.recv(), self.serving.recv()).await,
+                _ => self.connected.recv().await,
+            };
         }
     }
 
-    async fn run(&self) -> Result<(), String> {
+    async fn run_with_retries(&self) -> Result<(), ComparisonError> {
+        for _ in 1..ATTEMPTS_MAX {
+            match self.run().await {
+                Ok(()) => return Ok(()),
+                Err(ComparisonError::Unanswered(_)) => {
+                    timeout(RETRY_PAUSE, self.serving.recv()).await;
+                }
+                Err(_) => {
+                    Timer::after(RETRY_PAUSE).await;
+                }
+            }
+        }
+        self.run().await
+    }
+
+    async fn run(&self) -> Result<(), ComparisonError> {
+        // Wait before comparing, because the other sessions connect at about the same time and still have
+        // results to publish.
+        Timer::after(SETTLE).await;
+        let _is_covered = self.connected.try_recv();
+        let _is_covered = self.serving.try_recv();
         let mut outcome = Ok(());
         for (function_type, class) in declarations::read_aside(self.data.clone()).await.objects {
             let is_repeated = |field: &&Field| self.session_of(field).is_some();
             let fields: Vec<_> = class.fields.iter().filter(is_repeated).collect();
             let Some(session) = fields.first().and_then(|field| self.session_of(field)) else { continue };
-            let retained = read_retained(session, &fields).await.map_err(|error| error.to_string())?;
+            let retained = read_retained(session, &fields).await?;
             outcome = outcome.and(self.refresh(&function_type, &class, &fields, &retained).await);
         }
         outcome
@@ -134,7 +195,7 @@ impl Comparison {
         class: &Class,
         fields: &[&Field],
         retained: &RetainedHashes,
-    ) -> Result<(), String> {
+    ) -> Result<(), ComparisonError> {
         let mut outcome = Ok(());
         let mut reader = RowReader::new(function_type, Some(class));
         while let Some(request) = reader.next_request() {
@@ -144,10 +205,8 @@ impl Comparison {
             for asks in asks.chunks(ASKS_MAX) {
                 let request =
                     AdminRequest::Objects { function_type: function_type.to_owned(), asks: asks.to_vec() };
-                if let AdminReply::Objects { answers } = self.ask(request).await?
-                    && let Some(why) = answers.into_iter().find_map(|answer| answer.unanswered)
-                {
-                    outcome = Err(why);
+                if let Some(why) = why_unanswered(&self.ask(request).await?) {
+                    outcome = Err(ComparisonError::Unanswered(why.to_owned()));
                 }
             }
         }
@@ -167,19 +226,33 @@ impl Comparison {
             .then(|| ObjectAsk { id: row.id.clone(), request: ObjectRequest::Refresh { states } })
     }
 
-    /// Sends an admin request, and then sleeps four times as long as it took, so that this background task
-    /// does not slow down messages.
-    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, String> {
-        let begin = Instant::now();
-        let answer = admin::request(&self.inbox, request).await;
-        Timer::after(4 * begin.elapsed()).await;
-        match answer {
-            Some(AdminAnswer::Reply(AdminReply::Error { text })) => Err(text),
-            Some(AdminAnswer::Reply(AdminReply::Damaged { rest: Some(rest), .. })) => Ok(*rest),
-            Some(AdminAnswer::Reply(reply)) => Ok(reply),
-            _ => Err("the node is not committing changes".to_owned()),
-        }
+    /// Sends an admin request, and then rests, so that this background task does not slow down messages.
+    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, ComparisonError> {
+        let sent = Instant::now();
+        let reply = match admin::request(&self.inbox, request).await {
+            Some(AdminAnswer::Reply(AdminReply::Error { text })) => return Err(ComparisonError::Node(text)),
+            Some(AdminAnswer::Reply(AdminReply::Damaged { rest: Some(rest), .. })) => *rest,
+            Some(AdminAnswer::Reply(reply)) => reply,
+            _ => return Err(ComparisonError::Node("the node is not committing changes".to_owned())),
+        };
+        Timer::after(rest_after(&reply, sent..Instant::now(), self.serving_since.get())).await;
+        Ok(reply)
     }
+}
+
+/// Returns four times the work of a request that was open during `open`. Waiting does not count as work,
+/// neither for a timeout nor for a program's start.
+fn rest_after(reply: &AdminReply, open: Range<Instant>, serving_since: Instant) -> Duration {
+    if why_unanswered(reply).is_some() {
+        return Duration::ZERO;
+    }
+    let work_began = open.start.max(serving_since);
+    4 * open.end.duration_since(work_began)
+}
+
+fn why_unanswered(reply: &AdminReply) -> Option<&str> {
+    let AdminReply::Objects { answers } = reply else { return None };
+    answers.iter().find_map(|answer| answer.unanswered.as_deref())
 }
 
 /// Reads the broker's retained values of `fields`, on a separate connection. MQTT does not signal the last
@@ -239,8 +312,8 @@ fn hash_of(text: &[u8]) -> u64 {
 
 const SETTLE: Duration = Duration::from_secs(1);
 const QUIET: Duration = Duration::from_secs(1);
-/// How often the comparison with the broker's retained values is attempted. Chosen: a Python program has
-/// started by the last attempt, even on a small board.
+/// How often the comparison with the broker's retained values is attempted. Chosen: the attempts outlast a
+/// short failure, and a lasting one, such as a refused subscription, costs only a few connections.
 const ATTEMPTS_MAX: u32 = 4;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const ASKS_MAX: usize = 50;
@@ -250,7 +323,21 @@ const TOPICS_MAX: usize = 400_000;
 
 #[cfg(test)]
 mod tests {
+    use fogfun_core::admin::objects::ObjectAnswer;
+
     use super::*;
+
+    #[test]
+    fn only_work_is_followed_by_a_rest() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let answered = AdminReply::Objects { answers: vec![ObjectAnswer::default()] };
+        let late = ObjectAnswer { unanswered: Some("no answer".to_owned()), ..ObjectAnswer::default() };
+        let timed_out = AdminReply::Objects { answers: vec![ObjectAnswer::default(), late] };
+        assert_eq!(rest_after(&answered, at(2)..at(6), at(0)), Duration::from_secs(16));
+        assert_eq!(rest_after(&answered, at(2)..at(6), at(5)), Duration::from_secs(4));
+        assert_eq!(rest_after(&timed_out, at(2)..at(7), at(0)), Duration::ZERO);
+    }
 
     #[test]
     fn only_the_spelling_of_a_value_may_differ() {

@@ -480,7 +480,7 @@ impl Shell {
             }
             Event::Deliver(delivery) => {
                 match delivery {
-                    Delivery::EveryWorker(Broadcast::Serving(..)) => self.alarms.on_serving(),
+                    Delivery::EveryWorker(Broadcast::Serving(..)) => self.on_serving(),
                     Delivery::EveryWorker(Broadcast::Reloaded) => self.alarms.on_reload(),
                     _ => {}
                 }
@@ -512,6 +512,13 @@ impl Shell {
             }
             Event::Snapshot { to } => self.config.snapshots.send(to),
             Event::Stop => self.on_stop(now),
+        }
+    }
+
+    fn on_serving(&mut self) {
+        self.alarms.on_serving();
+        if let Some(refresh) = &self.refresh {
+            refresh.on_serving();
         }
     }
 
