@@ -60,6 +60,18 @@ fn with_qos_1_state_is_right_and_repeats_are_told_by_their_id() {
 }
 
 #[test]
+fn the_plain_output_is_in_order_and_repeats_no_line() {
+    let temporary = tempfile::tempdir().unwrap();
+    let output = demo(&["--seconds", "4", "--kills", "1", "--plain"], &temporary).output().unwrap();
+    let (stdout, stderr) = texts(&output);
+    assert_eq!(output.status.code(), Some(0), "{stdout}{stderr}");
+    let lines: Vec<_> = stdout.lines().filter_map(|line| line.trim_start().split_once(" s  ")).collect();
+    assert!(lines.is_sorted_by_key(|(seconds, _)| seconds.parse::<f64>().unwrap()), "{stdout}");
+    assert_eq!(stdout.matches("counted 640, in flight 0; 1 kill, 0 miscounts").count(), 1, "{stdout}");
+    assert!(stdout.contains("for staying too warm"), "{stdout}");
+}
+
+#[test]
 fn the_benchmark_sends_800_events_a_second_and_exits_by_its_verdict() {
     let temporary = tempfile::tempdir().unwrap();
     let output = demo(&["--benchmark", "--seconds", "3", "--json"], &temporary).output().unwrap();

@@ -22,6 +22,8 @@ pub(super) struct Screen {
     style: Style,
     /// The number of table lines on the terminal.
     drawn: usize,
+    /// The sums of the last progress line. A line that would repeat them is left out.
+    printed_sums: String,
     due: Instant,
 }
 
@@ -44,7 +46,7 @@ impl Screen {
             // Hides the cursor, which would flicker.
             put("\x1b[?25l");
         }
-        Self { style, drawn: 0, due: Instant::now() }
+        Self { style, drawn: 0, printed_sums: String::new(), due: Instant::now() }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -60,7 +62,10 @@ impl Screen {
                 self.due = Instant::now() + TABLE_PERIOD;
             }
             Style::Lines => {
-                put(&format!("{}\n", view.sums));
+                if view.sums != self.printed_sums {
+                    put(&format!("{}\n", table::timed(view.elapsed, &view.sums)));
+                    self.printed_sums.clone_from(&view.sums);
+                }
                 self.due = Instant::now() + LINE_PERIOD;
             }
             Style::Json => {}

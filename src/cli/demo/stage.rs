@@ -19,7 +19,7 @@ use super::client::Client;
 use super::fridges::{Fridges, READING_PERIOD};
 use super::node::{END_PATIENCE, NodeProcesses};
 use super::screen::Screen;
-use super::table::{ROWS_MAX, View};
+use super::table::{ROWS_MAX, View, timed};
 
 /// The longest delay from a burst of readings to a kill. It is short, so that the node is killed while it
 /// processes the burst.
@@ -170,7 +170,9 @@ impl<'a> Stage<'a> {
                 let words = self.node.last_output();
                 return Err(DemoError::Silent { words });
             }
-            self.turn(Instant::now() + READING_PERIOD)?;
+            // Nothing is shown yet, because the demo's time starts after this wait.
+            self.serve_clients(Instant::now() + READING_PERIOD)?;
+            self.check_alive()?;
         }
         Ok(())
     }
@@ -352,7 +354,7 @@ impl<'a> Stage<'a> {
     }
 
     fn add_news(&mut self, what: String) {
-        let news = format!("{:>5.1} s  {what}", self.begin.elapsed().as_secs_f64());
+        let news = timed(self.begin.elapsed(), &what);
         self.screen.add_news(&news);
         self.news.push(news);
         if self.news.len() > NEWS_MAX {
@@ -368,25 +370,26 @@ impl<'a> Stage<'a> {
             (1, _) => "the node has stopped".to_owned(),
             (boards, running) => format!("{running} of {boards} boards running"),
         };
-        let seconds = self.begin.elapsed().min(self.plan.time).as_secs_f64();
         let faults = totals.lost + totals.doubled + totals.out_of_order + totals.wrong;
         let sums = format!(
-            "{seconds:>5.1} s  sent {}, counted {}, in flight {}; {} kills, {faults} miscounts",
+            "sent {}, counted {}, in flight {}; {}, {}",
             grouped(totals.sent),
             grouped(totals.counted),
             grouped(totals.sent.saturating_sub(totals.counted)),
-            self.kills,
+            count(self.kills, "kill"),
+            count(faults, "miscount"),
         );
         let shown = self.fridges.all().iter().take(ROWS_MAX);
         let view = View {
             title: format!(
-                "FogFun demo: {} fridges, QoS {}, {process}{}",
-                self.plan.fridges,
+                "FogFun demo: {}, QoS {}, {process}{}",
+                count(self.plan.fridges as u64, "fridge"),
                 self.plan.qos as u8,
                 self.page.as_ref().map_or_else(String::new, |page| format!(", live at {page}"))
             ),
             rows: shown.filter_map(|fridge| Some((fridge, self.books.account(&fridge.name)?))).collect(),
             more: self.plan.fridges.saturating_sub(ROWS_MAX),
+            elapsed: self.begin.elapsed(),
             sums,
             news: &self.news,
         };
@@ -439,24 +442,23 @@ impl<'a> Stage<'a> {
         let counted = grouped(totals.counted);
         let kills = count(self.kills, "time");
         let longest = longest.as_millis();
-        let alarms = count(totals.alarms, "alarm");
         let mut words = if self.plan.is_benchmark {
             let directory = self.plan.parent_directory();
             let remedy = ", which is in RAM. To measure a disk, set TMPDIR to a directory on it";
             let remark = if ram::holds(&directory) { remedy } else { "" };
             format!("The node stored its data in {}{remark}.\n", directory.display())
         } else if self.plan.boards == 1 {
-            format!(
-                "The node was killed {kills}, and recovered within {longest} ms of each restart; {alarms}.\n"
-            )
+            format!("The node was killed {kills}, and recovered within {longest} ms of each restart.\n")
         } else {
-            format!(
-                "The active board was killed {kills}, and another took over within {longest} ms; {alarms}.\n"
-            )
+            format!("The active board was killed {kills}, and another took over within {longest} ms.\n")
         };
+        if !self.plan.is_benchmark {
+            let alarms = count(totals.alarms, "alarm");
+            words += &format!("The simulated fridges raised {alarms} for staying too warm.\n");
+        }
         if self.plan.qos != Qos::ExactlyOnce {
-            let repeated = grouped(totals.repeated);
-            words += &format!("QoS 1 delivered {repeated} records twice, recognised by their message id.\n");
+            let repeated = count(totals.repeated, "record");
+            words += &format!("QoS 1 delivered {repeated} twice, recognised by the message id.\n");
         }
         if let Some(end) = &self.stopped_with {
             words += &format!("The node did not stop cleanly at the end: {end}.\n");

@@ -1,5 +1,7 @@
 //! Renders the demo's table for a terminal. Cells are padded before they are coloured, so columns line up.
 
+use std::time::Duration;
+
 use super::super::terminal::{BOLD, Colour, FAINT, RED, YELLOW, paint};
 use super::super::words::grouped;
 use super::books::Account;
@@ -16,6 +18,7 @@ pub(super) struct View<'a> {
     pub(super) rows: Vec<(&'a SimulatedFridge, &'a Account)>,
     /// The number of fridges without a row.
     pub(super) more: usize,
+    pub(super) elapsed: Duration,
     pub(super) sums: String,
     pub(super) news: &'a [String],
 }
@@ -32,12 +35,17 @@ pub(super) fn lines(view: &View<'_>, colour: Colour) -> Vec<String> {
         lines.push(paint(&format!("and {} more", view.more), FAINT, colour));
     }
     lines.push(String::new());
-    lines.push(view.sums.clone());
+    lines.push(timed(view.elapsed, &view.sums));
     lines.push(String::new());
     let shown = view.news.len().saturating_sub(NEWS_MAX);
     let news = view.news.get(shown..).unwrap_or_default();
     lines.extend((0..NEWS_MAX).map(|index| news.get(index).cloned().unwrap_or_default()));
     lines
+}
+
+/// Puts the time since the start of the demo before `text`.
+pub(super) fn timed(elapsed: Duration, text: &str) -> String {
+    format!("{:>5.1} s  {text}", elapsed.as_secs_f64())
 }
 
 fn line_of(fridge: &SimulatedFridge, account: &Account, colour: Colour) -> String {
@@ -74,6 +82,7 @@ mod tests {
             title: "title".to_owned(),
             rows: rows.iter().map(|(fridge, account)| (fridge, account)).collect(),
             more: 0,
+            elapsed: Duration::ZERO,
             sums: String::new(),
             news: &[],
         };
