@@ -270,9 +270,7 @@ fn ended(done: Result<Exit, Failure>) -> Exit {
 
 /// Prints a line to standard output, with control characters escaped.
 pub(crate) fn print(text: &str) {
-    use std::io::Write;
-    // A closed pipe, as after `| head`, is not an error.
-    let _closed = writeln!(std::io::stdout(), "{}", printable(text.trim_end(), LAYOUT));
+    terminal::put(&format!("{}\n", printable(text.trim_end(), LAYOUT)));
 }
 
 fn print_error(text: &str) {

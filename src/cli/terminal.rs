@@ -1,7 +1,7 @@
 //! The terminal: size, colours, wrapping and redrawing in place.
 
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 
 use fogfun_process::logger::printable;
 
@@ -94,9 +94,17 @@ pub(super) fn redraw(lines: &[String], drawn: usize) -> String {
 }
 
 /// Writes and flushes. A closed pipe (`fogfun demo | head`) is ignored, because the exit code still matters.
+#[cfg(not(test))]
 pub(super) fn put(text: &str) {
+    use std::io::Write as _;
     let mut stdout = io::stdout().lock();
     let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
+}
+
+/// Writes with `print!`, because the test runner captures no other output.
+#[cfg(test)]
+pub(super) fn put(text: &str) {
+    print!("{text}");
 }
 
 #[cfg(test)]
