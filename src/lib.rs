@@ -249,3 +249,10 @@ pub mod values {
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+#[cfg(test)]
+#[path = "../tests/support/effort.rs"]
+mod effort;
+#[cfg(test)]
+#[path = "../tests/support/properties.rs"]
+mod properties;

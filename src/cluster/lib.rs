@@ -57,3 +57,6 @@ pub use replicated::{
 #[cfg(test)]
 #[path = "../../tests/support/effort.rs"]
 mod effort;
+#[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;

@@ -52,3 +52,10 @@ pub use value::{Address, TypeName, TypedValue, Value};
 pub mod testing {
     pub use crate::function::testing::Harness;
 }
+
+#[cfg(test)]
+#[path = "../../tests/support/effort.rs"]
+mod effort;
+#[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;

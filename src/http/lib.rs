@@ -47,3 +47,10 @@ impl Body for FullBody {
         SizeHint::with_exact(self.0.as_ref().map_or(0, |bytes| bytes.len() as u64))
     }
 }
+
+#[cfg(test)]
+#[path = "../../tests/support/effort.rs"]
+mod effort;
+#[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;

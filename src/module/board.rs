@@ -467,6 +467,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn no_text_makes_it_panic(text in "[a-z_=0-9\\[\\]\"\n. é-]{0,60}") {
             let _ = BoardProfile::parse("b.toml", &text).map_err(|errors| errors.to_string());

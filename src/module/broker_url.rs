@@ -196,6 +196,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn no_text_makes_it_panic(text in "\\PC{0,30}", rest in "[a:@/\\[\\]0-9]{0,20}") {
             let _ = BrokerUrl::parse(&text);

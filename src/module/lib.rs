@@ -48,4 +48,10 @@ pub use settings::Declared;
 pub use translate::translate;
 
 #[cfg(test)]
+#[path = "../../tests/support/effort.rs"]
+mod effort;
+#[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;
+#[cfg(test)]
 mod tests;

@@ -399,6 +399,8 @@ fn the_reference_shows_what_loads() {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn no_text_makes_the_reader_panic(text in "\\PC{0,80}", yaml in "[a&*<:{}\\[\\]\n\t \"'|>!#,~?%@`$-]{0,80}") {
         let _ = parse(&text);

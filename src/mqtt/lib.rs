@@ -33,3 +33,6 @@ pub mod web_socket;
 #[cfg(test)]
 #[path = "../../tests/support/effort.rs"]
 mod effort;
+#[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;

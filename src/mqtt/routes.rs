@@ -164,6 +164,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn each_matching_topic_gets_a_record_once_however_the_broker_copies_it(
             patterns in prop::collection::vec("(a|b|\\+|a\\{x\\})(/(a|b|\\+)){0,2}(/#)?", 1..6),

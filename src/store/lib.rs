@@ -140,4 +140,10 @@ pub enum LogEntry {
 }
 
 #[cfg(test)]
+#[path = "../../tests/support/effort.rs"]
+mod effort;
+#[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;
+#[cfg(test)]
 mod tests;

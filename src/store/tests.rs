@@ -509,7 +509,7 @@ fn a_header_survives_a_damaged_copy() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 128, ..crate::properties::seeded() })]
 
     #[test]
     fn any_flipped_bit_is_told_from_a_torn_end(epochs in 2_u64..20, entry: prop::sample::Index, byte: prop::sample::Index, bit in 0_u8..8) {

@@ -649,4 +649,7 @@ pub(crate) struct FunctionIndex(pub(crate) usize);
 #[path = "../../tests/support/effort.rs"]
 mod effort;
 #[cfg(test)]
+#[path = "../../tests/support/properties.rs"]
+mod properties;
+#[cfg(test)]
 mod tests;

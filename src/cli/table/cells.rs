@@ -173,6 +173,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn every_text_comes_back_and_none_is_a_formula(text in "['=+@ a1E\t-]{0,5}") {
             let cell = guarded(&text);

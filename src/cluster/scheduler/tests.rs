@@ -350,6 +350,8 @@ impl Provider for NoFunctions {
 }
 
 proptest::proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn any_bytes_are_refused_or_read_without_a_panic(bytes: Vec<u8>) {
         let _ = (Message::decode(&bytes), invocations_in(&bytes), request::function_type_of(&bytes));

@@ -186,6 +186,8 @@ mod tests {
     }
 
     proptest::proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn any_bytes_are_a_result_or_an_error(bytes: Vec<u8>) {
             let _ = OperationResult::decode(&bytes);

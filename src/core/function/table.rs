@@ -257,6 +257,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn keys_sort_as_their_bytes(
             numbers: (u32, u32), signed: (i64, i64), small: (i32, i32), text: (String, String), flags: (bool, bool),

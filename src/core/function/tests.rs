@@ -453,6 +453,8 @@ fn check(expiration: Expiration, invocations: &[Invocation]) {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn state_is_what_a_plain_map_would_hold(
         expiration in prop_oneof![

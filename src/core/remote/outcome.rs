@@ -199,6 +199,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn what_is_reported_is_short_and_printable(status in 100_u16..1000, content_type: Option<String>, body: Vec<u8>) {
             if let Err(Failure { text, .. }) = answered(status, content_type.as_deref(), &body) {

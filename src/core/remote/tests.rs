@@ -520,6 +520,8 @@ fn check(body: &[u8]) -> Result<(), TestCaseError> {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn any_bytes_are_effects_or_an_error(body: Vec<u8>) {
         check(&body)?;

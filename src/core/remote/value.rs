@@ -231,6 +231,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn what_is_written_is_read(
             typename in ".{0,40}",

@@ -263,6 +263,8 @@ mod tests {
     }
 
     proptest::proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn a_record_is_what_postcard_makes_of_it(key: Vec<u8>, value: Option<Vec<u8>>, padding in 0..40_000_usize) {
             let value = value.map(|mut value| { value.resize(value.len() + padding, 7); value });

@@ -518,6 +518,8 @@ mod tests {
     }
 
     proptest::proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn any_bytes_are_a_value_or_nothing(bytes: Vec<u8>) {
             let _ = (decode_envelope(&bytes), decode_unsent(&bytes), decode_delayed(&bytes));

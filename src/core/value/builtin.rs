@@ -345,6 +345,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn our_bytes_are_protobufs(boolean: bool, int: i32, long: i64, float: f32, double: f64, text in ".{0,200}") {
             prop_assert_eq!(&*boolean.encode(), protobuf(&BooleanWrapper { value: boolean }));

@@ -181,7 +181,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2_000))]
+        #![proptest_config(ProptestConfig { cases: 2_000, ..crate::properties::seeded() })]
 
         #[test]
         fn json_gives_back_the_number_it_was_given(double: f64, float: f32) {

@@ -309,6 +309,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn any_bytes_are_fields_or_an_error(bytes: Vec<u8>) {
             if let Ok(fields) = read(&bytes) {

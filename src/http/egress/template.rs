@@ -437,6 +437,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn no_id_or_value_changes_the_shape_of_a_url(id in "\\PC{1,20}", value in any::<String>()) {
             if let Ok(filled) = url("http://h/a/{caller.id}?v={value}{own}", &id, &value) {

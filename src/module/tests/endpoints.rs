@@ -511,6 +511,8 @@ fn what_cannot_be_translated_is_reported() {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn what_is_translated_from_kafka_loads(
         topics in proptest::collection::vec(("[a-zA-Z0-9._-]{1,12}", "[a-z]{1,3}/[a-zA-Z. ':#*é-]{0,8}[a-z]"), 1..5),

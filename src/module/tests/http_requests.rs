@@ -314,6 +314,8 @@ fn bodies_are_values_of_their_type() {
 }
 
 proptest::proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn no_head_makes_it_panic(path in "/in/[ -~]{0,30}", content_type in "[ -~]{0,30}", prefer in "[ -~]{0,30}") {
         if let Ok(uri) = path.parse::<Uri>() {

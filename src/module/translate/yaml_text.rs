@@ -114,6 +114,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn what_is_written_reads_back_as_the_same_tree(tree in tree()) {
             prop_assume!(tree.value != Value::Null);

@@ -188,6 +188,8 @@ fn the_protocol_of_a_connect_is_seen() {
 }
 
 proptest::proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn garbage_is_an_error_or_a_packet(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..60)) {
         for protocol in [Protocol::V5, Protocol::V311] {

@@ -389,6 +389,8 @@ fn leaves<T: Value + std::fmt::Debug + std::str::FromStr>(bytes: &[u8]) {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn what_a_function_can_read_can_leave(
         bool in foreign_encoding(0x08, vec![2]),

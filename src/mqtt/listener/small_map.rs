@@ -204,6 +204,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn it_does_what_a_b_tree_does(
             first in prop::collection::vec((0..24_u64, 0..100_u64), 0..40),

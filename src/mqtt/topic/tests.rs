@@ -1,6 +1,5 @@
 use fogfun_core::value::TypeName;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -125,7 +124,7 @@ fn filters() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(crate::properties::seeded())]
 
     #[test]
     fn a_captured_rest_is_what_the_wildcard_matches(topic in "[a$ä/]{0,8}") {
@@ -137,6 +136,8 @@ proptest! {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn matching_is_what_mqtt_says(filter in filters()) {
         let parsed = pattern(&filter);

@@ -147,6 +147,8 @@ fn a_client_that_pings_and_does_not_read_is_owed_one_pong() {
 }
 
 proptest! {
+    #![proptest_config(crate::properties::seeded())]
+
     #[test]
     fn the_bytes_arrive_however_frames_and_reads_cut_them(
         parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..6),

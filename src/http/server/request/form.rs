@@ -61,7 +61,6 @@ pub fn fields_of(text: &str) -> impl Iterator<Item = Option<(String, String)>> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
     use serde_json::json;
 
     use super::*;
@@ -90,7 +89,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+        #![proptest_config(crate::properties::seeded())]
 
         #[test]
         fn any_fields_can_be_sent(fields in prop::collection::btree_map("(?s).{0,8}", "(?s).{0,8}", 0..6)) {

@@ -79,6 +79,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::properties::seeded())]
+
         #[test]
         fn a_topic_that_waits_is_never_missed(
             steps in prop::collection::vec((0..200_u64, 0..8_u8), 0..600),
