@@ -1,4 +1,4 @@
-//! Promise: stored data stays readable forever. Every format has golden files; `BLESS=1` rewrites them.
+//! Promise: stored data stays readable forever. Every format has golden files; `BLESS=1` adds missing ones.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,7 +45,7 @@ fn entries() -> Vec<LogEntry> {
 
 fn golden(name: &str, written: &[u8]) -> Vec<u8> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
-    if std::env::var_os("BLESS").is_some() {
+    if std::env::var_os("BLESS").is_some() && !path.exists() {
         std::fs::write(&path, written).unwrap();
     }
     std::fs::read(path).unwrap()
