@@ -16,6 +16,7 @@ use fogfun_store::{StoreCommand, StoreEvent};
 
 use super::base::{LmdbBase, LmdbReader};
 use super::files::{DirectoryError, FileDisk};
+use crate::effort::HANG;
 
 const LIMITS: StoreLimits = StoreLimits {
     segment_bytes: 256 * 1024,
@@ -25,7 +26,8 @@ const LIMITS: StoreLimits = StoreLimits {
 };
 
 fn open(path: &Path) -> (Store<FileDisk, LmdbBase>, LmdbReader, Recovered, usize) {
-    let disk = FileDisk::open(&path.join("log")).unwrap();
+    // A process that another test is starting holds a copy of the last lock until it executes its program.
+    let disk = FileDisk::open_waiting(&path.join("log"), HANG).unwrap();
     let (base, reader) = LmdbBase::open(&path.join("base"), 16 << 20).unwrap();
     let mut records = 0;
     let (store, recovered) = Store::open(disk, base, LIMITS, 1, &mut |_, _| records += 1).unwrap();

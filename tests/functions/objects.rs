@@ -9,11 +9,12 @@ use std::thread;
 use fogfun_core::admin::Status;
 
 use super::classes::{Home, replace_by_app, wait_subscribed};
+use crate::support::effort::HANG;
 use crate::support::mosquitto::free_port;
 use crate::support::node::{Node, PATIENCE};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
-use crate::support::{HANG, boards, ingress, wait_until};
+use crate::support::{boards, ingress, wait_until};
 
 const FOGFUN: &str = env!("CARGO_BIN_EXE_fogfun");
 const METER: &str = include_str!("classes/meter.py");

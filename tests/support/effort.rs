@@ -1,8 +1,12 @@
-//! How much work a seeded or repeated test does. The unit tests of several crates include this file too.
+//! How much work a test does, and how long it waits. The unit tests of several crates include this file too.
 
 #![allow(dead_code, reason = "each crate uses another part of it")]
 
 use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+/// The limit of a wait that only guards against a hang. No load on the machine should make a test reach it.
+pub(crate) const HANG: Duration = Duration::from_secs(300);
 
 pub(crate) fn quick_or_thorough<T>(quick: T, thorough: T) -> T {
     if is_thorough() { thorough } else { quick }

@@ -54,9 +54,6 @@ pub mod trouble;
 pub mod wire;
 pub mod worn;
 
-/// The limit of a wait that only guards against a hang. No load on the machine should make a test reach it.
-pub const HANG: Duration = Duration::from_secs(300);
-
 /// Polls `holds` until it is true. Panics with `what` after `within`.
 pub fn wait_until(what: &str, within: Duration, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();

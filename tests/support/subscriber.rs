@@ -79,7 +79,7 @@ impl Subscriber {
         let thread =
             std::thread::Builder::new().name("subscriber".to_owned()).spawn(move || recording.run()).unwrap();
         let subscriber = Self { shared, thread: Some(thread) };
-        super::wait_until("the subscription is made", Duration::from_secs(20), || {
+        super::wait_until("the subscription is made", super::effort::HANG, || {
             subscriber.shared.subscribed.load(Ordering::Acquire)
         });
         subscriber

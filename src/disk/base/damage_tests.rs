@@ -7,7 +7,7 @@ use fogfun_core::state::base::BaseRead;
 use fogfun_core::state::key::Key;
 
 use super::*;
-use crate::effort::quick_or_thorough;
+use crate::effort::{HANG, quick_or_thorough};
 
 const MAP_BYTES: usize = 64 << 20;
 const IDS: u32 = 1_200;
@@ -243,8 +243,7 @@ fn damage_after_a_check_is_found_after_a_takeover() {
     reader.distrust();
     let (tell, told) = std::sync::mpsc::channel();
     let _patrol = reader.patrol(move || tell.send(()).unwrap()).unwrap();
-    told.recv_timeout(std::time::Duration::from_secs(60))
-        .expect("the audit's thread finds it without a read");
+    told.recv_timeout(HANG).expect("the audit's thread finds it without a read");
     assert_eq!(refused_groups(&reader, &model, "a key"), BTreeSet::from([group_in(key)]));
 }
 
@@ -274,7 +273,8 @@ fn damage_casts_doubt_only_on_a_group_that_was_read_since_its_last_good_check() 
     let (base, _) = LmdbBase::open(directory.path(), MAP_BYTES).unwrap();
     let shared = &base.shared;
     let group = group_in(&key(1));
-    let seconds = std::time::Duration::from_secs;
+    // `check` reads the real clock, which must not reach these times.
+    let seconds = |seconds: u64| std::time::Duration::from_secs(86_400 + seconds);
     let doubt = || shared.checks.doubt(group, seconds(160), 100_000);
     shared.check(group, Source::Cache);
     assert_eq!(doubt(), None, "the audit's check allows no read");
