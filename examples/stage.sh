@@ -11,6 +11,8 @@
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
+# Cargo's profile. The default reuses the build of the demo.
+profile=dev
 stage=$(mktemp -d "${TMPDIR:-/tmp}/fogfun-example-XXXXXX")
 declare -A processes=()
 # Nothing is left among the sources.
@@ -134,10 +136,12 @@ build() {
     fi
     need cargo "install Rust with https://rustup.rs" >/dev/null || exit
     say "building $2 (the first time takes minutes)" >&2
-    (cd "$root" && cargo build --quiet --locked "--$1" "$2") || exit
+    (cd "$root" && cargo build --quiet --locked --profile "$profile" "--$1" "$2") || exit
+    local built=$target/$profile
+    [ "$profile" != dev ] || built=$target/debug
     case $1 in
-    bin) printf '%s\n' "$target/debug/$2" ;;
-    example) printf '%s\n' "$target/debug/examples/$2" ;;
+    bin) printf '%s\n' "$built/$2" ;;
+    example) printf '%s\n' "$built/examples/$2" ;;
     esac
 }
 

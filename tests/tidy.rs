@@ -5,6 +5,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests say failure by a panic")]
 
+#[path = "tidy/commands.rs"]
+mod commands;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -52,7 +55,7 @@ const BANNED: [(&str, &str); 8] = [
     ("thread_local!", "a field"),
     ("\t", "four blanks"),
     (" \n", "no blanks at a line's end"),
-    ("SKIPPED", "`skipped` of tests/support, so that it is among the last words of `cargo test`"),
+    ("SKIPPED", "`skipped` of tests/support, so that it is among the last words of `tests/run-slow`"),
 ];
 
 /// Cargo enforces the layers, but would accept a new dependency of the worker on a protocol.
@@ -82,17 +85,18 @@ fn the_embedded_board_files_are_those_of_the_folder_boards() {
     }
 }
 
-/// Cargo runs doctests in the order of their crates' names.
 #[test]
-fn the_summary_of_skipped_tests_comes_last() {
-    let has_doctests = |path: &PathBuf| {
-        let folder = path.parent().unwrap();
-        path.ends_with("Cargo.toml")
-            && folder.join("lib.rs").exists()
-            && !read(path).contains("doctest = false")
-    };
-    let last = files_under(&root().join("src"), "toml").rfind(has_doctests).unwrap().with_file_name("lib.rs");
-    assert!(read(&last).contains("not_run.md"), "move `NotRun` to {}", last.display());
+fn every_block_of_property_tests_is_seeded() {
+    for path in files_under(&root().join("src"), "rs") {
+        let text = read(&path);
+        let seeded = text.matches("crate::properties::seeded()").count();
+        assert_eq!(
+            text.matches("proptest!").count(),
+            seeded,
+            "{} needs `properties::seeded`",
+            path.display()
+        );
+    }
 }
 
 /// Modules in a dependency cycle cannot be read, tested or replaced alone. Siblings are compared including

@@ -24,9 +24,64 @@ fn module() -> Module {
 
 #[cfg(test)]
 mod tests {
-    use fogfun::testing::{Outcome, Run, Trouble};
+    use fogfun::function::effects::{DelayedEffect, Effects};
+    use fogfun::testing::{Harness, Outcome, Run, Trouble};
+    use fogfun::value::Address;
 
+    use super::fridge::{ALARMS_OUT, Statistics, StillWarm, TOKEN};
     use super::*;
+
+    fn at(id: &str) -> Address {
+        Address::new(FRIDGE, id).unwrap()
+    }
+
+    fn alarms(effects: &Effects) -> Vec<String> {
+        let records = effects.egress.iter().filter(|record| record.egress == ALARMS_OUT);
+        records.map(|record| record.value.get().unwrap()).collect()
+    }
+
+    #[test]
+    fn statistics_are_of_one_fridge_and_published_at_each_reading() {
+        let mut harness = Harness::new(fridge(PATIENCE));
+        harness.invoke(&at("cellar"), 7.0).unwrap();
+        harness.invoke(&at("kitchen"), 4.0).unwrap();
+        let effects = harness.invoke(&at("kitchen"), 5.0).unwrap();
+        let published = effects.egress[0].value.get::<Statistics>().unwrap();
+        let expected = Statistics { count: 2, minimum: 4.0, maximum: 5.0, mean: 4.5, last: 5.0 };
+        assert_eq!(published, expected);
+    }
+
+    #[test]
+    fn a_door_soon_closed_is_no_alarm() {
+        let mut harness = Harness::new(fridge(PATIENCE));
+        let effects = harness.invoke(&at("kitchen"), 9.0).unwrap();
+        assert!(matches!(&effects.delayed[..], [DelayedEffect::Send { delay, .. }] if *delay == PATIENCE));
+        assert!(harness.invoke(&at("kitchen"), 9.5).unwrap().delayed.is_empty());
+        let effects = harness.invoke(&at("kitchen"), 5.0).unwrap();
+        assert!(matches!(&effects.delayed[..], [DelayedEffect::Cancel { token }] if token == TOKEN));
+        let effects = harness.invoke(&at("kitchen"), StillWarm).unwrap();
+        assert!(alarms(effects).is_empty());
+    }
+
+    #[test]
+    fn a_fridge_that_stays_warm_is_an_alarm_until_it_is_cold() {
+        let mut harness = Harness::new(fridge(PATIENCE));
+        for number in 1..=2 {
+            harness.invoke(&at("kitchen"), 9.5).unwrap();
+            let effects = harness.invoke(&at("kitchen"), StillWarm).unwrap();
+            assert_eq!(alarms(effects), [format!("alarm {number}: 9.5 °C, warm for 5 s")]);
+            assert!(alarms(harness.invoke(&at("kitchen"), 9.0).unwrap()).is_empty());
+            let effects = harness.invoke(&at("kitchen"), 4.5).unwrap();
+            assert_eq!(alarms(effects), [format!("all clear {number}: 4.5 °C")]);
+        }
+    }
+
+    #[test]
+    fn what_is_no_reading_changes_nothing() {
+        let mut harness = Harness::new(fridge(PATIENCE));
+        assert!(harness.invoke(&at("kitchen"), "warm".to_owned()).is_err());
+        assert!(harness.state(&at("kitchen")).is_empty());
+    }
 
     /// Each of 40 readings appears in the statistics once and in order, whatever fails.
     #[test]

@@ -251,37 +251,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_ends_meanwhile_may_have_done_what_was_said() {
-        let data = tempfile::tempdir().unwrap();
-        let node = std::os::unix::net::UnixListener::bind(admin::socket_path(data.path())).unwrap();
-        let ends = std::thread::spawn(move || drop(node.accept().unwrap()));
-        let Failure(exit, text) = running(data.path(), &AdminRequest::AcceptDegraded).unwrap_err();
-        ends.join().unwrap();
-        assert!(exit == Exit::Failed && text.contains("may have taken effect"), "{text}");
-    }
-
-    #[test]
-    fn a_question_waits_for_a_node_that_re_executes_itself() {
-        use std::io::{BufRead, BufReader, Write};
-        let data = tempfile::tempdir().unwrap();
-        let _locked = fogfun_disk::files::FileDisk::open(&data.path().join("log")).unwrap();
-        let path = admin::socket_path(data.path());
-        let old = std::os::unix::net::UnixListener::bind(&path).unwrap();
-        std::thread::spawn(move || {
-            let asked = old.accept().unwrap();
-            std::fs::remove_file(&path).unwrap();
-            drop(asked);
-            // The new program replays its log.
-            std::thread::sleep(std::time::Duration::from_millis(200));
-            let (mut asked, _) = std::os::unix::net::UnixListener::bind(path).unwrap().accept().unwrap();
-            BufReader::new(&asked).read_line(&mut String::new()).unwrap();
-            asked.write_all(b"{}\n").unwrap();
-        });
-        let answer = line_and_source(data.path(), &AdminRequest::Status).map_err(|failure| failure.1);
-        assert_eq!(answer, Ok(("{}\n".to_owned(), Source::Running)));
-    }
-
-    #[test]
     fn columns_line_up() {
         let rows = [vec!["a".to_owned(), "größer".to_owned(), "x".to_owned()]];
         assert_eq!(super::table(&["ID", "V", "T"], &rows), "ID  V       T\na   größer  x\n");

@@ -37,7 +37,3 @@ pub use run::{Outcome, Run, RunFailure};
 mod effort;
 #[cfg(test)]
 mod tests;
-
-#[cfg(doctest)]
-#[doc = include_str!("../../tests/support/not_run.md")]
-struct NotRun;

@@ -166,7 +166,7 @@ const SABOTAGE_SEEDS: u64 = 200;
 const ANY_SYMPTOM: &str = "";
 
 /// The seeds to try first for mistakes that few seeds find quickly. An outdated entry only makes its test
-/// slow, and `cargo test -p fogfun-sim -- --nocapture` prints the new seed.
+/// slow, and `tests/run-slow NAME -- --nocapture` prints the new seed.
 const LIKELY_SEEDS: &[(Sabotage, u64)] = &[
     (Sabotage::ConnectsLate, 27),
     (Sabotage::Defers(Kind::Retained), 8),

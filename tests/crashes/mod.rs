@@ -6,5 +6,4 @@ mod host;
 mod http;
 mod http_egress;
 mod kill;
-mod listener;
 mod power;

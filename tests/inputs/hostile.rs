@@ -1,21 +1,20 @@
 //! Promise: any external bytes are accepted or rejected, without a panic and within a memory bound.
 //!
 //! Each parser (`tests/inputs/hostile/targets.rs`) gets every input of its corpus, and then random mutations:
-//! changed bits, bytes and lengths, and removed, repeated or spliced ranges. `FOGFUN_HOSTILE_SECONDS` sets
-//! the time per parser; `SEED` repeats a run. `tests/fuzz` runs the same parsers under coverage-guided
-//! cargo-fuzz.
+//! changed bits, bytes and lengths, and removed, repeated or spliced ranges. A slow parser gets fewer
+//! rounds. `FOGFUN_HOSTILE_FACTOR` multiplies the rounds, and `SEED` repeats a run. `tests/fuzz` runs the
+//! same parsers under coverage-guided cargo-fuzz.
 
 mod targets;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use allocation_counter::measure;
 use targets::{TARGETS, Target};
 
-use crate::support::effort::quick_or_thorough;
-use crate::support::{Seeded, say};
+use crate::support::Seeded;
+use crate::support::effort::{quick_or_thorough, seed};
 
 /// The maximum size of an input.
 const INPUT_BYTES_MAX: usize = 64 * 1024;
@@ -24,72 +23,72 @@ const SEED: u64 = 0x0F06_F0F0;
 
 #[test]
 fn the_epoch_log_takes_any_bytes() {
-    attack("epoch_log");
+    attack("epoch_log", 200);
 }
 
 #[test]
 fn a_session_takes_anything_from_a_broker() {
-    attack("mqtt_session");
+    attack("mqtt_session", 1_500);
 }
 
 #[test]
 fn the_listener_takes_anything_from_its_clients() {
-    attack("mqtt_listener");
+    attack("mqtt_listener", 400);
 }
 
 #[test]
 fn a_web_socket_may_carry_anything() {
-    attack("web_socket");
+    attack("web_socket", 600);
 }
 
 #[test]
 fn a_batch_from_kafka_may_hold_anything() {
-    attack("kafka_batch");
+    attack("kafka_batch", 5_000);
 }
 
 #[test]
 fn a_request_or_a_parcel_from_flink_may_hold_anything() {
-    attack("flink_request");
+    attack("flink_request", 400);
 }
 
 #[test]
 fn a_module_may_say_anything() {
-    attack("module_yaml");
+    attack("module_yaml", 50);
 }
 
 #[test]
 fn the_admin_socket_may_be_told_anything() {
-    attack("admin");
+    attack("admin", 5_000);
 }
 
 #[test]
 fn an_endpoint_may_answer_anything() {
-    attack("remote_reply");
+    attack("remote_reply", 5_000);
 }
 
 #[test]
 fn a_program_may_answer_its_frames_with_anything() {
-    attack("program_replies");
+    attack("program_replies", 500);
 }
 
 #[test]
 fn keys_and_values_may_be_anything() {
-    attack("state");
+    attack("state", 10_000);
 }
 
 #[test]
 fn another_board_may_say_anything() {
-    attack("board");
+    attack("board", 3_000);
 }
 
 #[test]
 fn a_snapshot_may_hold_anything() {
-    attack("snapshot");
+    attack("snapshot", 4_000);
 }
 
 #[test]
 fn a_journal_or_a_replay_file_may_hold_anything() {
-    attack("journal");
+    attack("journal", 150);
 }
 
 #[test]
@@ -106,23 +105,19 @@ fn a_reader_that_holds_too_much_or_panics_is_found() {
     assert_eq!(attempt(&panics, &[]), Ok(()));
 }
 
-fn attack(name: &str) {
+fn attack(name: &str, rounds: u64) {
     let target = TARGETS.iter().find(|target| target.name == name).unwrap();
     let corpus = corpus(name);
     assert!(!corpus.is_empty(), "there is a corpus");
-    let seconds = std::env::var("FOGFUN_HOSTILE_SECONDS").ok().and_then(|text| text.parse().ok());
-    let begin = Instant::now();
-    let length = seconds.map_or(Duration::from_millis(quick_or_thorough(200, 2_000)), Duration::from_secs);
-    let mut seeded = Seeded::from_environment(SEED);
-    let mut tried = 0_u64;
+    let factor = std::env::var("FOGFUN_HOSTILE_FACTOR").ok().and_then(|text| text.parse().ok());
+    let factor = factor.unwrap_or(quick_or_thorough(1, 10));
+    let mut seeded = Seeded(fastrand::Rng::with_seed(seed(SEED)));
     for input in &corpus {
         tell(target, input);
     }
-    while begin.elapsed() < length {
+    for _ in 0..rounds * factor {
         tell(target, &changed(&corpus, &mut seeded));
-        tried += 1;
     }
-    say(&format!("{name}: {} inputs of the corpus, {tried} others", corpus.len()));
 }
 
 /// Runs one input. If it fails, saves it to a file and panics with the path.

@@ -9,3 +9,4 @@ mod formats;
 mod hostile;
 #[path = "../support/mod.rs"]
 mod support;
+mod workloads;

@@ -8,6 +8,7 @@ mod data_in_ram;
 mod deploy;
 mod first_line;
 mod install;
+mod interrupted_commands;
 mod log_lines;
 mod page;
 mod refusals;

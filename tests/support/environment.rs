@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 /// The variables that stay: those that find programs, those of the test runner, and the tests' settings.
-const KEPT: [&str; 18] = [
+const KEPT: [&str; 19] = [
     "CARGO",
     "HOME",
     "LD_LIBRARY_PATH",
@@ -27,6 +27,7 @@ const KEPT: [&str; 18] = [
     "FOGFUN_NIGHTLY",
     "FOGFUN_REQUIRE_BROKER",
     "FOGFUN_REQUIRE_SDKS",
+    "FOGFUN_SKIP_LOG",
     "FOGFUN_THOROUGH",
     "SEED",
 ];

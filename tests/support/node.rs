@@ -72,6 +72,8 @@ pub struct Node {
     child: Option<Child>,
     /// How many entries the failpoint log must have after the next failpoint kill.
     deaths_asked_for: usize,
+    /// How long the node may take to start or end.
+    patience: Duration,
 }
 
 impl Node {
@@ -84,9 +86,15 @@ impl Node {
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             child: None,
             deaths_asked_for: 0,
+            patience: PATIENCE,
         };
         node.set_module(module_yaml);
         node
+    }
+
+    /// Replaces [`PATIENCE`] as the time that the node may take to start or end.
+    pub fn set_patience(&mut self, patience: Duration) {
+        self.patience = patience;
     }
 
     /// Replaces the program for the next start and the next commands.
@@ -168,8 +176,9 @@ impl Node {
                 panic!("the node ended before it was ready: {status}\n{}", self.log_tail());
             }
             assert!(
-                start.elapsed() < PATIENCE,
-                "the node is not ready after {PATIENCE:?}\n{}",
+                start.elapsed() < self.patience,
+                "the node is not ready after {:?}\n{}",
+                self.patience,
                 self.log_tail()
             );
             std::thread::sleep(Duration::from_millis(5));
@@ -179,14 +188,14 @@ impl Node {
     /// Sends SIGKILL, which is like a power failure that spares the page cache.
     pub fn kill(&mut self) {
         self.signal(Signal::KILL);
-        let status = self.wait_end(PATIENCE).expect("a killed process ends");
+        let status = self.wait_end(self.patience).expect("a killed process ends");
         assert_eq!(status.signal(), Some(9), "the node had ended by itself: {status}\n{}", self.log_tail());
     }
 
     /// Sends SIGTERM, and asserts that the node exits with 0.
     pub fn stop(&mut self) {
         self.signal(Signal::TERM);
-        let status = self.wait_end(PATIENCE);
+        let status = self.wait_end(self.patience);
         assert!(
             status.is_some_and(|status| status.success()),
             "the node did not stop as asked: {status:?}\n{}",
@@ -377,6 +386,8 @@ pub fn example(name: &str) -> PathBuf {
         // `cargo bench` writes to this directory too, and its node must be compiled like the one that ships.
         if profile.ends_with("release") {
             command.arg("--profile=bench");
+        } else if profile.ends_with("trials") {
+            command.arg("--profile=trials");
         }
         command.arg("--target-dir").arg(profile.parent().unwrap());
         assert!(command.status().unwrap().success(), "the example {name} does not build");

@@ -1,11 +1,10 @@
-//! Reports tests that cannot run: immediately, and in a summary at the end of `cargo test`.
+//! Reports tests that cannot run: immediately, and in a summary at the end of `tests/run-slow`.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-/// Reports why a test cannot run, once per reason, and notes it for `not_run.md`.
+/// Reports why a test cannot run, once per reason, and notes it for the summary.
 pub fn skipped(reason: &str) {
     static SAID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let _ = note(reason);
@@ -23,21 +22,16 @@ pub fn skipped_without_broker() {
     skipped("mosquitto is not installed (Debian: apt install mosquitto)");
 }
 
-/// Appends to a file named after the parent process, so that each `cargo test` has its own summary.
+/// Appends to the file from which `tests/run-slow` makes its summary.
 fn note(reason: &str) -> std::io::Result<()> {
+    let Some(log) = std::env::var_os("FOGFUN_SKIP_LOG") else { return Ok(()) };
     let program = std::env::current_exe()?;
     let program = program.file_stem().unwrap_or_default().to_string_lossy();
     let program = program.rsplit_once('-').map_or(&*program, |(name, _hash)| name);
     // The test runner names each thread after its test.
     let thread = std::thread::current();
     let name = thread.name().and_then(|test| test.rsplit_once("::")).map_or(program, |(module, _)| module);
-    // A crate below `src` includes this file too.
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let workspace = package.ancestors().find(|folder| folder.join("Cargo.lock").exists()).unwrap_or(package);
-    let notes = workspace.join("target/not-run");
-    std::fs::create_dir_all(&notes)?;
-    let cargo = std::os::unix::process::parent_id();
-    let mut note = std::fs::File::options().create(true).append(true).open(notes.join(cargo.to_string()))?;
+    let mut note = std::fs::File::options().append(true).open(log)?;
     // One write, so that the lines of tests that run side by side do not mix.
     note.write_all(format!("{}\t{name}\n", reason.replace(['\n', '\t'], " ")).as_bytes())
 }

@@ -54,11 +54,11 @@ zigbee=${ZIGBEE2MQTT:-$work/zigbee2mqtt}
 # Later versions need Node 22. The packages' scripts would compile drivers for the radio.
 [ -d "$zigbee/node_modules" ] || npm install --silent --no-save --no-audit --ignore-scripts --prefix "$zigbee" zigbee2mqtt@2.2.1
 
-built=${CARGO_TARGET_DIR:-target}/debug
+built=${CARGO_TARGET_DIR:-target}/trials
 fogfun=${FOGFUN:-$built/fogfun}
 thermostat=${FOGFUN_EXAMPLES:-$built/examples}/thermostat
-[ -n "${FOGFUN:-}" ] || cargo build --locked --bin fogfun
-[ -n "${FOGFUN_EXAMPLES:-}" ] || cargo build --locked --example thermostat
+[ -n "${FOGFUN:-}" ] || cargo build --locked --profile trials --bin fogfun
+[ -n "${FOGFUN_EXAMPLES:-}" ] || cargo build --locked --profile trials --example thermostat
 
 # crash NAME: kills a process of `started`.
 crash() {
