@@ -332,10 +332,12 @@ impl<'a> Stage<'a> {
             return Ok(());
         };
         self.kills += 1;
+        let is_recovering = self.plan.boards == 1 && self.restarting.is_some();
+        let remark = if is_recovering { " again, before it had recovered" } else { "" };
         let connections = self.subscriber.connections();
         self.restarting = (self.plan.boards > 1).then_some(Restart { since, connections });
         let what = if self.plan.boards == 1 { "the node" } else { "the active board" };
-        self.add_news(format!("kill -9 {process}: {what} is dead"));
+        self.add_news(format!("kill -9 {process}: {what} is dead{remark}"));
         // If the next kill is imminent, the node restarts without delay.
         let is_next_soon =
             (self.kill_at.front()).is_some_and(|next| *next <= Instant::now() + DEATH + SHORT_LIFE);
@@ -367,7 +369,7 @@ impl<'a> Stage<'a> {
         let process = match (self.plan.boards, self.node.running()) {
             (1, 1) => "the node is running".to_owned(),
             (1, _) if self.start_at.is_some() => "the node is DEAD".to_owned(),
-            (1, _) => "the node has stopped".to_owned(),
+            (_, 0) => "finished".to_owned(),
             (boards, running) => format!("{running} of {boards} boards running"),
         };
         let faults = totals.lost + totals.doubled + totals.out_of_order + totals.wrong;
@@ -382,11 +384,11 @@ impl<'a> Stage<'a> {
         let shown = self.fridges.all().iter().take(ROWS_MAX);
         let view = View {
             title: format!(
-                "FogFun demo: {}, QoS {}, {process}{}",
+                "FogFun demo: {}, QoS {}, {process}",
                 count(self.plan.fridges as u64, "fridge"),
                 self.plan.qos as u8,
-                self.page.as_ref().map_or_else(String::new, |page| format!(", live at {page}"))
             ),
+            page: if self.node.running() > 0 { self.page.as_deref() } else { None },
             rows: shown.filter_map(|fridge| Some((fridge, self.books.account(&fridge.name)?))).collect(),
             more: self.plan.fridges.saturating_sub(ROWS_MAX),
             elapsed: self.begin.elapsed(),
@@ -447,6 +449,8 @@ impl<'a> Stage<'a> {
             let remedy = ", which is in RAM. To measure a disk, set TMPDIR to a directory on it";
             let remark = if ram::holds(&directory) { remedy } else { "" };
             format!("The node stored its data in {}{remark}.\n", directory.display())
+        } else if self.kills == 0 {
+            "The node was not killed.\n".to_owned()
         } else if self.plan.boards == 1 {
             format!("The node was killed {kills}, and recovered within {longest} ms of each restart.\n")
         } else {

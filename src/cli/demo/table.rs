@@ -15,6 +15,8 @@ pub(super) const NEWS_MAX: usize = 5;
 
 pub(super) struct View<'a> {
     pub(super) title: String,
+    /// The URL of the live page, while a node serves it.
+    pub(super) page: Option<&'a str>,
     pub(super) rows: Vec<(&'a SimulatedFridge, &'a Account)>,
     /// The number of fridges without a row.
     pub(super) more: usize,
@@ -24,7 +26,9 @@ pub(super) struct View<'a> {
 }
 
 pub(super) fn lines(view: &View<'_>, colour: Colour) -> Vec<String> {
-    let mut lines = vec![paint(&view.title, BOLD, colour), String::new()];
+    // The URL has its own line, because a line that wraps would break the redrawing.
+    let page = view.page.map(|page| format!("live at {page}")).unwrap_or_default();
+    let mut lines = vec![paint(&view.title, BOLD, colour), page, String::new()];
     let head = format!(
         "{:<12} {:<6} {:>6} {:>9} {:>7} {:>7} {:>7} {:>7}",
         "fridge", "door", "now", "readings", "lowest", "mean", "highest", "alarms"
@@ -79,7 +83,8 @@ mod tests {
     fn columns_line_up_without_colours_and_fit_a_terminal() {
         let rows = [row("bar", 7, false), row("kitchen", 12_345, true)];
         let view = View {
-            title: "title".to_owned(),
+            title: "FogFun demo: 200 fridges, QoS 2, 5 of 5 boards running".to_owned(),
+            page: Some("http://127.0.0.1:8094/"),
             rows: rows.iter().map(|(fridge, account)| (fridge, account)).collect(),
             more: 0,
             elapsed: Duration::ZERO,
@@ -87,10 +92,10 @@ mod tests {
             news: &[],
         };
         let lines = lines(&view, Colour::Off);
-        assert_eq!(lines[2], "fridge       door      now  readings  lowest    mean highest  alarms");
-        assert_eq!(lines[3], "bar          closed   12.3         7     3.9    4.57    12.3       1");
+        assert_eq!(lines[3], "fridge       door      now  readings  lowest    mean highest  alarms");
+        assert_eq!(lines[4], "bar          closed   12.3         7     3.9    4.57    12.3       1");
         assert_eq!(
-            lines[4],
+            lines[5],
             "kitchen      open     12.3    12,345     3.9    4.57    12.3       1  TOO WARM"
         );
         assert!(lines.iter().all(|line| line.len() < 80));
