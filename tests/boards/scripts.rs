@@ -22,6 +22,8 @@ fn cluster_status_tells_a_script_which_boards_are_up_to_date() {
     }
     boards[2].kill();
     wait_states(&boards[0], ["active", "unreachable", "up-to-date"], 4);
+    boards[1].kill();
+    wait_states(&boards[0], ["unknown", "unreachable", "unreachable"], 1);
 }
 
 fn wait_states(board: &Node, expected: [&str; 3], exit: i32) {

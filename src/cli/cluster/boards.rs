@@ -15,6 +15,10 @@ use crate::cli::terminal::{Colour, put, size};
 use crate::cli::words::{count, duration};
 use crate::cli::{Exit, Failure, arguments, ask, print, status};
 
+/// Scripts count the rows with one of these phrases: those for 0.1.1 the first, and those for 0.1.0 the
+/// second. Neither may change.
+const UP_TO_DATE: &str = "standby, up to date (standby, has everything)";
+
 /// The state of a board. Its keyword in the JSON must not change, because scripts wait for it.
 #[derive(Serialize, Clone, Copy)]
 #[serde(rename_all = "kebab-case")]
@@ -25,11 +29,13 @@ enum State {
     CannotServe,
     Faulty,
     Behind,
+    /// No board is active, so the board may lack commits that it has never heard of.
+    Unknown,
     UpToDate,
 }
 
 impl State {
-    fn of(copy: &BoardCopy) -> Self {
+    fn of(copy: &BoardCopy, all: &[BoardCopy]) -> Self {
         if copy.away_ms.is_some() {
             Self::Unreachable
         } else if copy.serves {
@@ -42,8 +48,10 @@ impl State {
             Self::Faulty
         } else if copy.lacks > 0 {
             Self::Behind
-        } else {
+        } else if all.iter().any(|other| other.serves) {
             Self::UpToDate
+        } else {
+            Self::Unknown
         }
     }
 }
@@ -76,7 +84,7 @@ fn exit_of(node: &HostStatus, copies: &[BoardCopy], judgement: &Judgement) -> Ex
 fn json_of(node: &HostStatus, copies: &[BoardCopy], judgement: &Judgement) -> Value {
     let board = |copy: &BoardCopy| {
         let mut board = json!(copy);
-        board["state"] = json!(State::of(copy));
+        board["state"] = json!(State::of(copy, copies));
         board
     };
     let cluster = node.cluster.clone().unwrap_or_default();
@@ -96,7 +104,7 @@ fn print_text(status: &Status, copies: &[BoardCopy], judgement: &Judgement, data
     };
     let version = copies.iter().find(|copy| copy.is_here).and_then(|copy| copy.version.as_deref());
     let row = |copy: &BoardCopy| {
-        [copy.name.clone(), describe(copy, version)].into_iter().chain(copy.computes.clone())
+        [copy.name.clone(), describe(copy, copies, version)].into_iter().chain(copy.computes.clone())
     };
     let mut rows: Vec<Vec<_>> = copies.iter().map(|copy| row(copy).collect()).collect();
     rows.extend(
@@ -120,9 +128,9 @@ fn print_text(status: &Status, copies: &[BoardCopy], judgement: &Judgement, data
 
 /// Describes a board's state for the table. Adds the board's FogFun version if it differs from `version`,
 /// which is the version of the queried board.
-fn describe(copy: &BoardCopy, version: Option<&str>) -> String {
+fn describe(copy: &BoardCopy, copies: &[BoardCopy], version: Option<&str>) -> String {
     let away = duration(copy.away_ms.unwrap_or(0));
-    let state = match State::of(copy) {
+    let state = match State::of(copy, copies) {
         State::Unreachable if copy.heard_by.is_empty() => format!("unreachable for {away}"),
         State::Unreachable => {
             format!("unreachable from here for {away}, but reached by {}", copy.heard_by.join(", "))
@@ -132,9 +140,8 @@ fn describe(copy: &BoardCopy, version: Option<&str>) -> String {
         State::CannotServe => "standby, cannot serve".to_owned(),
         State::Faulty => copy.flaw.unwrap_or_default().to_owned(),
         State::Behind => format!("standby, {} behind", count(copy.lacks, "epoch")),
-        // Scripts count the rows with one of these phrases: those for 0.1.1 the first, and those for 0.1.0
-        // the second. Neither may change.
-        State::UpToDate => "standby, up to date (standby, has everything)".to_owned(),
+        State::Unknown => format!("{UP_TO_DATE}, unless an unreachable board has more"),
+        State::UpToDate => UP_TO_DATE.to_owned(),
     };
     match &copy.version {
         Some(other) if Some(&other[..]) != version => format!("{state}, has version {other}"),
@@ -167,7 +174,8 @@ mod tests {
         let away = BoardCopy { away_ms: Some(60_000), version: Some("1".to_owned()), ..BoardCopy::default() };
         let heard = BoardCopy { heard_by: vec!["attic".to_owned()], ..away.clone() };
         let newer = BoardCopy { serves: true, version: Some("2".to_owned()), ..BoardCopy::default() };
-        let describe = [away, heard, newer, BoardCopy::default()].map(|copy| describe(&copy, Some("1")));
+        let copies = [away, heard, newer, BoardCopy::default()];
+        let describe = copies.each_ref().map(|copy| describe(copy, &copies, Some("1")));
         assert_eq!(
             describe,
             [
@@ -191,8 +199,16 @@ mod tests {
             (BoardCopy { lacks: 500, ..standby() }, "behind"),
             (standby(), "up-to-date"),
         ];
+        let all = cases.clone().map(|(copy, _)| copy);
         for (copy, keyword) in cases {
-            assert_eq!(json!(State::of(&copy)), keyword);
+            assert_eq!(json!(State::of(&copy, &all)), keyword);
         }
+    }
+
+    #[test]
+    fn without_an_active_board_a_standby_may_lack_commits() {
+        let copies = [BoardCopy::default(), BoardCopy { away_ms: Some(1), ..BoardCopy::default() }];
+        assert_eq!(json!(State::of(&copies[0], &copies)), "unknown");
+        assert!(describe(&copies[0], &copies, None).ends_with("unless an unreachable board has more"));
     }
 }
