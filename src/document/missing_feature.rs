@@ -63,7 +63,7 @@ mod tests {
 
     fn retire(keys: &[Key<'_>]) -> Retired {
         let stored = keys.iter().map(|key| (key.to_vec(), vec![1])).collect();
-        KAFKA.retire(Leftover { name: "a/b", stored, identity: 1, module: &[] })
+        KAFKA.retire(Leftover { name: "a/b", stored, identity: 1, module: &Default::default() })
     }
 
     #[test]

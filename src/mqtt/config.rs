@@ -90,6 +90,11 @@ impl SessionConfig {
         self.shared.as_ref().map(|shared| &shared.owner).filter(|owner| **owner != self.name)
     }
 
+    /// Whether the broker has `oneSession: true`, and so may allow the node only one connection.
+    pub fn has_one_session(&self) -> bool {
+        self.shared.is_some()
+    }
+
     pub fn client_id_of(&self, identity: u64) -> String {
         self.client_id.replace(IDENTITY, &format!("{identity:016x}"))
     }

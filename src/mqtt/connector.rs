@@ -130,7 +130,7 @@ impl ConnectorConfig for SessionConfig {
 }
 
 struct MqttConnector {
-    config: SessionConfig,
+    config: Arc<SessionConfig>,
     session: Session,
     current: CurrentSessions,
     results: Results,
@@ -154,11 +154,12 @@ impl MqttConnector {
     fn new(config: SessionConfig, now: Instant, recovered: RecoveredSession, opening: &Opening<'_>) -> Self {
         let Opening { start, identity, seed, module, .. } = *opening;
         let mut members = Members::of(&config, module);
-        let mut of_session = config.clone();
+        let config = Arc::new(config);
+        let mut of_session = Arc::clone(&config);
         if let Some(members) = &members {
-            members.subscribe(&mut of_session);
+            members.subscribe(Arc::make_mut(&mut of_session));
         }
-        let mut session = Session::new(Arc::new(of_session), recovered, start, seed);
+        let mut session = Session::new(of_session, recovered, start, seed);
         session.mark_queued_records();
         if let Some(members) = &mut members {
             members.recover(&session);

@@ -4,10 +4,8 @@
 //! [`Leftover`]. The worker then follows the [`Retired`] that the kind returns. It decodes none of the values
 //! itself.
 
-use std::sync::Arc;
-
 use super::io::Parcel;
-use super::{ConnectorConfig, StoredEntries};
+use super::{AllConfigs, StoredEntries};
 use crate::admin::WorkerStatus;
 use crate::state::key::Key;
 
@@ -18,8 +16,7 @@ pub struct Leftover<'a> {
     pub stored: StoredEntries,
     /// A number that is unique to the data directory.
     pub identity: u64,
-    /// The settings of all connectors of the module.
-    pub module: &'a [Arc<dyn ConnectorConfig>],
+    pub module: &'a AllConfigs,
 }
 
 /// What to do with a stored session that was removed from `module.yaml`.

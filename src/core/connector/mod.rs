@@ -280,9 +280,12 @@ pub struct Opening<'a> {
     pub memory_bytes: usize,
     /// Seeds the connector's jitter.
     pub seed: u64,
-    /// The settings of all connectors of the module.
-    pub module: &'a [Arc<dyn ConnectorConfig>],
+    pub module: &'a AllConfigs,
 }
+
+/// The settings of all connectors of a module. A connector that needs them later keeps this shared list,
+/// because lists of their own would grow with the square of the connectors.
+pub type AllConfigs = Arc<[Arc<dyn ConnectorConfig>]>;
 
 /// A connector's keys of kind `Session`, `Progress`, `Outbox` and `Accepted` with their values, in key order.
 pub type StoredEntries = Vec<(Vec<u8>, Vec<u8>)>;

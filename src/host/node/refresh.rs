@@ -126,7 +126,7 @@ impl Refresh {
 /// `oneSession`, which may close the node's connection when a second connection opens.
 fn egress_of_entities(session: &Declared<SessionConfig>) -> Option<&EgressConfig> {
     let Role::Egress(egress) = &session.role else { return None };
-    let is_usual = session.broker_name().is_none() && session.shared.is_none();
+    let is_usual = session.broker_name().is_none() && !session.has_one_session();
     (is_usual && egress.retain && !egress.home_assistant.is_empty()).then_some(egress)
 }
 

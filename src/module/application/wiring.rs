@@ -76,7 +76,7 @@ impl Wiring for Application {
     }
 
     fn retire(&self, name: &str, stored: StoredEntries, identity: u64) -> Retired {
-        protocols::retire(Leftover { name, stored, identity, module: &self.connectors() })
+        protocols::retire(Leftover { name, stored, identity, module: &self.connectors().into() })
     }
 
     fn abandoned_queues(&self) -> Option<(&'static str, Vec<u8>)> {

@@ -143,7 +143,7 @@ fn open(config: &Arc<SchedulesConfig>, stored: &BTreeMap<Vec<u8>, Vec<u8>>) -> B
         identity: 1,
         memory_bytes: 1 << 20,
         seed: 1,
-        module: &[],
+        module: &Arc::default(),
     };
     config.clone().open(Instant::MIN, opening)
 }

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use embassy_time::Instant;
 use fogfun_core::admin::objects::FORGET_TYPENAME;
-use fogfun_core::connector::{ConnectorConfig, KeyApi, RENEWAL_MS};
+use fogfun_core::connector::{AllConfigs, KeyApi, RENEWAL_MS};
 use fogfun_core::limits::Limit;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::value::Envelope;
@@ -45,12 +45,11 @@ use crate::publish::OutboxRecord;
 /// records.
 #[derive(Debug)]
 pub(super) struct Announcer {
-    config: SessionConfig,
+    config: Arc<SessionConfig>,
     /// A cache of the topics that are already announced, to save database reads. Each hash includes the
     /// generation number of the broker session, so a new session makes every topic miss.
     known: HashSet<u64, FixedState>,
-    /// The module's egresses with entities at the same broker, including this one.
-    egresses: Vec<EgressConfig>,
+    module: AllConfigs,
     pub(super) round: Round,
     review: Review,
 }
@@ -61,18 +60,15 @@ const TOPICS_KNOWN_MAX: Limit<usize> = Limit { real: 8_192, tiny: 2 };
 impl Announcer {
     /// Returns `None` unless the settings are those of an egress with entities.
     pub(super) fn of(
-        config: &SessionConfig,
+        config: &Arc<SessionConfig>,
         incarnation: u64,
-        module: &[Arc<dyn ConnectorConfig>],
+        module: &AllConfigs,
     ) -> Option<Box<Self>> {
         egress_with_entities(config)?;
-        let sessions =
-            module.iter().filter_map(|other| (&**other as &dyn Any).downcast_ref::<SessionConfig>());
-        let at_broker = sessions.filter(|other| other.broker.place() == config.broker.place());
         Some(Box::new(Self {
-            config: config.clone(),
+            config: Arc::clone(config),
             known: HashSet::default(),
-            egresses: at_broker.filter_map(egress_with_entities).cloned().collect(),
+            module: Arc::clone(module),
             round: Round::new(config.name.clone(), incarnation),
             review: Review::new(config.name.clone()),
         }))
@@ -87,14 +83,18 @@ impl Announcer {
     /// Removes the leading `$` from each entity's availability topic, because the node's status has moved
     /// from `$fogfun/` to `fogfun/`. The entities are then announced again.
     pub(super) fn move_availability(&mut self) {
-        let Role::Egress(egress) = &mut self.config.role else { return };
+        let Role::Egress(egress) = &mut Arc::make_mut(&mut self.config).role else { return };
+        let mut has_moved = false;
         for topic in egress.home_assistant.iter_mut().filter_map(|entity| entity.availability_topic.as_mut())
         {
             if let Some(plain) = topic.strip_prefix('$') {
                 *topic = plain.to_owned();
-                self.known = HashSet::default();
-                self.review = Review::new(self.config.name.clone());
+                has_moved = true;
             }
+        }
+        if has_moved {
+            self.known = HashSet::default();
+            self.review = Review::new(self.config.name.clone());
         }
     }
 
@@ -215,8 +215,17 @@ impl Announcer {
     /// unknown.
     fn withdrawal_of(&self, stored: &[u8]) -> Option<OutboxRecord> {
         let (announced_at, caller) = topic_and_caller(stored)?;
-        let is_current = self.egresses.iter().any(|egress| announces(egress, caller.as_ref(), announced_at));
+        let is_current = self.egresses().any(|egress| announces(egress, caller.as_ref(), announced_at));
         (!is_current || stored.starts_with(&WITHDRAWN)).then(|| withdrawal(&self.config, announced_at))
+    }
+
+    /// The module's egresses with entities at the same broker. This one comes first, since it usually makes
+    /// its own announcements still.
+    fn egresses(&self) -> impl Iterator<Item = &EgressConfig> {
+        let sessions =
+            self.module.iter().filter_map(|other| (&**other as &dyn Any).downcast_ref::<SessionConfig>());
+        let at_broker = sessions.filter(|other| other.broker.place() == self.config.broker.place());
+        std::iter::once(&*self.config).chain(at_broker).filter_map(egress_with_entities)
     }
 
     /// Caches a topic. Returns whether it was missing from the cache.

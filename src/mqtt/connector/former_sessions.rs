@@ -10,7 +10,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use fogfun_core::connector::io::Parcel;
-use fogfun_core::connector::{ConnectorConfig, Leftover, Retired};
+use fogfun_core::connector::{AllConfigs, Leftover, Retired};
 use fogfun_core::state::key::Key;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 
@@ -31,23 +31,13 @@ pub fn retire(leftover: Leftover<'_>) -> Retired {
 
 /// The sessions that the module names. A former session may share a broker or a client id with them.
 pub(super) struct CurrentSessions {
-    sessions: Vec<Arc<SessionConfig>>,
-    listener: Option<Arc<ListenerConfig>>,
+    module: AllConfigs,
     identity: u64,
 }
 
 impl CurrentSessions {
-    pub(super) fn of(module: &[Arc<dyn ConnectorConfig>], identity: u64) -> Self {
-        let all = module.iter().cloned().map(|config| config as Arc<dyn Any + Send + Sync>);
-        let listener = all.clone().find_map(|config| config.downcast().ok());
-        let sessions = all.filter_map(|config| config.downcast::<SessionConfig>().ok());
-        Self {
-            sessions: sessions
-                .filter(|session| !session.broker.is_listener() && session.owner().is_none())
-                .collect(),
-            listener,
-            identity,
-        }
+    pub(super) fn of(module: &AllConfigs, identity: u64) -> Self {
+        Self { module: Arc::clone(module), identity }
     }
 
     pub(super) fn retire(&self, name: &str, recovered: &RecoveredSession) -> Retired {
@@ -79,10 +69,11 @@ impl CurrentSessions {
     /// Returns how to reach the broker at `location` to discard a former session. Returns `None` if a current
     /// ingress or egress uses that session, or if the node's own listener now has that address.
     fn former(&self, name: &str, location: &Location) -> Option<Former> {
-        if self.listener.as_ref().is_some_and(|listener| listener.is_at(&location.host, location.port)) {
+        if self.configs::<ListenerConfig>().any(|listener| listener.is_at(&location.host, location.port)) {
             return None;
         }
-        let sessions = &self.sessions;
+        let has_own = |session: &&SessionConfig| !session.broker.is_listener() && session.owner().is_none();
+        let sessions: Vec<_> = self.configs().filter(has_own).collect();
         let same =
             sessions.iter().filter(|session| session.client_id_of(self.identity) == location.client_id);
         if same.clone().any(|session| location.is_at(&session.broker)) {
@@ -114,5 +105,9 @@ impl CurrentSessions {
             login,
             is_shared,
         })
+    }
+
+    fn configs<T: Any>(&self) -> impl Iterator<Item = &T> {
+        self.module.iter().filter_map(|config| (&**config as &dyn Any).downcast_ref())
     }
 }

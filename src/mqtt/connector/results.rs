@@ -10,7 +10,7 @@ use embassy_time::Instant;
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::expiry::{Age, Expiry, SentAt};
 use fogfun_core::connector::io::Notice;
-use fogfun_core::connector::{ConnectorConfig, MessageId, NOT_AN_EGRESS, Outgoing, SendError, WorkerApi};
+use fogfun_core::connector::{AllConfigs, MessageId, NOT_AN_EGRESS, Outgoing, SendError, WorkerApi};
 use fogfun_core::state::value::Envelope;
 use smol_str::SmolStr;
 
@@ -30,9 +30,9 @@ pub(super) struct Results {
 impl Results {
     pub(super) fn new(
         now: Instant,
-        config: &SessionConfig,
+        config: &Arc<SessionConfig>,
         incarnation: u64,
-        module: &[Arc<dyn ConnectorConfig>],
+        module: &AllConfigs,
     ) -> Self {
         Self {
             announcer: Announcer::of(config, incarnation, module),

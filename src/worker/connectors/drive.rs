@@ -5,7 +5,8 @@ use fogfun_core::admin::wording;
 use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
 use fogfun_core::connector::{
-    Connector, MessageId, Opening, Outgoing, Reason, SendError, StoredEntries, UNDECODED_TYPENAME, WorkerApi,
+    AllConfigs, Connector, MessageId, Opening, Outgoing, Reason, SendError, StoredEntries,
+    UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::key::group_of;
@@ -38,7 +39,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         mut connectors: StoredConnectors,
     ) -> Result<(), BaseError> {
         self.check_phase()?;
-        let module = &self.config.application.connectors();
+        let module = &AllConfigs::from(self.config.application.connectors());
         // The stored entries, by the name under which connectors store their data. Each connector removes its
         // own entries when it opens.
         let mut homes = Vec::<(&str, StoredEntries)>::new();

@@ -62,7 +62,8 @@ impl Worker {
     fn start(&mut self, now: Instant) -> Box<dyn Connector> {
         let stored = Vec::new();
         let start = SessionStart::Resume;
-        let opening = Opening { stored, start, identity: 1, memory_bytes: 1 << 20, seed: 1, module: &[] };
+        let opening =
+            Opening { stored, start, identity: 1, memory_bytes: 1 << 20, seed: 1, module: &Arc::default() };
         let config =
             ListenerConfig { memory_bytes: 1 << 20, stored_bytes_max: 1 << 16, ..Default::default() };
         let mut listener = Arc::new(config).open(now, opening);
