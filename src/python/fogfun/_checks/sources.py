@@ -14,11 +14,10 @@ def class_trees(app: App) -> Iterator[tuple[Place, ast.ClassDef]]:
     """Yields each served class and each of its bases once."""
     bases = (base for members in classes_of(app).values() for base in members.cls.__mro__)
     places = dict.fromkeys(CLASS_PLACES[base] for base in bases if base in CLASS_PLACES)
-    trees = {file: file_tree(file) for file in {place.file for place in places}}
+    trees = {file: _classes_by_line(_text_of(file)) for file in {place.file for place in places}}
     for place in places:
-        for node in ast.walk(trees[place.file]):
-            if isinstance(node, ast.ClassDef) and node.lineno == place.line:
-                yield place, node
+        if tree := trees[place.file].get(place.line):
+            yield place, tree
 
 
 def timer_keys(app: App) -> dict[str, set[bool]]:
@@ -61,7 +60,7 @@ def stored_calls(app: App) -> dict[str, set[str]]:
 
 
 def file_tree(file: str) -> ast.AST:
-    return ast.parse("".join(linecache.getlines(file)))
+    return ast.parse(_text_of(file))
 
 
 def is_delay(node: ast.expr) -> bool:
@@ -72,6 +71,14 @@ def is_delay(node: ast.expr) -> bool:
         return False
     target = ast.unparse(node.func.value)
     return target == "self" or ".of(" in target
+
+
+def _text_of(file: str) -> str:
+    return "".join(linecache.getlines(file))
+
+
+def _classes_by_line(text: str) -> dict[int, ast.ClassDef]:
+    return {node.lineno: node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ClassDef)}
 
 
 def _nodes(app: App) -> Iterator[ast.AST]:
