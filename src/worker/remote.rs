@@ -28,7 +28,7 @@
 //!
 //! Source: StateFun's `RequestReplyFunction`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -80,6 +80,8 @@ mod waiting;
 
 pub(crate) struct Remote {
     types: Vec<RemoteType>,
+    /// The types for whose states or permits addresses may be waiting. A turn looks only at these.
+    awaited: BTreeSet<usize>,
     breakers: Vec<UrlBreaker>,
     budget: CallBudget,
     calls: CallTable<Batch>,
@@ -140,6 +142,7 @@ impl Remote {
     pub(crate) fn new(calls_bytes: usize) -> Self {
         Self {
             types: Vec::new(),
+            awaited: BTreeSet::new(),
             breakers: Vec::new(),
             budget: CallBudget::new(calls_bytes),
             calls: CallTable::default(),
@@ -213,7 +216,11 @@ impl Remote {
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let probes = self.breakers.iter().filter_map(|url| url.breaker.poll_timeout());
         let waits = |function: &RemoteType| [function.held_until(), function.permits.poll_timeout()];
-        probes.chain(self.types.iter().flat_map(waits).flatten()).chain(self.delay_check).min()
+        probes.chain(self.awaited_types().flat_map(waits).flatten()).chain(self.delay_check).min()
+    }
+
+    fn awaited_types(&self) -> impl Iterator<Item = &RemoteType> {
+        self.awaited.iter().map(|&function| &self.types[function])
     }
 
     pub(crate) fn held(&self) -> usize {
@@ -313,6 +320,7 @@ impl Remote {
             StateDiscovery::Asking { leader, until } => {
                 if leader != context.index && until.is_none_or(|until| context.now < until) {
                     function.held.push_back(context.index);
+                    self.awaited.insert(batch.function.0);
                     context.instances.set_status(context.index, Status::Held);
                     return NextAction::Nothing;
                 }
@@ -342,6 +350,9 @@ impl Remote {
                 pace => pace,
             };
             batch.permit = function.permits.ask(context.now, context.index, pace);
+            if batch.permit.is_none() {
+                self.awaited.insert(batch.function.0);
+            }
         }
         if batch.permit == Some(Pace::Offender) {
             batch.history.suspect();

@@ -52,6 +52,8 @@ pub(super) struct Subscriptions {
     qos_2: Qos2Answer,
     /// The outstanding request. There is at most one, because requests share a packet id.
     request: Option<Request>,
+    /// Whether the broker has exactly the wanted subscriptions. It saves comparing them after each input.
+    is_settled: bool,
     /// Filters that the broker refused, each with the time of its retry.
     refused: Vec<(String, Instant)>,
     /// Set while a 3.1.1 broker may still be sending retained records for a SUBSCRIBE.
@@ -130,6 +132,7 @@ impl Subscriptions {
             has_identifiers: false,
             qos_2: Qos2Answer::Expected,
             request: None,
+            is_settled: false,
             refused: Vec::new(),
             answering: None,
         }
@@ -143,6 +146,7 @@ impl Subscriptions {
             let filters = filters.into_iter().map(|filter| filter.filter);
             filters.for_each(|filter| self.do_without(now, filter, "the connection closed", wire));
         }
+        self.is_settled = false;
         self.qos_max = ack.qos_max;
         self.has_identifiers = ack.subscription_ids_available;
         if !self.has_identifiers {
@@ -192,7 +196,7 @@ impl Subscriptions {
 
     /// Sends the next UNSUBSCRIBE or SUBSCRIBE, unless a request is outstanding.
     pub(super) fn pump(&mut self, now: Instant, wire: &mut Wire) {
-        if self.request.is_some() {
+        if self.is_settled || self.request.is_some() {
             return;
         }
         self.refused.retain(|(_, until)| now < *until);
@@ -209,7 +213,10 @@ impl Subscriptions {
         let of = if unwanted.is_empty() {
             let missing = self.wanted.iter().filter(|wanted| !wanted.is_confirmed);
             let missing = missing.filter(|wanted| !is_refused(&wanted.filter.filter));
-            let Some(filters) = self.subscribe(missing, wire) else { return };
+            let Some(filters) = self.subscribe(missing, wire) else {
+                self.is_settled = self.refused.is_empty();
+                return;
+            };
             self.expect_retained(now);
             SubscriptionRequest::Subscribe(filters)
         } else {
@@ -276,6 +283,7 @@ impl Subscriptions {
             // This is the late answer to the abandoned QoS 2 request. The request after it lowered the
             // subscriptions to QoS 1, so subscribe again.
             self.qos_2 = Qos2Answer::Late;
+            self.is_settled = false;
             self.wanted.iter_mut().for_each(|wanted| wanted.is_confirmed = false);
             return false;
         }
@@ -388,8 +396,9 @@ impl Subscriptions {
         if let Some(request) = &self.request {
             return (!request.is_probed).then(|| request.since + ANSWER_MAX);
         }
+        let answering = self.answering?;
         let is_unanswered = is_quiet && self.held.iter().any(|held| held.is_unanswered);
-        if is_unanswered { self.answering.map(|answering| answering.probe_at) } else { None }
+        is_unanswered.then_some(answering.probe_at)
     }
 
     pub(super) fn on_ping_sent(&mut self, now: Instant) {

@@ -78,7 +78,7 @@ impl Remote {
 
     /// Whether addresses wait for the permits of a function whose endpoint has just replied.
     pub(crate) fn has_backlog(&self, now: Instant) -> bool {
-        self.types.iter().any(|function| {
+        self.awaited_types().any(|function| {
             let answered = self.breakers[function.breaker].answered;
             function.permits.waiting() > 0 && answered.is_some_and(|answered| now < answered + QUICK_CALL)
         })

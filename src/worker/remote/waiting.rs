@@ -16,7 +16,9 @@ impl Remote {
     /// Releases the held addresses whose wait is over.
     pub(crate) fn handle_timeout(&mut self, now: Instant, instances: &mut Instances) {
         (0..self.breakers.len()).for_each(|breaker| self.release(now, breaker, instances));
-        for function in 0..self.types.len() {
+        let mut from = 0;
+        while let Some(&function) = self.awaited.range(from..).next() {
+            from = function + 1;
             if self.types[function].held_until().is_some_and(|until| until <= now) {
                 self.types[function].held.drain(..).for_each(|index| instances.requeue(index));
             }
@@ -60,6 +62,9 @@ impl Remote {
         while let Some((index, pace)) = self.types[function].permits.released(now) {
             self.calls.batch(index).permit = Some(pace);
             instances.requeue(index);
+        }
+        if self.types[function].permits.waiting() == 0 && self.types[function].held.is_empty() {
+            self.awaited.remove(&function);
         }
     }
 
