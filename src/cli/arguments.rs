@@ -631,7 +631,7 @@ pub(super) struct Sim {
     #[argh(option)]
     pub(super) compute: Option<Mode>,
     /// only this workload: counting, trees, growth, timers, damage, hangs, programs, schedules, downtime,
-    /// kafka, listener, lamps, http, questions, readings, sizes or bursts
+    /// kafka, listener, lamps, http, questions, readings, sizes, bursts or order
     #[argh(option)]
     pub(super) workload: Option<String>,
     /// records per run (default: set by the workload)

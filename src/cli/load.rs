@@ -8,6 +8,7 @@ use std::time::Duration;
 use argh::FromArgs;
 use fogfun_cluster::raft::TURN;
 use fogfun_core::admin::CertificateStatus;
+use fogfun_core::connector::ConnectorRole;
 use fogfun_disk::base::is_of_first_version;
 use fogfun_host::cluster::key::ClusterKey;
 use fogfun_host::cluster::replace::{end_process, replace_process};
@@ -270,7 +271,8 @@ fn accept(review: Review) -> Result<Review, Failure> {
 /// Prints the ingresses, egresses and functions under the names that their author has given them.
 fn print_contents(application: &Application) {
     let list = |names: Vec<String>| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-    let connectors = application.connectors().iter().map(|config| config.name().to_string()).collect();
+    let declared = application.connectors().into_iter().filter(|it| it.role() != ConnectorRole::SharedOutbox);
+    let connectors = declared.map(|config| config.name().to_string()).collect();
     print(&format!("Ingresses and egresses: {}", list(connectors)));
     let namespaces = application.namespaces().map(|namespace| format!("{namespace}/*"));
     let functions = application.function_types().map(ToString::to_string).chain(namespaces).collect();

@@ -31,7 +31,8 @@ const REVIEW_VARIABLE: &str = "FOGFUN_REVIEW";
 pub(super) const OPENED_FILES_VARIABLE: &str = "FOGFUN_OPENED_FILES";
 /// The value of `FOGFUN_REVIEW`, which asks the Python application to check itself. `before` is null, because
 /// an older `fogfun` Python module reads it as the path of earlier declarations to compare the code with.
-const QUESTION: &str = r#"{"before": null, "renames": []}"#;
+/// `sources` asks for the key `source` of each MQTT egress, which an older node would refuse.
+const QUESTION: &str = r#"{"before": null, "renames": [], "sources": true}"#;
 /// How long the Python application may take to import. Chosen: ample for large imports on a small board, and
 /// half of the service's `TimeoutStartSec`.
 const PATIENCE: Duration = Duration::from_secs(60);

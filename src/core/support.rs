@@ -39,6 +39,8 @@ pub enum Feature {
     SharedSessions,
     /// An operator's requests to [objects](crate::admin::objects), such as setting a field.
     Objects,
+    /// The outboxes that the outputs and the fields of objects share by default.
+    SharedOutboxes,
     /// A new feature goes before this variant.
     End,
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use fogfun_disk::files::read_small;
 use fogfun_module::{Application, BoardProfile, Module, Specification};
-use fogfun_mqtt::config::IDENTITY;
+use fogfun_mqtt::config::{IDENTITY, Sharing};
 use fogfun_process::cores;
 
 pub(crate) fn link(
@@ -65,13 +65,15 @@ pub(crate) fn specification_in(
 }
 
 /// Removes the node's identity from the default MQTT client ids. FogFun's first release did not include it,
-/// so this lets a data directory from that release keep its sessions at the broker.
+/// so this lets a data directory from that release keep its sessions at the broker. An access list may name
+/// those ids, so the egresses of objects keep them too, instead of using a shared outbox.
 pub(crate) fn keep_first_client_ids(application: &mut Application) {
     for session in &mut application.specification.at_brokers {
         let config = Arc::make_mut(&mut session.config);
         let first = format!("fogfun-{}-{}", config.name.namespace(), config.name.name());
         if config.client_id == format!("{first}-{IDENTITY}") {
             config.client_id = first;
+            config.shared.take_if(|shared| shared.sharing == Sharing::Outbox);
         }
     }
 }

@@ -147,7 +147,7 @@ pub struct Application {
     /// The function types that are objects in Rust.
     object_types: Vec<TypeName>,
     routers: BTreeMap<TypeName, Vec<RouterProvider>>,
-    /// Each egress with its index. They are few, so a scan is faster than a map.
+    /// Each egress with its index, sorted by name.
     egresses: Vec<(TypeName, usize)>,
     pub operations: BTreeMap<TypeName, Arc<dyn AsyncOperation>>,
     /// Whether this is a dry run, in which no result leaves the node.
@@ -193,7 +193,7 @@ impl Application {
         application.check_renames(&mut report);
         application.check_handlers(&module.handlers, &mut report);
         application.specification.warnings.extend(report.take_warnings());
-        application.egresses = application.connectors_of(Direction::Out);
+        application.index_egresses();
         #[cfg(feature = "flink")]
         application.outline_for_gateway();
         report.finish(application)
@@ -390,6 +390,11 @@ impl Application {
             }
             Some(Binding::Embedded) => {}
         }
+    }
+
+    fn index_egresses(&mut self) {
+        self.egresses = self.connectors_of(Direction::Out);
+        self.egresses.sort();
     }
 
     /// The name and index of each ingress, or of each egress.

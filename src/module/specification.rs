@@ -71,6 +71,7 @@ impl Specification {
             module.read(document, &mut report);
         }
         module.share_sessions(&documents, &mut report);
+        module.share_outboxes(&documents);
         module.check_ids(&mut report);
         module.check_entities(&mut report);
         module.check_echoes(&mut report);
@@ -129,7 +130,10 @@ impl Specification {
             if session.explicit("packetBytesMax").is_none() {
                 Arc::make_mut(&mut session.config).packet_bytes_max = board.packet_bytes_max;
             }
-            check_keep_alive(session.keep_alive, session.place(&["keepAlive", "id"]), board, &mut report);
+            // A shared outbox has the keep-alive of its egresses, which report it.
+            if !session.is_shared_outbox() {
+                check_keep_alive(session.keep_alive, session.place(&["keepAlive", "id"]), board, &mut report);
+            }
             if matches!(session.role, Role::Egress(_)) {
                 continue;
             }

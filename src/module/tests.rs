@@ -23,6 +23,7 @@ mod kafka_offsets;
 mod pasted;
 mod plug_ins;
 mod schedules;
+mod shared_outboxes;
 mod sites;
 
 fn environment(name: &str) -> Option<String> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 pub use fogfun_core::connector::format::Format;
 pub use fogfun_core::connector::id::{IdPart, IdSource, MessageIdSource, Scope};
+use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use serde_json::{Map, Value};
@@ -30,7 +31,7 @@ pub struct SessionConfig {
     /// The largest accepted packet, in bytes. The session skips the payload of a larger PUBLISH.
     pub packet_bytes_max: u32,
     pub role: Role,
-    /// Set if all ingresses and egresses at this broker share one MQTT session.
+    /// Set if this connector owns or uses an MQTT session that several share.
     pub shared: Option<SharedSession>,
     /// Whether the broker has `report: true`, and so is known to be a hub: another FogFun node's listener.
     pub is_at_hub: bool,
@@ -38,15 +39,26 @@ pub struct SessionConfig {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct SharedSession {
-    /// The ingress that owns the session. The session settings of the other ingresses and egresses are
-    /// ignored.
+    /// The connector that owns the session. The session settings of the others are ignored.
     pub owner: TypeName,
+    pub sharing: Sharing,
+    /// With which of the session's other egresses this one keeps its order.
+    pub source: ResultSource,
     /// The least time between two PUBLISHes. It comes from the egress with the lowest `rate`, because a
     /// broker's rate limit applies to the whole connection.
     pub spacing: Duration,
     /// Whether any egress of the session publishes with QoS 2. The broker then remembers unfinished packet
     /// ids.
     pub has_qos_2: bool,
+}
+
+/// Which connectors share a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// All ingresses and egresses of a broker with `oneSession: true`. The first ingress is the owner.
+    OneSession,
+    /// The outputs of objects, or their fields. The owner is a *shared outbox*, which has no other job.
+    Outbox,
 }
 
 /// A placeholder in a client id for 16 hexadecimal digits that are unique to the data directory.
@@ -85,14 +97,23 @@ impl SessionConfig {
         self.is_egress() && !self.spacing().is_zero()
     }
 
-    /// The ingress whose session this connector uses. `None` if it has a session of its own.
+    /// The connector whose session this one uses. `None` if it has a session of its own.
     pub fn owner(&self) -> Option<&TypeName> {
         self.shared.as_ref().map(|shared| &shared.owner).filter(|owner| **owner != self.name)
     }
 
     /// Whether the broker has `oneSession: true`, and so may allow the node only one connection.
     pub fn has_one_session(&self) -> bool {
-        self.shared.is_some()
+        self.sharing() == Some(Sharing::OneSession)
+    }
+
+    /// Whether this is the owner of the session that the outputs or the fields of objects share.
+    pub fn is_shared_outbox(&self) -> bool {
+        self.sharing() == Some(Sharing::Outbox) && self.owner().is_none()
+    }
+
+    pub fn sharing(&self) -> Option<Sharing> {
+        self.shared.as_ref().map(|shared| shared.sharing)
     }
 
     pub fn client_id_of(&self, identity: u64) -> String {

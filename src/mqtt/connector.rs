@@ -1,14 +1,14 @@
 //! An MQTT ingress or egress as a [`Connector`]: a session, with the conversion of its records and the
 //! announcements for Home Assistant.
 //!
-//! A broker may also have one session for all its ingresses and egresses, which `shared_session` describes.
+//! Several ingresses and egresses may also use one session, which `shared_session` describes.
 
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectorStatus, SiteReport};
 use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
-use fogfun_core::connector::shared_session::{News, RESULT_TYPENAME};
+use fogfun_core::connector::shared_session::{News, OrderKey, RESULT_TYPENAME};
 use fogfun_core::connector::{
     BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing,
     SendError, WorkerApi,
@@ -50,15 +50,23 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn role(&self) -> ConnectorRole {
-        if self.is_egress() { ConnectorRole::Egress } else { ConnectorRole::Ingress }
+        match self.role {
+            Role::Ingress { .. } => ConnectorRole::Ingress,
+            Role::Egress(_) if self.is_shared_outbox() => ConnectorRole::SharedOutbox,
+            Role::Egress(_) => ConnectorRole::Egress,
+        }
     }
 
     fn skips_message_ids(&self) -> bool {
-        self.is_egress()
+        self.role() == ConnectorRole::Egress
     }
 
     fn posted_types(&self) -> &'static [&'static str] {
-        if self.is_egress() && !self.broker.is_listener() { &[REFUSED, RECEIVED] } else { &ALL_POSTED_TYPES }
+        if self.role() == ConnectorRole::Egress && !self.broker.is_listener() {
+            &[REFUSED, RECEIVED]
+        } else {
+            &ALL_POSTED_TYPES
+        }
     }
 
     fn place(&self) -> String {
@@ -95,6 +103,13 @@ impl ConnectorConfig for SessionConfig {
         self.is_egress() && self.owner().is_some()
     }
 
+    /// In a session with a `rate`, the egresses take turns, because one backlog can last for hours.
+    fn order_key(&self) -> Option<OrderKey<'_>> {
+        let shared = self.shared.as_ref()?;
+        let key = OrderKey { owner: &shared.owner, source: shared.source };
+        (self.shares_outbox() && !self.is_paced()).then_some(key)
+    }
+
     fn follows_clock(&self) -> bool {
         self.has_expiring_backlog()
     }
@@ -125,7 +140,7 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn sockets_max(&self) -> usize {
-        usize::from(self.has_session())
+        usize::from(self.has_session() && self.owner().is_none())
     }
 }
 
@@ -134,8 +149,7 @@ struct MqttConnector {
     session: Session,
     current: CurrentSessions,
     results: Results,
-    /// Set if this ingress owns a session that other ingresses and egresses share. Tracks those other
-    /// connectors.
+    /// The other ingresses and egresses that use this session, if it is shared.
     members: Option<Box<Members>>,
     /// The site's latest status report for its hub, until the next flush passes it to the session.
     report: Option<Box<SiteReport>>,
@@ -185,19 +199,21 @@ impl MqttConnector {
 
     #[inline]
     fn receive(&mut self, publish: ReceivedPublish, oversize: Option<usize>, worker: &mut dyn WorkerApi) {
-        if self.config.is_egress() {
-            if is_birth(&publish) {
-                self.results.on_birth(self.now, worker);
-            }
-            return;
-        }
         let own = match &mut self.members {
             Some(members) => members.pass_on(&self.config, publish, oversize, worker),
             None => Some(publish),
         };
-        if let Some(publish) = own {
+        let Some(publish) = own else { return };
+        if !self.config.is_egress() {
             records::take(&self.config, &publish, oversize, worker);
+        } else if is_birth(&publish) {
+            self.results.on_birth(self.now, worker);
         }
+    }
+
+    /// Whether all results in the outbox are this connector's own.
+    fn is_plain_egress(&self) -> bool {
+        self.config.is_egress() && self.members.is_none()
     }
 
     fn on_refused(
@@ -207,7 +223,7 @@ impl MqttConnector {
         scope: RefusalScope,
         worker: &mut dyn WorkerApi,
     ) {
-        if self.config.is_egress() {
+        if self.is_plain_egress() {
             return records::dead_letter_refused(record, reason, scope, worker);
         }
         let own = match &self.members {
@@ -369,7 +385,7 @@ impl Connector for MqttConnector {
         let held = session.held_bytes();
         // Only an egress reports its outbox. In a shared session, each egress limits its own part of the
         // outbox.
-        let outbox = if self.config.is_egress() { session.outbox_bytes() } else { 0 };
+        let outbox = if self.is_plain_egress() { session.outbox_bytes() } else { 0 };
         Condition {
             bytes: MemoryUse { all, held, outbox },
             is_dirty: session.is_dirty(),
@@ -407,6 +423,9 @@ impl Connector for MqttConnector {
         let held_until_ms = self.results.held_until(self.now).map(|at| at.as_millis());
         status.unmoved_since_ms = status.unmoved_since_ms.max(held_until_ms);
         if let Some(members) = &self.members {
+            if members.is_unused() {
+                return None;
+            }
             members.adjust(&mut status);
         }
         Some(status)

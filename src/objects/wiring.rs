@@ -3,6 +3,7 @@
 //! A YAML comment names the line of Rust that each part comes from, for the node's errors. The node also
 //! checks the keys that the user has written in attributes.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use fogfun_core::value::json::JSON_TYPENAME;
@@ -43,6 +44,8 @@ pub(crate) struct Wiring {
     requests: Entries,
     /// The kind, the spec and the source location of each egress.
     egresses: Vec<(&'static str, Value, &'static str)>,
+    /// The keys that tell the node whether an MQTT egress serves an output or only fields, by its id.
+    sources: BTreeMap<String, Value>,
     pub(crate) mistakes: Vec<String>,
 }
 
@@ -61,6 +64,7 @@ impl Wiring {
             let is_its_setter =
                 |field: &&StoredField| field.setter.is_some() && field.declared.name == egress.name;
             self.add_egress(egress, served.fields.iter().find(is_its_setter));
+            self.add_source(served, egress);
         }
     }
 
@@ -175,6 +179,15 @@ impl Wiring {
         }
     }
 
+    fn add_source(&mut self, served: &ServedClass, egress: &Egress) {
+        let To::Topic(topic) = egress.destination.to else { return };
+        let source = self.sources.entry(egress.id.to_string()).or_insert_with(|| json!({"source": "field"}));
+        if served.fields.iter().all(|field| field.declared.name != egress.name) {
+            let own_topic = (!egress.levels.is_empty()).then_some(topic);
+            *source = json!({"source": "output", "sourceTopic": own_topic});
+        }
+    }
+
     fn add_mistake(&mut self, place: &str, text: &str) {
         self.mistakes.push(format!("{place}: {text}"));
     }
@@ -202,13 +215,16 @@ impl Wiring {
             documents
                 .push(document("fogfun.http.v1/ingress", &spec, place) + &list("methods", &self.requests));
         }
-        documents.extend(self.egresses.iter().map(|(kind, spec, place)| document(kind, spec, place)));
+        for (kind, spec, place) in &self.egresses {
+            let source = spec["id"].as_str().and_then(|id| self.sources.get(id));
+            documents.push(document(kind, &merged(spec.clone(), source.cloned().unwrap_or_default()), place));
+        }
         documents.join("---\n")
     }
 
     /// Returns one `module.yaml` ingress document for each broker.
     fn mqtt_ingresses(&self, Settings { name, place, .. }: &Settings) -> Vec<String> {
-        let mut by_broker = std::collections::BTreeMap::<Option<String>, Entries>::new();
+        let mut by_broker = BTreeMap::<Option<String>, Entries>::new();
         for (mut entry, place) in self.topics.clone() {
             let broker = entry["broker"].take().as_str().map(str::to_owned);
             by_broker.entry(broker).or_default().push((merged(json!({}), entry), place));

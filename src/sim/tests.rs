@@ -101,6 +101,12 @@ fn bursts_for_more_ids_than_fit_in_memory_end_whatever_crashes() {
 }
 
 #[test]
+fn outputs_keep_the_order_of_their_calls_whatever_crashes() {
+    holds(1, Workload::Order, seeds(20));
+    holds(3, Workload::Order, seeds(6));
+}
+
+#[test]
 fn several_boards_are_one_whatever_fails() {
     holds(3, Workload::Counting, seeds(60));
     holds(3, Workload::Trees, seeds(40));

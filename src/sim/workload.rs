@@ -7,6 +7,7 @@
 //! |---|---|
 //! | state changes exactly once | every count equals the published records minus the dead letters |
 //! | results arrive once, in order | every topic carries 1, 2, 3 … (QoS 1: after deduplication by id) |
+//! | outputs leave in the order of their calls | the topics of four outputs together carry 1, 2, 3 … |
 //! | FIFO between addresses | a mirror fails on any but the next number, which leaves a dead letter |
 //! | one invocation at a time | a checker sees every invocation and its worker |
 //! | nothing is lost silently | published = applied + dead letters + drops counted by the broker |
@@ -43,6 +44,7 @@ mod http;
 mod kafka;
 mod lamps;
 mod listener;
+mod order;
 mod questions;
 mod readings;
 mod schedules;
@@ -87,10 +89,12 @@ pub enum Workload {
     Sizes,
     /// Timers and messages for more ids at once than the memory account holds.
     Bursts,
+    /// Commands through several outputs that share a session.
+    Order,
 }
 
 impl Workload {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Counting,
         Self::Trees,
         Self::Growth,
@@ -108,6 +112,7 @@ impl Workload {
         Self::Readings,
         Self::Sizes,
         Self::Bursts,
+        Self::Order,
     ];
 
     pub fn name(self) -> &'static str {
@@ -129,6 +134,7 @@ impl Workload {
             Self::Readings => "readings",
             Self::Sizes => "sizes",
             Self::Bursts => "bursts",
+            Self::Order => "order",
         }
     }
 
@@ -143,6 +149,7 @@ impl Workload {
             Self::Downtime | Self::Http | Self::Questions | Self::Sizes | Self::Programs => 60,
             Self::Trees | Self::Timers | Self::Hangs | Self::Schedules | Self::Kafka | Self::Listener => 40,
             Self::Growth | Self::Damage => 100,
+            Self::Order => 30,
             Self::Lamps | Self::Readings | Self::Bursts => 3,
         }
     }
@@ -251,6 +258,7 @@ impl Case {
             Workload::Readings => readings::run(self, recorder),
             Workload::Sizes => sizes::run(self, recorder),
             Workload::Bursts => bursts::run(self, recorder),
+            Workload::Order => order::run(self, recorder),
         }
         .map_err(CaseError::Violation)?;
         Ok(Passed {

@@ -100,7 +100,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if *message.target.function_type() == REPLY_TYPE {
             return self.deliver(now, group, message);
         }
-        let arrival = self.storage.next_arrival(group);
+        let arrival = self.next_arrival_at(&message.target, group);
         self.epochs.add_dirty(credit_of(&message) as usize);
         let (target, envelope) = split(message);
         if *target.function_type() == SESSION_TYPE {
@@ -143,7 +143,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         // Pass on the journal's entries first, so that an answer to `why` includes the earlier calls.
         self.journal.committed(&mut self.outputs);
         self.outputs.committed(epoch);
-        self.notify_connectors(now, || ConnectorInput::Committed { epoch });
+        self.tell_committed(now, epoch);
         self.sweep(now);
     }
 }

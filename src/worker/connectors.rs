@@ -1,7 +1,7 @@
 //! The ingresses and egresses of a worker, whatever their kind.
 //!
 //! [`Connectors`] holds each [`Connector`] that runs on this worker, with its routers and backlog, and sums
-//! up their conditions. `drive` passes inputs to them; `records` is the
+//! up their conditions. `drive` passes inputs to them, and `refill` drains their backlogs. `records` is the
 //! [`WorkerApi`](fogfun_core::connector::WorkerApi) through which they call back.
 //!
 //! A connector with a *home* belongs to the key group of its name, and has an address there. Other workers
@@ -10,6 +10,7 @@
 //! Invariant: the total of memory is the sum over each connector's last read condition. A connector whose
 //! condition may have changed since that read is in the list of connectors to flush.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
@@ -30,10 +31,12 @@ use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::Message;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_core::watch::Outcomes;
+use smol_str::SmolStr;
 
 use super::SESSION_TYPE;
 use super::io::ConnectorIndex;
 
+mod awake;
 mod backlog;
 mod discard;
 mod drive;
@@ -42,20 +45,25 @@ mod growth;
 mod held_senders;
 mod listings;
 mod moving;
+mod order;
 mod orphans;
 mod outflow;
 mod questions;
 mod records;
+mod refill;
 mod refused_results;
 mod retries;
 mod shared_session;
 mod stored_keys;
 
+use awake::Awake;
 use backlog::Backlog;
+use growth::Growth;
 use held_senders::{Allowance, Room};
 use listings::Listings;
 use moving::MoveState;
 pub(super) use moving::{relayed_timer, stand_in};
+use order::OrderGroup;
 use orphans::Orphan;
 use outflow::{Counts, Outflow};
 use questions::Failures;
@@ -66,8 +74,20 @@ pub(super) use stored_keys::StoredConnectors;
 pub(super) struct Connectors {
     /// One per connector of the module, by [`ConnectorIndex`].
     slots: Vec<Slot>,
-    /// The slots whose connector runs here.
+    /// The slots whose connector runs here, in ascending order.
     open: Vec<usize>,
+    /// The first open slot for each name under which connectors store their data.
+    by_name: BTreeMap<SmolStr, usize>,
+    awake: Awake,
+    order_groups: Vec<OrderGroup>,
+    /// The number of egresses that share the storage for backlogs, and of those among them on this worker.
+    all_egresses: usize,
+    own_egresses: usize,
+    /// The number of outboxes that share the memory for outboxes. An order group counts as one.
+    outboxes: usize,
+    /// False only if all backlogs were empty at the end of a turn, and still are.
+    may_have_backlog: bool,
+    growth: Growth,
     /// The slots whose connector has received a value since its last flush.
     unflushed: Vec<usize>,
     bytes: MemoryUse,
@@ -99,6 +119,8 @@ struct Slot {
     has_expiring_backlog: bool,
     shares_outbox: bool,
     posted_types: &'static [&'static str],
+    /// An index into the order groups.
+    order_group: Option<usize>,
     /// `None` if the connector runs on every worker.
     home: Option<Home>,
     /// The index of the first slot with the same `flow_name`. Such connectors share their counts in `status`.
@@ -129,7 +151,7 @@ struct Home {
 
 impl Connectors {
     pub(super) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
-        let slot = |config: &Arc<dyn ConnectorConfig>| {
+        let slot = |(config, order_group): (&Arc<dyn ConnectorConfig>, Option<usize>)| {
             // The name's length was checked when the module was read.
             let address = Address::new(SESSION_TYPE, config.home_id()).ok();
             let address = if config.residence() == Residence::Owner { address } else { None };
@@ -140,6 +162,7 @@ impl Connectors {
                 has_expiring_backlog: config.has_expiring_backlog(),
                 shares_outbox: config.shares_outbox(),
                 posted_types: config.posted_types(),
+                order_group,
                 home: address.map(|address| Home { group: address.key_group(), address }),
                 flow: module.iter().take_while(|other| other.flow_name() != config.flow_name()).count(),
                 connector: None,
@@ -156,9 +179,20 @@ impl Connectors {
             }
         };
         let find = |role| module.iter().position(|config| config.role() == role).map(ConnectorIndex);
+        let (order_groups, group_of_each) = OrderGroup::all_of(module);
+        let slots: Vec<_> = module.iter().zip(group_of_each).map(slot).collect();
+        let egresses = slots.iter().filter(|slot| slot.stores_results());
         Self {
-            slots: module.iter().map(slot).collect(),
+            all_egresses: egresses.clone().count(),
+            own_egresses: 0,
+            outboxes: order_groups.len() + egresses.filter(|slot| slot.order_group.is_none()).count(),
+            slots,
             open: Vec::new(),
+            by_name: BTreeMap::new(),
+            awake: Awake::new(module.len()),
+            order_groups,
+            may_have_backlog: true,
+            growth: Growth::default(),
             unflushed: Vec::new(),
             bytes: MemoryUse::default(),
             orphans: Ok(Vec::new()),
@@ -182,7 +216,7 @@ impl Connectors {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let own = self.open.iter().filter_map(|&index| self.slots[index].connector.as_ref()?.poll_timeout());
+        let own = self.awake_slots().filter_map(Slot::poll_timeout).chain(self.awake.poll_timeout());
         own.chain(self.listings.poll_timeout()).chain(self.moving.poll_timeout()).chain(self.next_read).min()
     }
 
@@ -205,7 +239,9 @@ impl Connectors {
 
     /// Writes each connector's changes into the frame of `epoch`.
     pub(super) fn cut(&mut self, epoch: Epoch, frame: &mut FrameBuilder) {
-        for index in 0..self.slots.len() {
+        self.awake.on_cut();
+        for position in 0..self.awake.slots().len() {
+            let index = self.awake.slots()[position];
             if let Some(connector) = &mut self.slots[index].connector {
                 connector.cut(epoch, frame);
                 self.read_condition(index);
@@ -222,11 +258,11 @@ impl Connectors {
     }
 
     pub(super) fn has_backlog(&self) -> bool {
-        self.slots.iter().any(|slot| !slot.backlog.is_empty())
+        self.may_have_backlog && self.awake_slots().any(|slot| !slot.backlog.is_empty())
     }
 
     pub(super) fn backlog_bytes(&self) -> u64 {
-        self.slots.iter().map(|slot| slot.backlog.bytes()).sum()
+        self.awake_slots().map(|slot| slot.backlog.bytes()).sum()
     }
 
     /// Adds the connectors of damaged key groups, and their backlogs, to what waits for the repair.
@@ -288,7 +324,20 @@ impl Connectors {
             self.slots[index].config.add_status(&mut status);
             self.slots[index].add_progress(now, &mut status);
         }
-        status.connectors = self.slots.iter().filter_map(|slot| slot.status(&status)).collect();
+        // The egress with the largest backlog reports the storage that all of them fill, so that an outage
+        // raises one alarm.
+        let largest =
+            self.slots.iter().filter(|slot| slot.is_held_up()).max_by_key(|slot| slot.backlog.bytes());
+        for slot in &self.slots {
+            let Some(mut connector) = slot.status(&status) else { continue };
+            if largest.is_some_and(|largest| largest.config.name() == slot.config.name()) {
+                connector.backlog_percent = self.growth.percent();
+                connector.backlog_full_in_ms = self.growth.full_in_ms();
+            } else if slot.is_held_up() {
+                connector.backlog_percent = self.growth.percent_of(slot.backlog.bytes());
+            }
+            status.connectors.push(connector);
+        }
         Ok(status)
     }
 
@@ -329,7 +378,36 @@ impl Connectors {
 
     /// The slot of the connector that runs on this worker and stores its data under this name.
     fn find(&self, name: &str) -> Option<usize> {
-        self.open.iter().copied().find(|&index| self.slots[index].is_named(name))
+        self.by_name.get(name).copied()
+    }
+
+    fn runs_here(&self, index: usize) -> bool {
+        self.open.binary_search(&index).is_ok()
+    }
+
+    fn awake_slots(&self) -> impl Iterator<Item = &Slot> {
+        self.awake.slots().iter().map(|&index| &self.slots[index])
+    }
+
+    /// The group whose order the results of an egress follow now.
+    #[inline]
+    fn order_group(&self, index: usize) -> Option<&OrderGroup> {
+        let slot = &self.slots[index];
+        let group = &self.order_groups[slot.order_group?];
+        (!slot.is_separate()).then_some(group)
+    }
+
+    fn on_backlog_grown(&mut self, index: usize) {
+        self.awake.wake(index);
+        self.may_have_backlog = true;
+    }
+
+    fn on_backlogs_empty(&mut self) {
+        self.may_have_backlog = false;
+        self.growth = Growth::default();
+        for group in &mut self.order_groups {
+            group.has_line = false;
+        }
     }
 
     /// Whether this is an ingress that a move to Flink has closed. Records that are posted to it wait in its
@@ -382,14 +460,24 @@ impl Connectors {
             held: sum.held - old.held + new.held,
             outbox: sum.outbox - old.outbox + new.outbox,
         };
+        if let Some(group) = slot.order_group {
+            let group = &mut self.order_groups[group];
+            group.outbox_bytes = group.outbox_bytes - old.outbox + new.outbox;
+        }
         slot.condition
     }
 
     /// Whether an egress's outbox can take more: it is within its equal share of `outboxes_bytes`, and the
     /// connector itself has room.
     fn has_outbox_room(&self, index: usize, outboxes_bytes: usize) -> bool {
+        let bytes_max = self.outbox_bytes_max(outboxes_bytes);
+        if let Some(group) = self.order_group(index) {
+            return group.outbox_bytes <= bytes_max;
+        }
         let slot = &self.slots[index];
-        slot.current_condition().bytes.outbox <= outboxes_bytes / self.egress_count() && slot.room() > 0
+        // The egresses of a group divide its share while they are still separate.
+        let parts = slot.order_group.map_or(1, |group| self.order_groups[group].egresses);
+        slot.current_condition().bytes.outbox <= bytes_max / parts && slot.room() > 0
     }
 
     /// Whether a new result of this sender must go to the stored backlog instead of the outbox, because the
@@ -400,7 +488,7 @@ impl Connectors {
         let is_trusted = queue.is_moving || !slot.condition.is_away;
         let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
         slot.backlog.held.contains(sender)
-            || allowance.room(queue, outboxes_bytes / self.egress_count()) == Room::Used
+            || allowance.room(queue, self.outbox_bytes_max(outboxes_bytes)) == Room::Used
     }
 
     /// How much of its share of an outbox a sender has left for records from the stored backlog.
@@ -408,7 +496,7 @@ impl Connectors {
         let queue = self.slots[index].queue_of(sender);
         let is_trusted = queue.is_moving && self.has_outbox_room(index, outboxes_bytes);
         let allowance = if is_trusted { Allowance::Moving } else { Allowance::Still };
-        allowance.room(queue, outboxes_bytes / self.egress_count())
+        allowance.room(queue, self.outbox_bytes_max(outboxes_bytes))
     }
 
     /// If a sender whose records were left in the backlog has room in the outbox again, returns the arrival
@@ -418,10 +506,14 @@ impl Connectors {
         self.slots[index].backlog.held.first_of(is_due)
     }
 
-    /// The number of egresses that share the bounds of outboxes and backlogs; at least 1.
-    fn egress_count(&self) -> usize {
-        let stores = |slot: &&Slot| slot.home.is_some() && !slot.is_ingress();
-        self.slots.iter().filter(stores).count().max(1)
+    /// The part of the memory for all outboxes that one of them may take.
+    fn outbox_bytes_max(&self, of_all: usize) -> usize {
+        of_all / self.outboxes.max(1)
+    }
+
+    /// This worker's part of the node's storage for backlogs. It follows the number of its egresses.
+    fn backlog_bytes_max(&self, of_node: u64) -> u64 {
+        of_node / self.all_egresses.max(1) as u64 * self.own_egresses.max(1) as u64
     }
 }
 
@@ -434,6 +526,41 @@ impl Slot {
     #[inline]
     fn is_ingress(&self) -> bool {
         self.role == ConnectorRole::Ingress
+    }
+
+    fn only_sends(&self) -> bool {
+        matches!(self.role, ConnectorRole::Egress | ConnectorRole::SharedOutbox)
+    }
+
+    /// Whether the results of functions can wait in this connector's backlog.
+    fn stores_results(&self) -> bool {
+        self.home.is_some() && self.counts_results()
+    }
+
+    /// Whether the connector has results of its own. Those in a shared outbox count at their egresses.
+    fn counts_results(&self) -> bool {
+        !matches!(self.role, ConnectorRole::Ingress | ConnectorRole::SharedOutbox)
+    }
+
+    fn is_separate(&self) -> bool {
+        self.connector.as_ref().is_some_and(|connector| connector.is_separate())
+    }
+
+    fn is_idle(&self) -> bool {
+        let has_work = |connector: &dyn Connector| !self.only_sends() || connector.unsent() > 0;
+        !self.connector.as_deref().is_some_and(has_work)
+            && !self.condition.is_dirty
+            && self.backlog.is_empty()
+    }
+
+    /// Whether this is an egress whose backlog can grow until the storage is full.
+    fn is_held_up(&self) -> bool {
+        let can_grow = self.overflows_to_backlog() || !self.backlog.refused.is_empty();
+        self.role == ConnectorRole::Egress && can_grow && !self.backlog.is_empty()
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.connector.as_ref()?.poll_timeout()
     }
 
     /// Whether a value is a record for this ingress, and not a result for the outbox of its session.
@@ -491,11 +618,6 @@ impl Slot {
         status.unmoved_since_ms =
             self.outflow.unmoved_since().map(|since| since.as_millis().max(excused_until_ms));
         status.problems.extend(self.backlog.refused.problem());
-        let is_held_up = self.overflows_to_backlog() || !self.backlog.refused.is_empty();
-        if self.role == ConnectorRole::Egress && is_held_up && !self.backlog.is_empty() {
-            status.backlog_percent = self.backlog.growth.percent();
-            status.backlog_full_in_ms = self.backlog.growth.full_in_ms();
-        }
         Some(status)
     }
 
@@ -529,7 +651,7 @@ impl Slot {
 
     fn observe_outflow(&mut self, now: Instant) {
         if let Some(connector) = &self.connector
-            && !self.is_ingress()
+            && self.counts_results()
         {
             let counts = Counts {
                 entered: self.records,

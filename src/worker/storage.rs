@@ -162,8 +162,7 @@ impl<B: BaseRead> Storage<B> {
         &self.arrivals
     }
 
-    /// During recovery, raises a key group's arrival counter to at least `number`, so that it is not issued
-    /// again.
+    /// Raises a key group's arrival counter to at least `number`, so that only higher ones are issued.
     pub(super) fn restore_arrival(&mut self, group: KeyGroup, number: u64) {
         self.arrivals[group.index()] = number.max(self.arrivals[group.index()]);
     }

@@ -26,6 +26,18 @@ class Cellar(Function, app=app):
     def changed(self): ...
     def changed(self): ...
 ";
+const PUMP: &str = "
+from fogfun import App, Function, Output, on
+app = App('plant')
+class Pump(Function, app=app):
+    valve = Output('out/valve', int)
+    motor = Output('out/{part}', int)
+    @on('in/{id}')
+    def water(self, count: int):
+        for number in range(0, count, 2):
+            self.valve(number)
+            self.motor(number + 1, part='motor')
+";
 /// The page that has the door with StateFun's SDK, its module, and the door as a class.
 const CONVERSION: &str = include_str!("../../docs/guide/statefun-sdk.md");
 /// The records of one round, for each of two devices.
@@ -156,6 +168,20 @@ fn a_method_that_is_not_served_is_only_a_warning_in_a_node() {
         log.lines().any(|line| line.starts_with("warn: app.py:") && line.contains("Cellar.changed")),
         "{log}"
     );
+}
+
+#[test]
+fn outputs_reach_the_broker_in_the_order_of_their_calls() {
+    let Some(home) = Home::new("out/#") else { return };
+    let mut node = Node::new(Path::new(FOGFUN), "", &[]);
+    home.prepare(&mut node);
+    replace_by_app(&node, PUMP);
+    node.start();
+    wait_subscribed(&node);
+    ingress::send(home.broker.port, "in/main", "200", false);
+    let heard = home.out.wait_for(200, PATIENCE, Duration::ZERO);
+    let numbers: Vec<u32> = heard.iter().map(|record| record.text().parse().unwrap()).collect();
+    assert_eq!(numbers, Vec::from_iter(0..200));
 }
 
 pub(super) struct Home {

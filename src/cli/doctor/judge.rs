@@ -230,7 +230,9 @@ pub(super) fn descriptors(
 /// Returns a result in place of the broker check, if a running node may be connected to a broker with
 /// `oneSession`. Such a broker allows one connection, so a login by `doctor` would disconnect the node.
 pub(super) fn session_in_use(session: &SessionConfig, status: &Status) -> Option<CheckResult> {
-    session.shared.as_ref()?;
+    if !session.has_one_session() {
+        return None;
+    }
     let name = format!("broker {}", session.name);
     let place = session.broker.place();
     if status.is_standby() {
@@ -338,7 +340,7 @@ pub(super) fn broker(
 /// identifies a device by its certificate, and answers "not authorized" to any id but the device's.
 fn may_refuse_client_id(session: &SessionConfig, reason: u8) -> bool {
     let is_device_at_cloud =
-        session.shared.is_some() && session.broker.tls.is_some() && session.user.is_none();
+        session.has_one_session() && session.broker.tls.is_some() && session.user.is_none();
     CLIENT_ID_NOT_VALID.contains(&reason) || (is_device_at_cloud && NOT_AUTHORIZED.contains(&reason))
 }
 
@@ -355,9 +357,10 @@ fn qos_wanted(role: &Role) -> Qos {
 mod tests {
     use std::time::Duration;
 
+    use fogfun_core::connector::shared_session::ResultSource;
     use fogfun_host::connections::tls::TlsError;
     use fogfun_mqtt::codec::ConnAck;
-    use fogfun_mqtt::config::{Protocol, SharedSession};
+    use fogfun_mqtt::config::{Protocol, SharedSession, Sharing};
 
     use super::*;
     use crate::cli::check_result::Severity::{Fail, Ok as Good, Warn};
@@ -503,7 +506,13 @@ mod tests {
             Status::from(serde_json::json!({ "workers": [{ "sessions": sessions }] }))
         };
         let own = session();
-        let shared = SharedSession { owner: own.name.clone(), spacing: Duration::ZERO, has_qos_2: false };
+        let shared = SharedSession {
+            owner: own.name.clone(),
+            sharing: Sharing::OneSession,
+            source: ResultSource::Output,
+            spacing: Duration::ZERO,
+            has_qos_2: false,
+        };
         let one = SessionConfig { shared: Some(shared), ..session() };
         assert_eq!(session_in_use(&one, &status("connected")).unwrap().severity, Good);
         assert!(session_in_use(&one, &status("waiting")).is_none());

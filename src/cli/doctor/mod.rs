@@ -198,7 +198,8 @@ fn examine_brokers(specification: &Specification, status: &Status) -> Vec<CheckR
             continue;
         }
         let members = specification.at_brokers.iter().filter(|it| it.owner() == Some(&session.name));
-        let roles: Vec<_> = members.chain([session]).map(|it| &it.role).collect();
+        let roles: Vec<_> =
+            members.chain([session]).filter(|it| !it.is_shared_outbox()).map(|it| &it.role).collect();
         report.extend(judge::broker(session, &roles, &broker_probe::probe(session)));
     }
     for config in specification.connectors() {

@@ -4,7 +4,7 @@
 //! may talk to a node of another version, so decoding ignores unknown fields and gives missing ones their
 //! default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -60,12 +60,17 @@ impl Status {
         self.workers.iter().flat_map(|worker| &worker.connectors)
     }
 
-    /// Copies the connection state of each shared MQTT session from the ingress that owns it to the ingresses
-    /// and egresses that share it. Only the owner's worker knows that state.
+    /// Copies the connection state of each shared MQTT session from its owner to the ingresses and egresses
+    /// that share it. Only the owner's worker knows that state.
     pub fn share_connections(&mut self) {
-        let is_owner =
-            |it: &&ConnectorStatus| self.connectors().any(|other| other.shares.as_ref() == Some(&it.name));
-        let owners: Vec<_> = self.connectors().filter(is_owner).cloned().collect();
+        let names: BTreeSet<_> = self.connectors().filter_map(|it| it.shares.as_ref()).collect();
+        let mut owners: Vec<_> = self.connectors().filter(|it| names.contains(&it.name)).cloned().collect();
+        for owner in &mut owners {
+            // While one egress pauses on purpose, the later results of the others wait behind it.
+            let members = self.connectors().filter(|it| it.shares.as_ref() == Some(&owner.name));
+            let pauses = members.filter_map(|it| it.unmoved_since_ms).filter(|ms| *ms > self.node.runtime_ms);
+            owner.moved_ms = owner.moved_ms.max(pauses.max());
+        }
         for member in self.workers.iter_mut().flat_map(|worker| &mut worker.connectors) {
             let Some(owner) = owners.iter().find(|owner| member.shares.as_ref() == Some(&owner.name)) else {
                 continue;

@@ -45,7 +45,7 @@ use io::{ConnectorInput, Parcel, SessionStart};
 pub use leftover::{KeptKeys, Leftover, Retired};
 pub use message_id::MessageId;
 use probe::{PeerProbe, Purpose};
-use shared_session::News;
+use shared_session::{News, OrderKey};
 use smol_str::SmolStr;
 pub use worker_api::*;
 
@@ -54,6 +54,7 @@ use crate::remote::config::ServedTypes;
 use crate::state::epoch::Epoch;
 use crate::state::frame::FrameBuilder;
 use crate::state::value::Envelope;
+use crate::support::Features;
 use crate::value::credentials::TlsFiles;
 use crate::value::{Address, TypeName};
 
@@ -115,11 +116,16 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress passes its results to the ingress that owns a [shared session](shared_session),
+    /// Whether the egress passes its results to the owner of a [shared session](shared_session),
     /// instead of having its own outbox. The worker then always limits the egress's part of that outbox, and
     /// delivers messages from the owner ahead of the egress's backlog.
     fn shares_outbox(&self) -> bool {
         false
+    }
+
+    /// The results of the egresses with the same key leave in the order in which their worker has got them.
+    fn order_key(&self) -> Option<OrderKey<'_>> {
+        None
     }
 
     /// Whether the egress's peer may drop repeats by their message ids. Each start of the node then skips
@@ -256,6 +262,9 @@ pub enum ConnectorRole {
     /// Carries all messages to and from Flink once the application has [moved](moving) there. Functions
     /// cannot send to it directly.
     Gateway,
+    /// Owns a [shared session](shared_session) that only egresses use. No document declares it, and functions
+    /// cannot send to it directly.
+    SharedOutbox,
 }
 
 /// The workers on which a connector runs.
@@ -273,7 +282,11 @@ pub enum Residence {
 /// What a connector starts with.
 pub struct Opening<'a> {
     pub stored: StoredEntries,
+    /// The oldest value in the connector's backlog.
+    pub first_waiting: Option<Envelope>,
     pub start: SessionStart,
+    /// What all members of the cluster support at the start.
+    pub features: Features,
     /// A number that is unique to the data directory.
     pub identity: u64,
     /// The worker's memory budget, in bytes.
@@ -295,6 +308,9 @@ pub type StoredEntries = Vec<(Vec<u8>, Vec<u8>)>;
 /// After opening it and after each input, the worker calls [`flush`](Self::flush) and then reads
 /// [`condition`](Self::condition). After [`handle_outgoing`](Self::handle_outgoing) it does so at the end of
 /// its turn. Every method has a default, so a kind implements only those that it needs.
+///
+/// An egress that has no unsent results and is not dirty may miss cuts and commits, as on an idle node. It
+/// gets them again once it has had another input, a value or a timeout.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub trait Connector {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {}
@@ -353,6 +369,12 @@ pub trait Connector {
 
     fn condition(&self) -> Condition {
         Condition::default()
+    }
+
+    /// Whether an egress that is configured to [share an outbox](ConnectorConfig::shares_outbox) still uses
+    /// its own, because an older board of the cluster would do so too.
+    fn is_separate(&self) -> bool {
+        false
     }
 
     /// Whether the peer may still resend old records. While it may, the worker keeps their message ids.

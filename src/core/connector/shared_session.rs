@@ -1,7 +1,7 @@
 //! What the connectors of a *shared session* tell each other.
 //!
-//! One ingress, the *owner*, has the connection and the outbox. The other ingresses and egresses that use the
-//! same broker, the *members*, may run on other workers.
+//! One connector, the *owner*, has the connection and the outbox. The ingresses and egresses that use its
+//! session, the *members*, may run on other workers.
 //!
 //! ```text
 //! function ─▶ member: backlog ── results, posted at once ─▶ owner: outbox ─▶ peer
@@ -11,14 +11,29 @@
 //! sent again after each restart.
 
 use super::io::ConnectorIndex;
+use crate::value::TypeName;
+
+/// Identifies the egresses of a shared session whose results keep one order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OrderKey<'a> {
+    pub owner: &'a TypeName,
+    pub source: ResultSource,
+}
+
+/// What produces the results of an egress. The two kinds have no mutual order, so that a command need not
+/// wait behind a flood of field values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ResultSource {
+    Output,
+    Field,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum News {
     /// An egress tells the ingress that owns the shared session whether it has finished the separate session
     /// that it had before. The owner connects only after every egress has.
     FormerSession { of: ConnectorIndex, is_finished: bool },
-    /// The state of the shared session. The ingress that owns it sends this to each connector that shares it,
-    /// whenever it changes.
+    /// The state of the shared session. The owner sends this to each member whenever it changes.
     Session(SessionView),
 }
 
@@ -56,6 +71,6 @@ impl Amount {
     }
 }
 
-/// The type name of a result that an egress passes to the ingress that owns their shared session, for
-/// publishing. The worker does not treat it as an incoming record of that ingress.
+/// The type name of a result that an egress passes to the owner of its shared session, for publishing.
+/// If the owner is an ingress, the worker does not treat it as an incoming record.
 pub const RESULT_TYPENAME: &str = "fogfun.mqtt/result";

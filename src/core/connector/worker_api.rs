@@ -18,6 +18,7 @@ use crate::state::base::BaseError;
 use crate::state::epoch::Epoch;
 use crate::state::key::Key;
 use crate::state::value::Envelope;
+use crate::support::Features;
 use crate::value::message::{Headers, Message};
 use crate::value::question::RawAnswer;
 use crate::value::{Address, TypeName, TypedValue};
@@ -185,9 +186,8 @@ pub trait SharedApi {
     /// news.
     fn tell(&mut self, to: ConnectorIndex, news: News);
 
-    /// Whether every board of the cluster supports shared sessions. When this changes, the worker flushes all
-    /// connectors.
-    fn is_supported(&self) -> bool;
+    /// What all members of the cluster support. The worker flushes the connector when that changes.
+    fn features(&self) -> Features;
 }
 
 /// The worker's interface for the gateway, the connector through which an application [moves](super::moving)

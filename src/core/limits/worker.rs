@@ -34,8 +34,8 @@ pub struct WorkerLimits {
     /// Bytes of keys and values of the dead letters per function type, or per ingress and kind of reason,
     /// with the policy of `dead_letters_max`.
     pub dead_letter_bytes_max: usize,
-    /// Bytes of storage for outgoing records that are not delivered yet, divided among all egresses. A worker
-    /// with a full backlog accepts and invokes nothing.
+    /// Bytes of storage for outgoing records that are not delivered yet, shared by all egresses. A worker
+    /// whose backlogs are full accepts and invokes nothing.
     pub backlog_bytes_max: u64,
     /// Failed invocations after which a message becomes a dead letter.
     pub attempts_max: u32,

@@ -44,7 +44,7 @@ struct Login {
 impl Prober {
     pub(super) fn new(module: &Specification) -> Arc<Self> {
         let mut logins = Vec::<Login>::new();
-        for session in &module.at_brokers {
+        for session in module.at_brokers.iter().filter(|session| !session.is_shared_outbox()) {
             let wanted = (&session.broker, &session.user, session.password_file());
             match logins
                 .iter_mut()

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use fogfun_core::connector::ConnectorConfig;
-use fogfun_core::state::key::Direction;
 use fogfun_mqtt::config::SessionConfig;
 
 use super::Application;
@@ -21,7 +20,8 @@ impl Application {
         for other in &mut module.others {
             other.config = replace_other(&other.config)?;
         }
-        for session in module.at_brokers.drain(..).chain(module.at_listener.drain(..)) {
+        let sessions = module.at_brokers.drain(..).chain(module.at_listener.drain(..));
+        for session in sessions.filter(|session| !session.is_shared_outbox()) {
             let config = replace_mqtt(&session);
             module.others.push(Declared { config, spec: session.spec, files: session.files });
         }
@@ -29,7 +29,7 @@ impl Application {
         module.metrics = None;
         module.gateway = None;
         self.flink_incompatibilities.clear();
-        self.egresses = self.connectors_of(Direction::Out);
+        self.index_egresses();
         self.is_dry = true;
         Ok(())
     }

@@ -59,7 +59,8 @@ impl Wiring for Application {
     }
 
     fn egress(&self, egress: &TypeName) -> Option<usize> {
-        self.egresses.iter().find(|(name, _)| name == egress).map(|(_, session)| *session)
+        let position = self.egresses.binary_search_by(|(name, _)| name.cmp(egress)).ok()?;
+        Some(self.egresses[position].1)
     }
 
     fn published(
@@ -68,8 +69,7 @@ impl Wiring for Application {
         sender: &Address,
         value: &TypedValue,
     ) -> Option<(String, Vec<u8>)> {
-        let session =
-            self.at_brokers.iter().chain(&self.at_listener).find(|session| session.name == *egress)?;
+        let session = self.mqtt_at(self.egress(egress)?)?;
         let Role::Egress(config) = &session.role else { return None };
         let record = outbox_of(config, Some(sender), value, MessageId::NONE).ok()?;
         Some((record.topic.into(), record.payload.to_vec()))

@@ -39,10 +39,12 @@ mod mqtt_ingress;
 mod mqtt_listener;
 mod mqtt_one_session;
 mod mqtt_sessions;
+mod mqtt_shared_outboxes;
 mod mqtt_sites;
 mod mqtt_web_socket;
 mod program;
 mod rename;
+mod result_sources;
 mod schedule;
 mod schedule_place;
 mod time;
@@ -152,12 +154,20 @@ impl Specification {
 
     /// The MQTT ingresses and egresses, at brokers and at the listener.
     pub fn mqtt(&self) -> impl Iterator<Item = &Declared<SessionConfig>> {
-        self.at_brokers.iter().chain(&self.at_listener)
+        self.at_brokers.iter().chain(&self.at_listener).filter(|session| !session.is_shared_outbox())
     }
 
-    /// The MQTT ingresses and egresses that have a session of their own.
+    /// The connector with this index, if it is an MQTT ingress or egress.
+    pub(super) fn mqtt_at(&self, index: usize) -> Option<&Declared<SessionConfig>> {
+        let before_listener = self.at_brokers.len() + self.others.len() + self.gateway.iter().len();
+        self.at_brokers.get(index).or_else(|| self.at_listener.get(index.checked_sub(before_listener)?))
+    }
+
+    /// The MQTT ingresses and egresses that have a session of their own, and the shared outboxes in use.
     pub fn sessions(&self) -> impl Iterator<Item = &Declared<SessionConfig>> {
-        self.at_brokers.iter().filter(|session| session.owner().is_none())
+        let has_members = |owner: &TypeName| self.at_brokers.iter().any(|it| it.owner() == Some(owner));
+        let owners = self.at_brokers.iter().filter(|session| session.owner().is_none());
+        owners.filter(move |session| !session.is_shared_outbox() || has_members(&session.name))
     }
 
     /// Whether all records travel over MQTT, and no function is behind a URL.
@@ -196,6 +206,8 @@ impl Specification {
 
     fn brokered(&self) -> impl Iterator<Item = usize> {
         let all = self.connectors().into_iter().enumerate();
+        // An older board has no shared outboxes, and must arrive at the same number.
+        let all = all.filter(|(_, config)| config.role() != ConnectorRole::SharedOutbox);
         all.filter(|(_, config)| config.has_session() || config.login().is_some()).map(|(index, _)| index)
     }
 

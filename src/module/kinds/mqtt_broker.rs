@@ -65,7 +65,7 @@ fn shared_with(spec: &Yaml, brokers: &[Yaml], report: &mut Report) -> Vec<Entry>
     vec![broken_address(node.place)]
 }
 
-fn keys_of(broker: &Yaml) -> Vec<Entry> {
+pub(super) fn keys_of(broker: &Yaml) -> Vec<Entry> {
     let entries = broker.find("spec").map_or(&[][..], Yaml::entries);
     let mut keys: Vec<Entry> =
         entries.iter().filter(|entry| KEYS.contains(&entry.key.as_str())).cloned().collect();
@@ -134,7 +134,7 @@ pub(super) fn kind_of(document: &Yaml) -> &str {
 
 /// The kinds that connect to a broker.
 const CLIENTS: [&str; 3] = ["fogfun.mqtt.v1/ingress", "fogfun.mqtt.v1/egress", "fogfun.metrics.v1/mqtt"];
-const KEYS: [&str; 8] = [
+pub(super) const KEYS: [&str; 8] = [
     "address",
     "protocol",
     "user",

@@ -3,7 +3,7 @@
 use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
 use fogfun_mqtt::config::{EgressConfig, Format, Role, SessionConfig};
 
-use super::{home_assistant, mqtt};
+use super::{home_assistant, mqtt, result_sources};
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;
@@ -53,6 +53,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         spacing: keys::spacing(&mut fields, "records", report),
     });
     let session = mqtt::session(&mut fields, role, report);
+    result_sources::check(&mut fields, report);
     reject_url_arguments(&mut fields, report);
     fields.finish(report);
     session.map(|(config, files)| Declared::new(config, spec, files))

@@ -5,10 +5,12 @@
 
 use std::sync::Arc;
 
-use fogfun_mqtt::config::{Qos, Role, SessionConfig, SharedSession};
+use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_mqtt::config::{Qos, Role, SessionConfig, SharedSession, Sharing};
 
+use super::result_sources::sources_of;
 use super::{Specification, mqtt};
-use crate::error::Report;
+use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
 use crate::settings::Declared;
 use crate::yaml::{Entry, Value, Yaml};
@@ -72,16 +74,30 @@ impl Specification {
                 check_member(member, owner, report);
             }
             check_topics(&party, report);
-            let spacing = party.iter().map(|session| session.spacing()).max().unwrap_or_default();
-            let has_qos_2 = party
-                .iter()
-                .any(|it| matches!(&it.role, Role::Egress(egress) if egress.qos == Qos::ExactlyOnce));
+            let shared = SharedSession {
+                owner: owner.name.clone(),
+                sharing: Sharing::OneSession,
+                source: ResultSource::Output,
+                spacing: party.iter().map(|session| session.spacing()).max().unwrap_or_default(),
+                has_qos_2: party.iter().any(|session| has_qos_2(session)),
+            };
             for session in self.at_brokers.iter_mut().filter(|session| is_at(&session.spec, broker)) {
-                let shared = SharedSession { owner: owner.name.clone(), spacing, has_qos_2 };
-                Arc::make_mut(&mut session.config).shared = Some(shared);
+                Arc::make_mut(&mut session.config).shared = Some(shared.clone());
+            }
+            for (index, source) in sources_of(&self.at_brokers, |session| uses(&session)) {
+                let config = Arc::make_mut(&mut self.at_brokers[index].config);
+                config.shared = Some(SharedSession { source, ..shared.clone() });
             }
         }
     }
+}
+
+pub(super) fn has_qos_2(session: &SessionConfig) -> bool {
+    matches!(&session.role, Role::Egress(egress) if egress.qos == Qos::ExactlyOnce)
+}
+
+pub(super) fn text_entry(key: &str, text: String, place: Span) -> Entry {
+    Entry { key: key.to_owned(), key_place: place, value: Yaml { place, value: Value::Text(text) } }
 }
 
 /// The `spec` of each broker document with `oneSession: true`.
@@ -108,11 +124,7 @@ fn ingress_without_topics(
     report: &mut Report,
 ) -> Option<Declared<SessionConfig>> {
     let place = broker.find(KEY)?.place;
-    let entry = |key: &str, text: String| Entry {
-        key: key.to_owned(),
-        key_place: place,
-        value: Yaml { place, value: Value::Text(text) },
-    };
+    let entry = |key, text| text_entry(key, text, place);
     let name = broker.find("name").and_then(Yaml::text);
     let mut entries = broker.entries().to_vec();
     entries.push(entry("id", format!("{}/{}", egress.name.namespace(), name.unwrap_or("mqtt"))));
@@ -160,10 +172,10 @@ fn check_topics(party: &[Declared<SessionConfig>], report: &mut Report) {
     }
 }
 
-const KEY: &str = "oneSession";
+pub(super) const KEY: &str = "oneSession";
 const BROKER: &str = "fogfun.mqtt.v1/broker";
 const INGRESS: &str = "fogfun.mqtt.v1/ingress";
 const METRICS: &str = "fogfun.metrics.v1/mqtt";
 /// The keys that belong to a session, and not to an ingress or egress.
-const SESSION_KEYS: [&str; 5] =
+pub(super) const SESSION_KEYS: [&str; 5] =
     ["clientId", "keepAlive", "sessionExpiry", "receiveMaximum", "packetBytesMax"];

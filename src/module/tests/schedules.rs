@@ -15,6 +15,7 @@ use fogfun_core::connector::{
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::{FrameBuilder, read_sections};
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::Features;
 use fogfun_core::value::{Address, TypeName};
 use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::zone::Zone;
@@ -139,7 +140,9 @@ fn open(config: &Arc<SchedulesConfig>, stored: &BTreeMap<Vec<u8>, Vec<u8>>) -> B
     let stored = stored.clone().into_iter().collect();
     let opening = Opening {
         stored,
+        first_waiting: None,
         start: SessionStart::Resume,
+        features: Features::ALL,
         identity: 1,
         memory_bytes: 1 << 20,
         seed: 1,

@@ -12,9 +12,11 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, ConnectorStatus};
+use fogfun_core::connector::expiry::SentAt;
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Intake, Notice};
 use fogfun_core::connector::{
-    Condition, Connector, MemoryUse, NOT_AN_EGRESS, Opening, Outgoing, Retired, SendError, WorkerApi,
+    Condition, Connector, MemoryUse, MessageId, NOT_AN_EGRESS, Opening, Outgoing, Retired, SendError,
+    WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
@@ -33,7 +35,7 @@ use crate::listener::{ListenerConfig, NAME};
 use crate::publish::OutboxRecord;
 
 pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn Connector> {
-    let Opening { stored, identity, module, .. } = opening;
+    let Opening { stored, first_waiting, identity, module, .. } = opening;
     let index_of = |name| ConnectorIndex(module.iter().take_while(|other| other.name() != name).count());
     let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
     let had_session = stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. })));
@@ -42,13 +44,15 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     let retired = had_session.then(retire).unwrap_or_default();
     let of_other_kind = recovered.of_other_kind;
     let (outbox, stale) = recovered.into_outbox();
-    let awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || !outbox.is_empty();
+    let first_held = outbox.first().cloned().or_else(|| waiting_for_broker(&config, &first_waiting?));
+    let awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || first_held.is_some();
     Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
         announcer: Announcer::of(&config, INCARNATION, module),
         held_bytes: outbox.iter().map(|it| size_of_val(it) + it.topic.len() + it.payload.len()).sum(),
         start: Some(Box::new((retired, outbox))),
+        first_held: first_held.map(Box::new),
         awaits_listener,
         held_until: None,
         moved_until: Instant::MIN,
@@ -66,6 +70,14 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     })
 }
 
+/// Returns the record of a result in the backlog, if it has waited there for a broker. Only an egress at a
+/// broker notes the time of a result.
+fn waiting_for_broker(config: &SessionConfig, waiting: &Envelope) -> Option<OutboxRecord> {
+    let Role::Egress(egress) = &config.role else { return None };
+    SentAt::read(waiting)?;
+    outbox_of(egress, waiting.caller.as_ref(), &waiting.value, MessageId::NONE).ok()
+}
+
 struct ConnectorAtListener {
     config: Arc<SessionConfig>,
     own: ConnectorIndex,
@@ -74,6 +86,8 @@ struct ConnectorAtListener {
     /// What remains from before the move from a broker to the listener: the old session, and its unsent
     /// records. New values wait until a flush has passed those records on, so that they do not overtake them.
     start: Option<Box<(Retired, Vec<OutboxRecord>)>>,
+    /// The first result from before the move, until its topic has a subscriber.
+    first_held: Option<Box<OutboxRecord>>,
     /// Whether this connector has moved here from a broker, and keeps its old session until the listener is
     /// running.
     awaits_listener: bool,
@@ -129,7 +143,7 @@ impl Connector for ConnectorAtListener {
         if self.awaits_listener {
             return;
         }
-        if let Some(first) = self.held().first()
+        if let Some(first) = &self.first_held
             && self.held_until.is_none()
         {
             let awaited = Record::awaiting(first, self.own).into_message(Purpose::Awaited);
@@ -142,6 +156,7 @@ impl Connector for ConnectorAtListener {
         if self.held_until.take().is_some() {
             self.moved_until = now + HELD_MAX;
             self.held_bytes = 0;
+            self.first_held = None;
         }
         if let Some(start) = self.start.take() {
             self.leave_broker(now, start.0, worker);
@@ -262,8 +277,11 @@ impl Connector for ConnectorAtListener {
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
+        if self.config.is_shared_outbox() && self.first_held.is_none() {
+            return None;
+        }
         let mut problems = Vec::from_iter(ConnectorProblem::of_other_kind(self.of_other_kind, 0));
-        if let Some(first) = self.held().first()
+        if let Some(first) = &self.first_held
             && !self.awaits_listener
         {
             let text = format!("its results wait for a subscriber of `{}`", first.topic.escape_debug());

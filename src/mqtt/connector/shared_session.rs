@@ -1,8 +1,8 @@
-//! One session for all ingresses and egresses of a broker.
+//! One session for [several ingresses and egresses](crate::config::Sharing).
 //!
-//! The first ingress is the *owner*: an ordinary connector with a session, which also subscribes and
-//! publishes for the others, the *members*. [`owner`] contains what it does for them, [`member`] is a
-//! member's connector, and `post` defines the messages between the two.
+//! The *owner* is an ordinary connector with a session, which also subscribes and publishes for the others,
+//! the *members*. [`owner`] contains what it does for them, [`member`] is a member's connector, and `post`
+//! defines the messages between the two.
 //! docs/internals/protocols/shared-session.md lists the possible orders of events.
 
 use std::any::Any;

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib.util
 import linecache
+import json
 import os
 import sys
 import traceback
@@ -59,7 +60,8 @@ def _print_wiring(file: str) -> NoReturn:
         # What the application prints must not become a part of the documents.
         os.dup2(2, 1)
         app = _load(file)
-        documents.write(wiring(app, file, has_exact_numbers=question is not None))
+        has_sources = "sources" in json.loads(question or "{}")
+        documents.write(wiring(app, file, has_exact_numbers=question is not None, has_sources=has_sources))
         if question is not None:
             documents.write(review(app))
     _exit(0)

@@ -129,7 +129,7 @@ impl Simulation {
         let boards = self.plan.boards;
         let at_seconds = self.wall_seconds(index);
         let twins = self.new_twins(index);
-        let sessions = self.application.at_brokers.len();
+        let sessions = self.compared_sessions();
         let wall_ms = self.wall_ms(index);
         let board = &mut self.boards[index.0];
         let served = std::mem::take(&mut board.served);

@@ -102,7 +102,7 @@ impl Simulation {
 
     /// Reports the result of a board's regular probe.
     pub(super) fn note_obstacles(&mut self, index: BoardIndex, with_brokers: bool) {
-        let lacks_broker = with_brokers && self.sessions_reached(index) < self.application.at_brokers.len();
+        let lacks_broker = with_brokers && self.sessions_reached(index) < self.compared_sessions();
         let lacks = [
             (FaultKind::NoBroker, lacks_broker),
             (FaultKind::NoFunctions, self.outages.without_endpoint == Some(index)),
@@ -111,15 +111,20 @@ impl Simulation {
         self.handle_member(index, MemberInput::Unreachable(obstacles.collect()));
     }
 
+    /// The number of sessions that boards compare. The shared outboxes come last, and are not among them.
+    pub(super) fn compared_sessions(&self) -> usize {
+        self.application.at_brokers.iter().filter(|session| !session.is_shared_outbox()).count()
+    }
+
     fn sessions_reached(&self, index: BoardIndex) -> usize {
-        let present = self.application.at_brokers.len() - usize::from(self.outages.absent.is_some());
+        let present = self.compared_sessions() - usize::from(self.outages.absent.is_some());
         if self.reaches_broker(index) { present } else { 0 }
     }
 
     /// A session has reached the broker, or lost it.
     pub(super) fn note_reached(&mut self, index: BoardIndex, connector: ConnectorIndex, is_reached: bool) {
-        // All boards reach the simulated Kafka alike.
-        if !self.is_kafkas(connector) {
+        // All boards reach the simulated Kafka alike, so its connectors are left out too.
+        if connector.0 < self.compared_sessions() {
             self.handle_member(index, MemberInput::Session { session: connector.0, is_reached });
         }
     }

@@ -16,8 +16,6 @@
 //! - One epoch deletes a record from the backlog and puts it into the outbox.
 //! - If folds fail, a backlog still drains, even into a full log. The log then exceeds its bound by the
 //!   backlog's records.
-//! - A full backlog pauses the worker. While the peer is connected, a backlog counts as full as soon as it
-//!   grows, so functions cannot outrun a slow peer. A backlog whose records expire is exempt from that.
 
 use std::ops::{ControlFlow, Range};
 
@@ -27,7 +25,7 @@ use fogfun_core::state::key::{Key, Kind, address_prefix};
 use fogfun_core::state::value::{Envelope, decode_envelope, encode_envelope};
 use fogfun_core::value::Address;
 
-use super::growth::Growth;
+use super::growth::LowWater;
 use super::held_senders::HeldSenders;
 use super::refused_results::{RefusedResults, TopicHash};
 use crate::mailbox::key_of;
@@ -41,9 +39,7 @@ pub(super) struct Backlog {
     records: u64,
     /// Bytes of their keys and values.
     bytes: u64,
-    /// The lowest value of `bytes` since the peer was last away. Growth above it shows that a connected peer
-    /// is too slow.
-    bytes_min: u64,
+    pub(super) low_water: LowWater,
     /// The number of records in the *line*: the part of the backlog that no read has skipped.
     in_line: u64,
     /// A lower bound of the arrival numbers of the records that no read has reached yet. Below it, the LMDB
@@ -51,7 +47,6 @@ pub(super) struct Backlog {
     first: u64,
     pub(super) held: HeldSenders,
     pub(super) refused: RefusedResults,
-    pub(super) growth: Growth,
     /// When to check whether the first record has [expired](super::expired_results). `None` before the first
     /// check.
     pub(super) next_sweep: Option<Instant>,
@@ -64,6 +59,14 @@ pub(super) struct BacklogRecord {
     pub(super) bytes: usize,
     /// `None` if the value is damaged.
     pub(super) envelope: Option<Envelope>,
+}
+
+/// The records that one read has found.
+#[derive(Default)]
+pub(super) struct Page {
+    pub(super) records: Vec<BacklogRecord>,
+    /// The arrival number of the next record, if the read has stopped because that is too high.
+    pub(super) next: Option<u64>,
 }
 
 /// The refused results that one read has found, each with its topic.
@@ -165,14 +168,35 @@ impl Backlog {
         of: &Address,
         room: usize,
     ) -> Result<Vec<BacklogRecord>, BaseError> {
+        Ok(self.read_line_up_to(storage, of, u64::MAX, room)?.records)
+    }
+
+    /// Reads as [`read_line`](Self::read_line) does, but no record with a number above `last`.
+    pub(super) fn read_line_up_to(
+        &mut self,
+        storage: &Storage<impl BaseRead>,
+        of: &Address,
+        last: u64,
+        room: usize,
+    ) -> Result<Page, BaseError> {
         if !self.has_line() {
-            return Ok(Vec::new());
+            return Ok(Page::default());
         }
-        let page = read_page(storage, of, self.first..u64::MAX, room)?;
-        if page.is_empty() {
+        let page = read_page(storage, of, self.first..last.saturating_add(1), room)?;
+        if page.records.is_empty() && page.next.is_none() {
             self.in_line = 0;
         }
         Ok(page)
+    }
+
+    /// A lower bound of the arrival numbers in the line.
+    pub(super) fn first(&self) -> u64 {
+        self.first
+    }
+
+    /// Notes that the line has no record below this arrival number.
+    pub(super) fn skip_to(&mut self, arrival: u64) {
+        self.first = arrival;
     }
 
     /// Reads a page of the records that were skipped because their senders had no room in the outbox. The
@@ -185,7 +209,7 @@ impl Backlog {
         room: usize,
     ) -> Result<Vec<BacklogRecord>, BaseError> {
         self.held.begin_read(from);
-        read_page(storage, of, from..self.first, room)
+        Ok(read_page(storage, of, from..self.first, room)?.records)
     }
 
     /// Finishes a `read_held`, and releases the senders that have no skipped records left. `last` is the
@@ -227,11 +251,8 @@ impl Backlog {
         }
     }
 
-    /// Returns whether the backlog exceeds `bytes_max`, or has grown by more than `growth_max` bytes while it
-    /// could drain.
-    pub(super) fn check_full(&mut self, can_drain: bool, growth_max: u64, bytes_max: u64) -> bool {
-        self.bytes_min = if can_drain { self.bytes.min(self.bytes_min) } else { self.bytes };
-        !self.is_empty() && (self.bytes - self.bytes_min > growth_max || self.bytes() > bytes_max)
+    pub(super) fn bytes_without_refused(&self) -> u64 {
+        self.bytes
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -267,7 +288,6 @@ impl Backlog {
         let before = std::mem::take(self);
         if !before.refused.is_empty() {
             self.refused = before.refused;
-            self.growth = before.growth;
         }
     }
 
@@ -294,17 +314,18 @@ fn read_page(
     of: &Address,
     arrivals: Range<u64>,
     mut room: usize,
-) -> Result<Vec<BacklogRecord>, BaseError> {
-    let mut page = Vec::new();
+) -> Result<Page, BaseError> {
+    let mut page = Page::default();
     scan(storage, of, arrivals.start, &mut |arrival, bytes, value| {
         if arrival >= arrivals.end {
+            page.next = Some(arrival);
             return ControlFlow::Break(());
         }
         let record = BacklogRecord { arrival, bytes, envelope: decode_envelope(value) };
         if record.topic().is_some() {
             return ControlFlow::Continue(());
         }
-        page.push(record);
+        page.records.push(record);
         room = room.saturating_sub(bytes + MOVED_BYTES);
         if room == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;

@@ -39,7 +39,7 @@ impl Connectors {
     }
 
     fn find_egress(&self, name: &str) -> Option<usize> {
-        self.find(name).filter(|&index| self.slots[index].role == ConnectorRole::Egress)
+        self.find(name).filter(|&index| self.slots[index].only_sends())
     }
 }
 

@@ -1,14 +1,14 @@
-//! Opens a worker's connectors, passes inputs and values to them, and moves backlogs to outboxes.
+//! Opens a worker's connectors, and passes inputs and values to them.
 
 use embassy_time::Instant;
-use fogfun_core::admin::wording;
-use fogfun_core::admin::{AlarmKind, DeadLetterKind, EventText};
+use fogfun_core::admin::DeadLetterKind;
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
 use fogfun_core::connector::{
     AllConfigs, Connector, MessageId, Opening, Outgoing, Reason, SendError, StoredEntries,
     UNDECODED_TYPENAME, WorkerApi,
 };
 use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::group_of;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::key_group::KeyGroup;
@@ -17,16 +17,14 @@ use fogfun_core::value::question::QUESTION_TYPENAME;
 use fogfun_core::value::request::REQUEST_TYPENAME;
 use fogfun_core::value::{Address, TypedValue};
 
-use super::backlog::{Backlog, BacklogRecord, MOVED_BYTES};
-use super::held_senders::Room;
+use super::StoredConnectors;
+use super::backlog::Backlog;
 use super::listings::Parts;
 use super::records::{LentWorker, Via};
-use super::{StoredConnectors, TopicHash, expired_results};
 use crate::channels::join;
-use crate::damage::unless_damaged;
 use crate::io::{ConnectorIndex, LeftBy, ShellRequest};
 use crate::mailbox::key_of;
-use crate::memory::{Share, Stage};
+use crate::memory::Share;
 use crate::{Notes, Worker, WorkerStart};
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
@@ -46,22 +44,32 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for (index, config) in module.iter().enumerate() {
             let name = config.home_id();
             let mut stored = Vec::new();
+            let mut first_waiting = None;
             let group = KeyGroup::of(name);
             let seed = self.config.seed ^ u64::from(group.number());
             let memory_bytes = self.account.limit();
-            let opening =
-                |stored| Opening { stored, start, identity: node.identity, memory_bytes, seed, module };
+            let opening = |stored, first_waiting| Opening {
+                stored,
+                first_waiting,
+                start,
+                features: node.features,
+                identity: node.identity,
+                memory_bytes,
+                seed,
+                module,
+            };
             let ids = MessageId::stem(node.identity ^ node.ids, group);
             if let Some(address) = self.connectors.slots[index].home.as_ref().map(|home| home.address.clone())
             {
                 if !self.storage.owns(group) {
                     continue;
                 }
+                self.connectors.own_egresses += usize::from(self.connectors.slots[index].stores_results());
                 if !self.storage.is_sound(group) {
                     self.connectors.slots[index].backlog = Backlog::read_surviving(&self.storage, &address);
                     let request = SocketRequest::Reached { is_reached: false };
                     self.outputs.request(ShellRequest::Socket { connector: ConnectorIndex(index), request });
-                    if let Some(connector) = config.clone().open_without_storage(opening(stored)) {
+                    if let Some(connector) = config.clone().open_without_storage(opening(stored, None)) {
                         self.add_connector(index, connector, ids);
                     }
                     continue;
@@ -73,12 +81,16 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     stored = std::mem::take(rest);
                     rest.extend(stored.extract_if(.., |(key, value)| !config.uses(key, value)));
                 }
-                self.connectors.slots[index].backlog = Backlog::recover(&self.storage, &address)?;
+                let mut backlog = Backlog::recover(&self.storage, &address)?;
+                first_waiting =
+                    backlog.read_line(&self.storage, &address, 1)?.pop().and_then(|it| it.envelope);
+                self.connectors.slots[index].backlog = backlog;
                 if config.skips_message_ids() {
                     self.storage.skip_arrivals(group, seed);
                 }
+                self.recover_order(index);
             }
-            self.add_connector(index, config.clone().open(now, opening(stored)), ids);
+            self.add_connector(index, config.clone().open(now, opening(stored, first_waiting)), ids);
         }
         for (name, rest) in homes.into_iter().filter(|(_, rest)| !rest.is_empty()) {
             self.connectors.kept.extend(self.config.application.retire(name, rest, node.identity).kept);
@@ -92,6 +104,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         slot.connector = Some(connector);
         slot.routers = self.config.application.make_routers(slot.config.name());
         slot.ids = ids;
+        if let Some(home) = &slot.home {
+            self.connectors.by_name.entry(home.address.id().into()).or_insert(index);
+        }
         self.connectors.open.push(index);
         self.connectors.read_condition(index);
         self.connectors.flush_later(index);
@@ -137,11 +152,30 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
     }
 
+    /// Tells the connectors that are awake about a commit, and puts the idle egresses to sleep.
+    pub(crate) fn tell_committed(&mut self, now: Instant, epoch: Epoch) {
+        let mut from = 0;
+        while let Some(index) = self.connectors.awake.next(from) {
+            from = index + 1;
+            let is_committed = !self.connectors.awake.was_called_since_cut(index);
+            if self.connectors.is_open(ConnectorIndex(index)) {
+                self.handle_connector_input(now, ConnectorIndex(index), ConnectorInput::Committed { epoch });
+            }
+            let slot = &self.connectors.slots[index];
+            if is_committed && slot.is_idle() {
+                self.connectors.awake.put_to_sleep(index, slot.poll_timeout());
+            }
+        }
+    }
+
     /// Tells the connectors that the process was frozen, so records in their sockets may be stale. It does
     /// not flush them, because a schedule must first read the clock again.
     pub(crate) fn tell_frozen(&mut self, now: Instant) {
-        for connector in self.connectors.slots.iter_mut().filter_map(|slot| slot.connector.as_mut()) {
-            connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
+        for (index, slot) in self.connectors.slots.iter_mut().enumerate() {
+            if let Some(connector) = &mut slot.connector {
+                self.connectors.awake.wake(index);
+                connector.handle_input(now, ConnectorInput::Notice(Notice::Frozen));
+            }
         }
     }
 
@@ -160,16 +194,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// connectors to the same peer.
     pub(crate) fn give_way(&mut self, now: Instant, connector: ConnectorIndex, until: Instant) {
         for beside in self.config.application.connectors_beside(connector.0) {
-            if self.connectors.open.contains(&beside) {
+            if self.connectors.runs_here(beside) {
                 self.handle_connector_input(now, ConnectorIndex(beside), ConnectorInput::GiveWay { until });
             }
         }
     }
 
     pub(crate) fn handle_connector_timeouts(&mut self, now: Instant) {
-        for index in 0..self.connectors.slots.len() {
-            let connector = self.connectors.slots[index].connector.as_deref();
-            if connector.and_then(Connector::poll_timeout).is_some_and(|due| due <= now) {
+        self.connectors.awake.wake_due(now);
+        let mut from = 0;
+        while let Some(index) = self.connectors.awake.next(from) {
+            from = index + 1;
+            if self.connectors.slots[index].poll_timeout().is_some_and(|due| due <= now) {
                 self.drive(now, ConnectorIndex(index), |connector, _| connector.handle_timeout(now));
             }
         }
@@ -253,6 +289,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let Some(mut connector) = self.connectors.slots[index].connector.take() else {
             unreachable!("the shell addresses a connector only where it runs")
         };
+        self.connectors.awake.wake(index);
         let result = call(&mut *connector, &mut LentWorker { worker: self, now, index, via });
         self.connectors.slots[index].connector = Some(connector);
         result
@@ -290,7 +327,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 _ = self.forward(now, from, join(home.address.clone(), envelope))
             }
             Some(home) => {
-                let arrival = self.stored_arrival(home.group);
+                self.epochs.store_counter(home.group);
+                let arrival = self.next_arrival_of(index, home.group);
                 self.queue_value(now, index, arrival, envelope);
             }
             None => _ = self.send_value(now, index, 0, envelope, true),
@@ -307,7 +345,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         arrival: Option<u64>,
     ) -> bool {
         let group = target.key_group();
-        let arrival = arrival.unwrap_or_else(|| self.storage.next_arrival(group));
+        let arrival = arrival.unwrap_or_else(|| self.next_arrival_at(target, group));
         self.epochs.store_counter(group);
 
         if let Some(index) = self.connectors.find(target.id()) {
@@ -388,7 +426,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.push_backlog(index, arrival, &envelope);
             return true;
         }
-        let is_bounded = slot.shares_outbox || slot.overflows_to_backlog();
+        let is_bounded = slot.shares_outbox && !slot.is_separate() || slot.overflows_to_backlog();
+        let must_wait = must_wait || self.connectors.order_group(index).is_some_and(|group| group.has_line);
         let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
         if has_room && let Some(topic) = slot.held_topic(&envelope) {
             self.hold(now, index, topic, arrival, envelope);
@@ -399,7 +438,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Passes an ingress a record that another connector has posted, or one that was stored undecoded.
     #[inline]
-    fn pass_to_ingress(&mut self, now: Instant, index: usize, via: Via, envelope: &Envelope) {
+    pub(super) fn pass_to_ingress(&mut self, now: Instant, index: usize, via: Via, envelope: &Envelope) {
         let is_posted = self.connectors.slots[index].is_posted(envelope);
         self.call_connector(now, index, via, |ingress, api| {
             if is_posted {
@@ -412,7 +451,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     /// Passes a value to a connector with an outbox. Returns whether it has entered the backlog instead.
     #[inline]
-    fn send_value(
+    pub(super) fn send_value(
         &mut self,
         now: Instant,
         index: usize,
@@ -439,6 +478,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match sent {
             Ok(()) => {
                 self.connectors.slots[index].records += u64::from(is_result);
+                if self.connectors.slots[index].order_group.is_some() {
+                    // The group's next result needs the current size of the outbox.
+                    self.connectors.read_condition(index);
+                }
                 self.connectors.flush_later(index);
             }
             Err(SendError::Unfit(text)) => {
@@ -509,181 +552,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.storage.write(key.to_vec(), None);
         } else {
             self.epochs.delete(&key);
-        }
-    }
-
-    /// Moves a page of each backlog to its outbox if there is room, and checks the backlogs' bounds.
-    pub(crate) fn advance_backlogs(&mut self, now: Instant) {
-        let mut is_any_full = false;
-        self.connectors.next_read = None;
-        for index in 0..self.connectors.slots.len() {
-            if self.connectors.slots[index].backlog.is_empty() {
-                continue;
-            }
-            let is_sound = self.storage.is_sound(self.connectors.slots[index].home().group);
-            if !self.lifecycle.is_stopping()
-                && is_sound
-                && !self.connectors.is_closed_by_move(index)
-                && let Err(error) = unless_damaged(self.advance_backlog(now, index))
-            {
-                self.outputs.event(
-                    AlarmKind::BacklogUnread,
-                    EventText::about(self.connectors.slots[index].config.name(), &error.to_string()),
-                );
-            }
-            self.connectors.slots[index].observe_outflow(now);
-            let bytes_max = self.config.limits.backlog_bytes_max / self.connectors.egress_count() as u64;
-            let slot = &mut self.connectors.slots[index];
-            let growth_max = self.account.stage(Stage::OpenIntake);
-            slot.backlog.growth.observe(now, slot.backlog.bytes(), bytes_max);
-            is_any_full |= slot.backlog.check_full(
-                is_sound && !slot.overflows_to_backlog(),
-                growth_max as u64,
-                bytes_max,
-            );
-        }
-        self.account.set_backlog_full(is_any_full);
-    }
-
-    fn advance_backlog(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
-        if self.connectors.slots[index].has_expiring_backlog {
-            self.give_up_expired(now, index)?;
-        }
-        let condition = self.connectors.slots[index].condition;
-        if condition.is_closed || !self.has_room_to_refill(condition.bytes.outbox) {
-            return Ok(());
-        }
-        if !self.connectors.slots[index].backlog.refused.is_empty() {
-            self.retry_refused(now, index)?;
-        }
-        if self.connectors.slots[index].condition.is_closed {
-            return Ok(());
-        }
-        self.refill_outbox(now, index)
-    }
-
-    /// Moves records from an egress's backlog to its outbox: first a page of those that were skipped earlier,
-    /// if their senders have room again, and then a page of the unread ones.
-    fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
-        let outboxes_bytes = self.account.share(Share::Outboxes);
-        let records = self.connectors.slots[index].backlog.records();
-        let held_due = self.connectors.held_due(index, outboxes_bytes);
-        if let Some(from) = held_due {
-            self.refill_from_held(now, index, from)?;
-        }
-        let is_line_due = self.connectors.slots[index].backlog.has_line()
-            && self.connectors.has_outbox_room(index, outboxes_bytes)
-            && self.connectors.held_due(index, outboxes_bytes).is_none();
-        if is_line_due {
-            self.refill_from_line(now, index)?;
-        } else if held_due.is_none() {
-            return Ok(());
-        }
-        let slot = &mut self.connectors.slots[index];
-        if let lost @ 1.. = slot.backlog.take_lost() {
-            let reason = format!("storage has lost {}", wording::count(lost, "record"));
-            self.outputs
-                .event(AlarmKind::BacklogDamaged, EventText::about(slot.home().address.id(), &reason));
-        }
-        if slot.orders_by_sender && slot.backlog.records() == records {
-            self.connectors.read_again_at(now);
-        }
-        self.flush_connectors(now);
-        Ok(())
-    }
-
-    fn refill_from_held(&mut self, now: Instant, index: usize, from: u64) -> Result<(), BaseError> {
-        let slot = &mut self.connectors.slots[index];
-        let address = slot.home().address.clone();
-        let page = slot.backlog.read_held(&self.storage, &address, from, self.account.page_bytes())?;
-        let last = page.last().map(|record| record.arrival);
-        for record in page {
-            // Skip a damaged record, whose sender is unknown. It is counted as lost once no sender has
-            // skipped records left.
-            let Some(envelope) = &record.envelope else { continue };
-            let sender = envelope.caller.as_ref();
-            let room = self.connectors.room_of(index, sender, self.account.share(Share::Outboxes));
-            if self.connectors.slots[index].backlog.held.take(sender, record.arrival, room) {
-                self.move_to_outbox(now, index, &address, record);
-            }
-        }
-        self.connectors.slots[index].backlog.end_held(last);
-        Ok(())
-    }
-
-    fn refill_from_line(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
-        let outboxes_bytes = self.account.share(Share::Outboxes);
-        let slot = &mut self.connectors.slots[index];
-        let address = slot.home().address.clone();
-        let page = slot.backlog.read_line(&self.storage, &address, self.account.page_bytes())?;
-        for record in page.into_iter().take(slot.room()) {
-            let slot = &self.connectors.slots[index];
-            if let Some(envelope) = &record.envelope
-                && slot.orders_by_sender
-                && let sender = envelope.caller.as_ref()
-                && (slot.backlog.held.contains(sender)
-                    || self.connectors.room_of(index, sender, outboxes_bytes) == Room::Used)
-            {
-                self.connectors.slots[index].backlog.pass_over(sender, record.arrival);
-            } else {
-                self.move_to_outbox(now, index, &address, record);
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes the key of a record that has left its backlog.
-    pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &BacklogRecord) {
-        self.epochs.mark_dirty(now);
-        self.epochs.add_dirty(record.bytes + MOVED_BYTES);
-        // Keep the delete in memory only if a later read could find the record again. Usually later reads
-        // start after it, and the delete goes only into the frame.
-        let key = key_of(address, record.arrival);
-        match key.to_vec() {
-            bytes if record.topic().is_some() || self.storage.overlay().shadows(&bytes) => {
-                self.storage.write(bytes, None)
-            }
-            _ => self.epochs.delete(&key),
-        }
-    }
-
-    /// Deletes a record from a backlog, and passes it to its connector. If the peer has refused an earlier
-    /// result of the same topic, the record stays in the backlog behind that one.
-    pub(super) fn move_to_outbox(
-        &mut self,
-        now: Instant,
-        index: usize,
-        address: &Address,
-        mut record: BacklogRecord,
-    ) {
-        let slot = &mut self.connectors.slots[index];
-        slot.backlog.remove(&record);
-        let arrival = record.arrival;
-        let is_retry = record.topic().is_some();
-        if !is_retry
-            && let Some(topic) = record.envelope.as_ref().and_then(|envelope| slot.held_topic(envelope))
-            && let Some(envelope) = record.envelope.take_if(|envelope| !slot.has_expired(now, envelope))
-        {
-            self.hold(now, index, topic, arrival, envelope);
-            return;
-        }
-        self.delete_from_backlog(now, address, &record);
-        if is_retry && let Some(envelope) = &mut record.envelope {
-            TopicHash::erase(envelope);
-        }
-        match record.envelope {
-            Some(envelope) if self.connectors.slots[index].takes_in(&envelope) => {
-                let via = Via::Backlog { time_ms: envelope.time_ms() };
-                self.pass_to_ingress(now, index, via, &envelope);
-            }
-            Some(envelope) if self.connectors.slots[index].has_expired(now, &envelope) => {
-                self.dead_letter_for(now, index, envelope, expired_results::reason());
-            }
-            Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
-            None => self.outputs.event(
-                AlarmKind::BacklogDamaged,
-                EventText::about(address.id(), &format!("record {arrival} is damaged on storage")),
-            ),
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Watches how fast a backlog fills its storage, so that `status` can warn before the worker pauses.
+//! Watches how fast the backlogs fill their storage, so that `status` can warn before the worker pauses.
 
 use embassy_time::Instant;
 
 #[derive(Default, Debug)]
 pub(super) struct Growth {
-    /// When the backlog began to grow, and its bytes then.
+    /// When the backlogs began to grow, and their bytes then.
     origin: Option<(Instant, u64)>,
     elapsed_ms: u64,
     bytes: u64,
-    /// The backlog's largest size in bytes since it began to grow.
+    /// The backlogs' largest size in bytes since they began to grow.
     peak: u64,
     bytes_max: u64,
 }
@@ -27,12 +27,36 @@ impl Growth {
     }
 
     pub(super) fn percent(&self) -> Option<u64> {
-        (self.bytes * 100).checked_div(self.bytes_max)
+        self.percent_of(self.bytes)
     }
 
-    /// The time until the backlog is full; `None` unless it has grown.
+    pub(super) fn percent_of(&self, bytes: u64) -> Option<u64> {
+        (bytes * 100).checked_div(self.bytes_max)
+    }
+
+    /// The time until the storage is full; `None` unless the backlogs have grown.
     pub(super) fn full_in_ms(&self) -> Option<u64> {
         let grown = self.bytes.checked_sub(self.origin?.1)?;
         self.bytes_max.saturating_sub(self.bytes).saturating_mul(self.elapsed_ms).checked_div(grown)
+    }
+}
+
+/// The lowest size of a backlog since it could last not drain. Growth above it shows that a connected peer is
+/// too slow.
+#[derive(Default, Debug)]
+pub(super) struct LowWater(u64);
+
+/// The size of a backlog, or of those of an order group.
+#[derive(Clone, Copy)]
+pub(super) struct Level {
+    pub(super) bytes: u64,
+    pub(super) can_drain: bool,
+}
+
+impl LowWater {
+    /// Returns by how many bytes the backlog has grown while it could drain.
+    pub(super) fn observe(&mut self, level: Level) -> u64 {
+        self.0 = if level.can_drain { self.0.min(level.bytes) } else { level.bytes };
+        level.bytes - self.0
     }
 }

@@ -30,7 +30,7 @@ use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::{Envelope, decode_remembered};
-use fogfun_core::support::Feature;
+use fogfun_core::support::Features;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, IngressRecord, Message};
 use fogfun_core::value::question::RawAnswer;
@@ -231,8 +231,8 @@ impl<B: BaseRead, N: Notes> SharedApi for LentWorker<'_, B, N> {
         self.worker.send_news(to, news);
     }
 
-    fn is_supported(&self) -> bool {
-        self.worker.connectors.features.has(Feature::SharedSessions)
+    fn features(&self) -> Features {
+        self.worker.connectors.features
     }
 }
 
@@ -477,6 +477,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         slot.backlog.push(&mut self.storage, &address, arrival, envelope);
+        if let Some(group) = slot.order_group {
+            self.connectors.order_groups[group].has_line = true;
+        }
+        self.connectors.on_backlog_grown(index);
     }
 
     /// Issues a key group's next arrival number, and makes the working epoch store the group's counter, so

@@ -61,6 +61,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let slot = &mut self.connectors.slots[index];
         let address = slot.home().address.clone();
         let bytes = slot.backlog.hold(&mut self.storage, &address, topic, arrival, envelope);
+        self.connectors.on_backlog_grown(index);
         self.epochs.mark_dirty(now);
         self.epochs.add_dirty(bytes + MOVED_BYTES);
         bytes

@@ -31,7 +31,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         match self.other_worker_of(to) {
             Some(worker) => self.channels.pass(worker, ChannelItem::News(Box::new((to, news)))),
             // The connector may not have been opened, because its key group is damaged.
-            None if !self.connectors.open.contains(&to.0) => {}
+            None if !self.connectors.runs_here(to.0) => {}
             None => {
                 self.connectors.slots[to.0].news.push(news);
                 self.connectors.flush_later(to.0);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus};
+use fogfun_advice::judgement::judge;
+use fogfun_core::admin::{AdminReply, AdminRequest, ConnectorStatus, Status};
 use fogfun_core::connector::io::{ConnectionNumber, ConnectorInput, SocketRequest};
 use fogfun_core::value::key_group::Placement;
 use fogfun_core::wiring::Wiring;
@@ -13,6 +14,7 @@ use fogfun_module::{Application, Module, Specification};
 use fogfun_mqtt::codec::{Connect, Filter, Packet, Publish, RetainHandling, read, write};
 use fogfun_mqtt::config::{Protocol, Qos};
 use fogfun_mqtt::fake_broker::{Broker, BrokerInput, BrokerOutput, BrokerSettings};
+use serde_json::json;
 
 use super::bench::*;
 use crate::io::{ConnectorIndex, WorkerInput};
@@ -144,6 +146,10 @@ impl Linked {
             String::from_utf8_lossy(&publish.payload).split(' ').next().unwrap_or_default().to_owned()
         };
         self.heard.iter().filter(|publish| publish.topic == topic).map(first_word).collect()
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        self.sockets.len()
     }
 
     pub(super) fn connector(&mut self, name: &str) -> ConnectorStatus {
@@ -294,4 +300,19 @@ fn without_qos_2(bytes: &[u8]) -> Bytes {
         }
     }
     kept.into()
+}
+
+pub(super) fn status(site: &mut Linked) -> Status {
+    let node = json!({ "serving": true, "runtime_ms": site.bench.now.as_millis() });
+    let mut status = Status::from(json!({ "node": node, "workers": site.bench.statuses() }));
+    status.share_connections();
+    status
+}
+
+pub(super) fn problems(site: &mut Linked) -> Vec<String> {
+    judge(&status(site), 0)
+        .problems
+        .into_iter()
+        .map(|problem| format!("{} {}", problem.kind, problem.text))
+        .collect()
 }

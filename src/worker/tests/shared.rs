@@ -5,8 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_advice::judgement::judge;
-use fogfun_core::admin::Status;
 use fogfun_core::limits::WorkerLimits;
 use fogfun_core::state::key::Key;
 use fogfun_core::support::{Feature, Features};
@@ -16,7 +14,6 @@ use fogfun_module::Application;
 use fogfun_mqtt::codec::message_id_of;
 use fogfun_mqtt::fake_broker::BrokerSettings;
 use fogfun_mqtt::record::MqttRecord;
-use serde_json::json;
 
 use super::bench::*;
 use super::linked::*;
@@ -97,21 +94,6 @@ fn command(site: &mut Linked, topic: &str, numbers: Range<usize>, word: &str) {
     for number in numbers {
         site.publish(topic, format!("{number} {word}"));
     }
-}
-
-fn status(site: &mut Linked) -> Status {
-    let node = json!({ "serving": true, "runtime_ms": site.bench.now.as_millis() });
-    let mut status = Status::from(json!({ "node": node, "workers": site.bench.statuses() }));
-    status.share_connections();
-    status
-}
-
-fn problems(site: &mut Linked) -> Vec<String> {
-    judge(&status(site), 0)
-        .problems
-        .into_iter()
-        .map(|problem| format!("{} {}", problem.kind, problem.text))
-        .collect()
 }
 
 #[test]

@@ -143,6 +143,16 @@ fn an_entity_follows_the_type_of_its_field() {
 }
 
 #[test]
+fn outputs_share_one_session_and_fields_another() {
+    let wiring = Module::from(App::new("home").with::<Room>()).with_wiring("");
+    assert_says(&wiring, r#"sourceTopic: "level/{id}/{sensor}""#);
+    let module = fogfun_module::Specification::parse("module.yaml", &wiring, &|_| None).unwrap();
+    let owner_of = |id: &str| module.mqtt().find(|it| it.name.name() == id)?.owner().map(|it| it.name());
+    let owners = ["echo.id", "level.id.sensor", "room.id.celsius"].map(owner_of);
+    assert_eq!(owners, ["outputs", "outputs", "fields"].map(Some));
+}
+
+#[test]
 fn windows_and_schedules_run_in_the_zone_and_for_the_objects_that_exist() -> Result {
     let mut harness = with_room();
     harness.publish("zigbee/a", r#"{"celsius": 20}"#)?;

@@ -17,6 +17,7 @@ use fogfun::mqtt::listener::io::{Input, Output, Reached};
 use fogfun::state::base::BaseError;
 use fogfun::state::{epoch::Epoch, key::Key, value::Envelope};
 use fogfun_core::admin::{AlarmKind, Counter};
+use fogfun_core::support::Features;
 
 /// The input has parts between `FE FF`. The first byte of each has the client in its two lowest bits, then a
 /// bit to reconnect, a bit to restart the listener, and the seconds to wait. The client sends the rest.
@@ -62,8 +63,16 @@ impl Worker {
     fn start(&mut self, now: Instant) -> Box<dyn Connector> {
         let stored = Vec::new();
         let start = SessionStart::Resume;
-        let opening =
-            Opening { stored, start, identity: 1, memory_bytes: 1 << 20, seed: 1, module: &Arc::default() };
+        let opening = Opening {
+            stored,
+            first_waiting: None,
+            start,
+            features: Features::ALL,
+            identity: 1,
+            memory_bytes: 1 << 20,
+            seed: 1,
+            module: &Arc::default(),
+        };
         let config =
             ListenerConfig { memory_bytes: 1 << 20, stored_bytes_max: 1 << 16, ..Default::default() };
         let mut listener = Arc::new(config).open(now, opening);

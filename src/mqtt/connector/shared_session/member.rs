@@ -9,11 +9,15 @@
 //! | results that may have reached the broker | runs that session until they are acknowledged |
 //! | results, and was never connected | posts them to the owner, in the epoch that deletes them |
 //! | subscriptions of an ingress | ends that session, as if the module no longer named it |
+//!
+//! An older board knows no shared outbox, and would give each egress its own session after a takeover. So
+//! such an egress keeps that session until all boards are upgraded.
 
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
+use fogfun_core::connector::expiry::SentAt;
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Parcel, SocketRequest};
 use fogfun_core::connector::shared_session::{Amount, News, SessionView};
 use fogfun_core::connector::{
@@ -23,12 +27,13 @@ use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::Feature;
 use fogfun_core::value::TypeName;
 use smol_str::SmolStr;
 
 use super::sessions_of;
 use crate::client::session::RecoveredSession;
-use crate::config::SessionConfig;
+use crate::config::{SessionConfig, Sharing};
 use crate::connector::former_sessions::CurrentSessions;
 use crate::connector::post::{Post, bytes_of};
 use crate::connector::results::{Results, room, topic_of};
@@ -59,8 +64,10 @@ pub(in crate::connector) struct Member {
 }
 
 enum Phase {
-    /// The egress still sends its last results through the separate session that it had before. The shared
-    /// session does not connect until that is done.
+    /// The egress works as one with a session of its own, until all boards support the shared outbox.
+    Separate(Box<MqttConnector>),
+    /// The egress still sends its last results through the separate session that it had before. With
+    /// `oneSession`, the shared session does not connect until that is done.
     Finishing {
         former: Box<MqttConnector>,
         is_told: bool,
@@ -122,7 +129,15 @@ impl Member {
     /// shared session's owner whether it may connect.
     fn join(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         let news = |is_finished| News::FormerSession { of: self.own, is_finished };
+        if self.is_separate()
+            && worker.shared().features().has(Feature::SharedOutboxes)
+            && let Phase::Separate(mut former) = std::mem::replace(&mut self.phase, Phase::Joined)
+        {
+            self.results = std::mem::take(&mut former.results);
+            self.phase = Phase::Finishing { former, is_told: false };
+        }
         match &mut self.phase {
+            Phase::Separate(own) => own.flush(now, worker),
             Phase::Finishing { former, is_told } => {
                 if !std::mem::replace(is_told, true) {
                     worker.shared().tell(self.owner, news(false));
@@ -136,7 +151,7 @@ impl Member {
                     self.phase = Phase::Joined;
                 }
             }
-            Phase::Joining { .. } if !worker.shared().is_supported() => {}
+            Phase::Joining { .. } if !worker.shared().features().has(Feature::SharedSessions) => {}
             Phase::Joining { outbox, stale, retired } => {
                 worker.shared().tell(self.owner, news(true));
                 let outbox = std::mem::take(outbox);
@@ -171,8 +186,8 @@ impl Member {
         }
     }
 
-    /// Passes a result to the ingress that owns the shared session. An ingress does this only with egresses'
-    /// results that are left over from when it was the owner itself.
+    /// Passes a result to the owner of the shared session. An ingress does this only with egresses' results
+    /// that are left over from when it was the owner itself.
     fn post(&mut self, mut record: OutboxRecord, worker: &mut dyn WorkerApi) {
         if self.config.is_egress() {
             record = record.of_egress(self.config.name.as_str());
@@ -194,12 +209,23 @@ impl Member {
         usize::try_from(self.outstanding().bytes).unwrap_or(usize::MAX)
     }
 
+    /// The egress's own session, as long as it has one.
     fn former(&self) -> Option<&MqttConnector> {
-        if let Phase::Finishing { former, .. } = &self.phase { Some(former) } else { None }
+        match &self.phase {
+            Phase::Separate(former) | Phase::Finishing { former, .. } => Some(former),
+            _ => None,
+        }
     }
 
     fn former_mut(&mut self) -> Option<&mut MqttConnector> {
-        if let Phase::Finishing { former, .. } = &mut self.phase { Some(former) } else { None }
+        match &mut self.phase {
+            Phase::Separate(former) | Phase::Finishing { former, .. } => Some(former),
+            _ => None,
+        }
+    }
+
+    fn results_mut(&mut self) -> &mut Results {
+        if let Phase::Separate(own) = &mut self.phase { &mut own.results } else { &mut self.results }
     }
 
     fn session_key(&self) -> Vec<u8> {
@@ -209,6 +235,11 @@ impl Member {
 
 impl Phase {
     fn of(config: &SessionConfig, now: Instant, recovered: RecoveredSession, opening: &Opening<'_>) -> Self {
+        if config.sharing() == Some(Sharing::Outbox) && !opening.features.has(Feature::SharedOutboxes) {
+            let client_id = config.client_id_of(opening.identity);
+            let own = SessionConfig { client_id, shared: None, ..config.clone() };
+            return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, opening)));
+        }
         let mut retired = Retired::default();
         if config.is_egress() && recovered.may_have_sent() {
             let client_id = recovered.client_id().unwrap_or(&config.client_id).to_owned();
@@ -229,7 +260,9 @@ impl Phase {
 
 impl Connector for Member {
     fn handle_input(&mut self, now: Instant, input: ConnectorInput) {
-        if let ConnectorInput::Notice(notice) = input {
+        if let ConnectorInput::Notice(notice) = input
+            && !self.is_separate()
+        {
             self.results.on_notice(notice);
         } else if let Some(former) = self.former_mut() {
             former.handle_input(now, input);
@@ -249,7 +282,8 @@ impl Connector for Member {
 
     fn poll_timeout(&self) -> Option<Instant> {
         let former = self.former().and_then(Connector::poll_timeout);
-        let announces_at = if self.view.is_reached { self.results.announces_at() } else { None };
+        let may_announce = self.view.is_reached && matches!(self.phase, Phase::Joined);
+        let announces_at = if may_announce { self.results.announces_at() } else { None };
         [former, announces_at, self.results.held_until(self.now)].into_iter().flatten().min()
     }
 
@@ -281,11 +315,19 @@ impl Connector for Member {
     }
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
+        if let Phase::Separate(own) = &self.phase {
+            return own.stamp(now, envelope);
+        }
         self.results.stamp(now, envelope);
+        // The time marks a result that waits for a broker. If the egress then moves to the listener, the
+        // result waits there for its subscriber.
+        if !self.view.is_ready && !self.config.has_one_session() && SentAt::read(envelope).is_none() {
+            SentAt { runtime_ms: now.as_millis(), unix_ms: None }.write(envelope);
+        }
     }
 
     fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
-        self.results.has_expired(now, waiting)
+        self.results_mut().has_expired(now, waiting)
     }
 
     fn topic_of(&self, value: &Envelope) -> Option<SmolStr> {
@@ -298,6 +340,9 @@ impl Connector for Member {
         value: Outgoing<'_>,
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
+        if let Phase::Separate(own) = &mut self.phase {
+            return own.handle_outgoing(now, value, worker);
+        }
         let records = self.results.records_of(now, &self.config, &value, self.view.incarnation, worker)?;
         records.for_each(|record| self.post(record, worker));
         Ok(())
@@ -306,7 +351,9 @@ impl Connector for Member {
     fn handle_posted(&mut self, now: Instant, posted: &Envelope, worker: &mut dyn WorkerApi) {
         match Post::of(posted) {
             Some(Post::Result(record)) => self.post(record, worker),
-            Some(Post::Received { .. }) if self.config.is_egress() => self.results.on_birth(now, worker),
+            Some(Post::Received { .. }) if self.config.is_egress() => {
+                self.results_mut().on_birth(now, worker)
+            }
             post => {
                 if let Some(Post::Received { publish, .. }) = &post {
                     self.received_by_qos[publish.qos as usize] += 1;
@@ -330,6 +377,9 @@ impl Connector for Member {
     }
 
     fn condition(&self) -> Condition {
+        if let Phase::Separate(own) = &self.phase {
+            return own.condition();
+        }
         if let Some(former) = self.former() {
             return Condition { is_away: true, is_closed: true, ..former.condition() };
         }
@@ -343,6 +393,10 @@ impl Connector for Member {
             is_closed: self.config.is_egress() && !(is_joined && may_post),
             delays_stop: false,
         }
+    }
+
+    fn is_separate(&self) -> bool {
+        matches!(self.phase, Phase::Separate(_))
     }
 
     fn expects_repeats(&self, _: Instant) -> bool {
@@ -365,6 +419,11 @@ impl Connector for Member {
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
+        if let Some(former) = self.former()
+            && !self.config.has_one_session()
+        {
+            return former.status(general);
+        }
         if let Some(former) = self.former() {
             let mut status = former.status(general)?;
             let id = &former.config.client_id;

@@ -3,7 +3,7 @@
 //! Invariant: [`Members::outbox`] has an element for each result with QoS 1 or 2 in the session's outbox, in
 //! the same order. So the owner knows how much of the outbox each egress takes.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use embassy_time::Instant;
@@ -11,23 +11,39 @@ use fogfun_core::admin::ConnectorStatus;
 use fogfun_core::connector::io::{ConnectorIndex, SocketRequest};
 use fogfun_core::connector::shared_session::{News, SessionView};
 use fogfun_core::connector::{ConnectorConfig, WorkerApi};
+use fogfun_core::support::Feature;
+use foldhash::fast::FixedState;
+use smol_str::SmolStr;
 
 use super::sessions_of;
 use crate::client::session::{RefusalScope, Session};
-use crate::config::{Format, IdSource, Qos, Retained, Role, SessionConfig, Subscription, TopicPattern};
+use crate::config::{
+    Format, IdSource, Qos, Retained, Role, SessionConfig, Sharing, Subscription, TopicPattern,
+};
 use crate::connector::post::{Post, bytes_of};
 use crate::home_assistant::{birth_topics, is_birth};
 use crate::publish::{OutboxRecord, ReceivedPublish};
 
 pub(in crate::connector) struct Members {
+    sharing: Sharing,
     members: Vec<Member>,
+    /// The indices in `members` of the ingresses, and of the egresses by their names.
+    ingresses: Vec<usize>,
+    egresses: HashMap<SmolStr, usize, FixedState>,
+    /// The topics on which any egress expects Home Assistant's birth message.
+    birth_topics: BTreeSet<String>,
+    /// The state of the connection, as all members were last told. Its counts are zero.
+    told: SessionView,
+    /// The indices in `members` of those whose view may have changed since they were last told.
+    changed: Vec<usize>,
     /// For each result in the shared outbox: its egress's index in `members`, and its size in bytes. The
     /// index is `None` if that egress is no longer in the module.
     outbox: VecDeque<(Option<usize>, u64)>,
-    /// The egresses that may still be sending through their former sessions. The shared session waits for
-    /// them.
+    /// The egresses that may still be sending through their former sessions. A broker's only session waits
+    /// for them.
     awaited: Vec<ConnectorIndex>,
-    awaits_upgrade: bool,
+    /// Whether the session stays disconnected, because a board is too old for it, or it has no members.
+    is_held_back: bool,
     /// How many records the session has received on behalf of other connectors, by QoS.
     passed: [u64; 3],
     /// When any result last left the shared outbox. It shows `status` that the session makes progress, even
@@ -38,9 +54,17 @@ pub(in crate::connector) struct Members {
 struct Member {
     index: ConnectorIndex,
     config: Arc<SessionConfig>,
-    birth_topics: BTreeSet<String>,
     view: SessionView,
     told: SessionView,
+}
+
+impl Member {
+    fn birth_topics(&self) -> BTreeSet<String> {
+        match &self.config.role {
+            Role::Egress(egress) => birth_topics(egress),
+            Role::Ingress { .. } => BTreeSet::new(),
+        }
+    }
 }
 
 impl Members {
@@ -50,25 +74,32 @@ impl Members {
         owner: &SessionConfig,
         module: &[Arc<dyn ConnectorConfig>],
     ) -> Option<Box<Self>> {
-        owner.shared.as_ref()?;
+        let sharing = owner.sharing()?;
         let member = |(index, config): (ConnectorIndex, Arc<SessionConfig>)| Member {
             index,
-            birth_topics: match &config.role {
-                Role::Egress(egress) => birth_topics(egress),
-                Role::Ingress { .. } => BTreeSet::new(),
-            },
             config,
             view: SessionView::default(),
             told: SessionView::default(),
         };
         let is_member = |(_, other): &(_, Arc<SessionConfig>)| other.owner() == Some(&owner.name);
         let members: Vec<_> = sessions_of(module).filter(is_member).map(member).collect();
-        let awaited = members.iter().filter(|it| it.config.is_egress()).map(|it| it.index).collect();
+        let (egresses, ingresses): (Vec<_>, _) =
+            (0..members.len()).partition(|&it| members[it].config.is_egress());
+        let awaited = match sharing {
+            Sharing::OneSession => egresses.iter().map(|&it| members[it].index).collect(),
+            Sharing::Outbox => Vec::new(),
+        };
         Some(Box::new(Self {
+            sharing,
+            ingresses,
+            egresses: egresses.iter().map(|&it| (members[it].config.name.as_str().into(), it)).collect(),
+            birth_topics: members.iter().flat_map(Member::birth_topics).collect(),
             members,
+            told: SessionView::default(),
+            changed: Vec::new(),
             outbox: VecDeque::new(),
             awaited,
-            awaits_upgrade: false,
+            is_held_back: false,
             passed: [0; 3],
             finished_at: None,
         }))
@@ -76,10 +107,28 @@ impl Members {
 
     /// Adds the topics of the other connectors that share the session to the session's subscriptions.
     pub(in crate::connector) fn subscribe(&self, session: &mut SessionConfig) {
-        let Role::Ingress { subscriptions } = &mut session.role else { return };
-        for member in &self.members {
-            subscriptions.extend_from_slice(member.config.subscriptions());
-            subscriptions.extend(member.birth_topics.iter().filter_map(|topic| birth_subscription(topic)));
+        match &mut session.role {
+            Role::Ingress { subscriptions } => {
+                let mut births = BTreeSet::new();
+                for member in &self.members {
+                    subscriptions.extend_from_slice(member.config.subscriptions());
+                    for topic in member.birth_topics() {
+                        if births.insert(topic.clone()) {
+                            subscriptions.extend(birth_subscription(&topic));
+                        }
+                    }
+                }
+            }
+            // The session of an egress subscribes to the birth topics of its entities.
+            Role::Egress(own) => {
+                for member in &self.members {
+                    if let Role::Egress(egress) = &member.config.role
+                        && !birth_topics(egress).is_subset(&birth_topics(own))
+                    {
+                        own.home_assistant.extend_from_slice(&egress.home_assistant);
+                    }
+                }
+            }
         }
     }
 
@@ -100,24 +149,35 @@ impl Members {
         self.awaited.is_empty()
     }
 
-    /// Whether the shared session may connect: all boards must support `oneSession`, and all former sessions
-    /// must be closed. Waiting keeps messages that an older board cannot read out of the log.
+    /// Whether the shared session may connect: all boards must support it, and the awaited former sessions
+    /// must be closed. Waiting keeps messages that an older board cannot read out of the log. A shared outbox
+    /// always sends the results that it already has.
     pub(in crate::connector) fn may_connect(&mut self, worker: &mut dyn WorkerApi) -> bool {
-        let awaits_upgrade = !worker.shared().is_supported();
-        if awaits_upgrade && !self.awaits_upgrade {
-            // The session waits for an older board to be upgraded. Report the broker as unreachable, so that
-            // the node becomes ready without waiting for this session.
+        let features = worker.shared().features();
+        let is_wanted = match self.sharing {
+            Sharing::OneSession => features.has(Feature::SharedSessions),
+            Sharing::Outbox if !self.outbox.is_empty() => true,
+            Sharing::Outbox => features.has(Feature::SharedOutboxes) && !self.members.is_empty(),
+        };
+        if !is_wanted && !self.is_held_back {
+            // Report the broker as unreachable, so that the node becomes ready without waiting for this
+            // session.
             worker.peer().request(SocketRequest::Reached { is_reached: false });
         }
-        self.awaits_upgrade = awaits_upgrade;
-        !awaits_upgrade && self.are_ready()
+        self.is_held_back = !is_wanted;
+        is_wanted && self.are_ready()
+    }
+
+    /// Whether this is a shared outbox without results, whose egresses all have other sessions.
+    pub(in crate::connector) fn is_unused(&self) -> bool {
+        self.sharing == Sharing::Outbox && self.is_held_back
     }
 
     /// Counts a result that enters the outbox.
     pub(in crate::connector) fn on_result(&mut self, record: &OutboxRecord) {
         let position = self.position_of(record);
         if let Some(position) = position {
-            let view = &mut self.members[position].view;
+            let view = self.change_view(position);
             view.taken.add(bytes_of(record));
             view.finished += u64::from(record.qos == Qos::AtMostOnce);
         }
@@ -127,7 +187,7 @@ impl Members {
     }
 
     /// Forwards a received record to the other connectors of the session that subscribe to its topic. Returns
-    /// the record instead if it is for the ingress that owns the session.
+    /// the record instead if it is for the owner.
     pub(in crate::connector) fn pass_on(
         &mut self,
         owner: &SessionConfig,
@@ -135,10 +195,10 @@ impl Members {
         oversize: Option<usize>,
         worker: &mut dyn WorkerApi,
     ) -> Option<ReceivedPublish> {
-        let mut is_status = false;
-        for egress in self.members.iter().filter(|it| it.birth_topics.contains(publish.topic.as_str())) {
-            is_status = true;
-            if is_birth(&publish) {
+        let is_status = self.birth_topics.contains(publish.topic.as_str());
+        if is_status && is_birth(&publish) {
+            for egress in self.members.iter().filter(|it| it.birth_topics().contains(publish.topic.as_str()))
+            {
                 let birth = Post::Received { publish: publish.clone(), oversize };
                 worker.shared().post_at_once(egress.index, birth.into_value());
             }
@@ -146,7 +206,7 @@ impl Members {
         let reads = |config: &SessionConfig| {
             config.subscriptions().iter().any(|topic| topic.pattern.filter_matches(&publish.topic))
         };
-        let ingress = self.members.iter().find(|member| reads(&member.config));
+        let ingress = self.ingresses.iter().map(|&it| &self.members[it]).find(|member| reads(&member.config));
         if ingress.is_none() && (!is_status || reads(owner)) {
             return Some(publish);
         }
@@ -179,24 +239,35 @@ impl Members {
     /// Tells each connector that shares the session about changes of the connection, and of its unsent
     /// results.
     pub(in crate::connector) fn tell(&mut self, now: Instant, session: &Session, worker: &mut dyn WorkerApi) {
-        let finished = self.outbox.len().saturating_sub(session.stored_entries());
-        for (position, bytes) in self.outbox.drain(..finished) {
+        while self.outbox.len() > session.stored_entries()
+            && let Some((position, bytes)) = self.outbox.pop_front()
+        {
             self.finished_at = Some(now);
             let Some(position) = position else { continue };
-            self.members[position].view.unsent.remove(bytes);
-            self.members[position].view.finished += 1;
+            let view = self.change_view(position);
+            view.unsent.remove(bytes);
+            view.finished += 1;
         }
-        for Member { index, view, told, .. } in &mut self.members {
-            view.is_reached = session.reaches_broker();
-            view.is_ready = session.is_ready();
-            view.incarnation = session.incarnation();
+        let connection = SessionView {
+            is_reached: session.reaches_broker(),
+            is_ready: session.is_ready(),
+            incarnation: session.incarnation(),
+            ..SessionView::default()
+        };
+        if std::mem::replace(&mut self.told, connection) != connection {
+            self.changed = (0..self.members.len()).collect();
+        }
+        for position in self.changed.drain(..) {
+            let Member { index, view, told, .. } = &mut self.members[position];
+            *view =
+                SessionView { taken: view.taken, unsent: view.unsent, finished: view.finished, ..connection };
             if std::mem::replace(told, *view) != *view {
                 worker.shared().tell(*index, News::Session(*view));
             }
         }
     }
 
-    /// Adjusts the owning ingress's status: subtracts the records that the other connectors of the session
+    /// Adjusts the owner's status: subtracts the records that the other connectors of the session
     /// report themselves, and adds when the shared outbox last made progress.
     pub(in crate::connector) fn adjust(&self, status: &mut ConnectorStatus) {
         for (count, passed) in status.received_by_qos.iter_mut().zip(self.passed) {
@@ -205,7 +276,7 @@ impl Members {
         status.received = status.received_by_qos.iter().sum();
         status.outbox_entries = self.outbox.iter().filter(|(member, _)| member.is_none()).count() as u64;
         status.outbox_in_flight = 0;
-        if self.awaits_upgrade {
+        if self.is_held_back {
             status.last_error = Some(OLDER_BOARD.to_owned());
         }
         status.published = 0;
@@ -216,13 +287,21 @@ impl Members {
         let bytes = bytes_of(record);
         self.outbox.push_back((position, bytes));
         if let Some(position) = position {
-            self.members[position].view.unsent.add(bytes);
+            self.change_view(position).unsent.add(bytes);
         }
     }
 
+    /// Returns a member's view, and notes that the member must be told about it.
+    fn change_view(&mut self, position: usize) -> &mut SessionView {
+        let member = &mut self.members[position];
+        if member.view == member.told {
+            self.changed.push(position);
+        }
+        &mut member.view
+    }
+
     fn position_of(&self, record: &OutboxRecord) -> Option<usize> {
-        let egress = record.egress()?;
-        self.members.iter().position(|it| it.config.is_egress() && it.config.name.as_str() == egress)
+        self.egresses.get(record.egress()?).copied()
     }
 }
 

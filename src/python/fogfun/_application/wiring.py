@@ -23,9 +23,13 @@ from .app import App, classes_of, settings_of
 _Entries = List[Tuple[Any, Place]]
 
 
-def wiring(app: App, file: str, *, has_exact_numbers: bool = True) -> str:
-    """`file` is the name by which the node starts the program. An older node has no exact numbers."""
-    return "---\n".join([*_settings(app, file), *_ingresses(app, has_exact_numbers), *_egresses(app)])
+def wiring(app: App, file: str, *, has_exact_numbers: bool = True, has_sources: bool = False) -> str:
+    """`file` is the name by which the node starts the program.
+
+    An older node has no exact numbers, and does not know the `source` of an egress.
+    """
+    egresses = _egresses(app, _sources(app) if has_sources else {})
+    return "---\n".join([*_settings(app, file), *_ingresses(app, has_exact_numbers), *egresses])
 
 
 def _settings(app: App, file: str) -> Iterator[str]:
@@ -67,7 +71,7 @@ def _mqtt_ingresses(app: App, topics: _Entries) -> Iterator[str]:
         yield _document("fogfun.mqtt.v1/ingress", spec, place) + _list("topics", entries)
 
 
-def _egresses(app: App) -> Iterator[str]:
+def _egresses(app: App, sources: Mapping[str, Mapping[str, Any]]) -> Iterator[str]:
     """Equal outputs share an egress."""
     written: dict[str, Any] = {}
     bool_topics = _bool_topics(app)
@@ -75,12 +79,28 @@ def _egresses(app: App) -> Iterator[str]:
         first = written.setdefault(output.id, output)
         if first is output:
             kind, spec = output.document(bool_topics)
+            if kind == "fogfun.mqtt.v1/egress":
+                spec.update(sources.get(output.id, {}))
             yield _document(kind, spec, output.place)
         elif first.document(bool_topics) != output.document(bool_topics):
             raise output.place.error(
                 f"this output differs from the one at {first.place}, but both would be the egress"
                 f' {output.id}: make them equal, or give one `Output` a `name="…"`'
             )
+
+
+def _sources(app: App) -> dict[str, dict[str, Any]]:
+    """Returns the keys that tell the node whether an egress serves an output or only fields, by its id."""
+    sources: dict[str, dict[str, Any]] = {}
+    for members in classes_of(app).values():
+        of_fields = {field.output for field in members.fields.values()}
+        for output in members.outputs:
+            source = sources.setdefault(output.id, {"source": "field"})
+            if output not in of_fields:
+                source["source"] = "output"
+            if output.has_keywords_in_topic():
+                source["sourceTopic"] = output.to
+    return sources
 
 
 def _bool_topics(app: App) -> set[str]:

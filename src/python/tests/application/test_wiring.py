@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import unittest
 
 from fogfun._application.wiring import wiring
@@ -104,6 +105,22 @@ class Mqtt(unittest.TestCase):
         lamp = f"class Lamp(Function, app=app):\n    out = {light}"
         [egress] = documents("egress", MQTT, ('Output("out/{id}", str)', light), more=lamp)
         self.assertEqual(egress[0], "kind: fogfun.mqtt.v1/egress  # support.py:5")
+
+    def test_only_a_node_that_asks_learns_which_egresses_are_of_fields(self) -> None:
+        more = """class Lamp(Function, app=app):
+    level: int = Field(0, publish="level/{id}")
+    text: str = Field("", publish="text/{id}")
+    say = Output("text/{id}", str, retain=True)
+    switch = Output("lamp/{room}", bool)
+    hook = Output("http://localhost/hook", str)
+"""
+        app = load(METER + more, MQTT)
+        self.assertNotIn("source", wiring(app, "app.py"))
+        text = wiring(app, "app.py", has_sources=True)
+        sources = dict(re.findall(r"id: home/(.*)\n(?:  .*\n)*  source: (.*)", text))
+        outputs = dict.fromkeys(["out.id", "text.id", "lamp.room"], "output")
+        self.assertEqual(sources, {"level.id": "field", **outputs})
+        self.assertIn('sourceTopic: "lamp/{room}"', text)
 
 
 class Payloads(unittest.TestCase):

@@ -213,6 +213,21 @@ fn moved_results_wait_for_their_subscriber() {
 }
 
 #[test]
+fn the_moved_backlog_of_an_output_waits_for_its_subscriber() {
+    let output = MODULE.replace("test/out, address: listener", "test/out, source: output");
+    let at = |address| format!("{output}\n---\nkind: fogfun.mqtt.v1/broker\nspec: {{address: '{address}'}}");
+    let mut rig = Rig::of(1, limits(), &at("mqtt://broker"), |_| ());
+    rig.publish("in/a", "1", 0);
+    rig.change_module(&at("listener"));
+    rig.live();
+    rig.publish("in/a", "2", 0);
+    rig.wait(10_000);
+    let client = rig.subscriber(persistent("s"), "out/#", 1);
+    rig.wait(10);
+    assert_eq!(rig.drain(client), ["1", "2"]);
+}
+
+#[test]
 fn moved_results_without_a_subscriber_are_counted() {
     let mut rig = moved(1);
     let is_held = |rig: &mut Rig| rig.bench.status(0).connectors.iter().any(|it| !it.problems.is_empty());

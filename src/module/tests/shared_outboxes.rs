@@ -1,0 +1,64 @@
+//! Which egresses use the sessions that the outputs and the fields of objects share.
+
+use fogfun_core::state::key::Direction;
+
+use super::parse;
+use crate::Specification;
+
+const MODULE: &str = "
+kind: fogfun.mqtt.v1/broker
+spec: {address: 'mqtt://attic', user: home}
+---
+kind: fogfun.mqtt.v1/broker
+spec: {name: hub, address: 'mqtt://attic'}
+---
+kind: fogfun.mqtt.v1/ingress
+spec: {id: home/mqtt, topics: [{topic: 'in/{id}', format: text, targets: [home/a]}]}
+---
+kind: fogfun.mqtt.v1/egress
+spec: {id: home/lamp, source: output, sourceTopic: 'lamp/room-{room}/set'}
+---
+kind: fogfun.mqtt.v1/egress
+spec: {id: home/level, source: field, topic: 'level/{caller.id}', format: text}
+";
+
+/// The owners of the sessions of the output and the field.
+fn owners(module: &Specification) -> Vec<&str> {
+    let egresses = module.mqtt().filter(|session| session.is_egress());
+    egresses.map(|egress| egress.owner().map_or("own", |owner| owner.name())).collect()
+}
+
+#[test]
+fn outputs_share_one_session_and_fields_another_unless_their_settings_need_their_own() {
+    for (before, after, expected) in [
+        ("user: home", "user: home, oneSession: false", ["own", "own"]),
+        ("user: home", "user: home, oneSession: true", ["mqtt", "mqtt"]),
+        ("user: home", "user: home, protocol: 3.1.1", ["outputs", "own"]),
+        ("'mqtt://attic', user: home", "listener", ["own", "own"]),
+        ("id: home/mqtt", "id: home/mqtt, clientId: mine", ["own", "own"]),
+        ("source: output", "source: output, qos: 1, giveUpAfter: 1 h", ["outputs", "fields"]),
+        ("source: output", "source: output, rate: 1/s", ["own", "fields"]),
+        ("source: output", "source: output, user: other", ["own", "fields"]),
+        ("source: output", "source: output, clientId: mine", ["own", "fields"]),
+        ("source: output", "source: output, keepAlive: 1 min", ["own", "fields"]),
+        ("source: output", "source: output, broker: hub", ["own", "fields"]),
+        ("source: output", "source: output, address: 'mqtt://attic'", ["own", "fields"]),
+        ("source: field, ", "", ["outputs", "own"]),
+        ("level/{caller.id}", "lamp/{caller.id}/set", ["outputs", "outputs"]),
+        ("level/{caller.id}", "lamp/room-hall/set", ["outputs", "outputs"]),
+        ("level/{caller.id}", "lamp/floor-{caller.id}/set", ["outputs", "fields"]),
+        ("level/{caller.id}", "lamp/{caller.id}", ["outputs", "fields"]),
+    ] {
+        assert_eq!(owners(&parse(&MODULE.replace(before, after)).unwrap()), expected, "{after}");
+    }
+}
+
+#[test]
+fn the_shared_outboxes_log_in_as_the_broker_says_and_are_no_egresses() {
+    let module = parse(MODULE).unwrap();
+    let ids: Vec<_> = module.sessions().map(|session| session.client_id.as_str()).collect();
+    assert_eq!(ids, ["", "-outputs", "-fields"].map(|part| format!("fogfun-home-mqtt{part}-{{identity}}")));
+    assert!(module.sessions().all(|session| session.user.as_deref() == Some("home")));
+    assert_eq!(module.named(Direction::Out).len(), 2);
+    assert_eq!(module.brokered_count(), 3, "an older board compares this number");
+}

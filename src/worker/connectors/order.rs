@@ -1,0 +1,165 @@
+//! An *order group*: the egresses of a shared session whose results leave in the order of their arrival.
+//!
+//! ```text
+//! backlog of valve   11       14 15     ─┐
+//! backlog of pump       12 13       16  ─┴─ the lowest number first ─▶ the shared outbox
+//! ```
+//! Each egress keeps its own backlog. The order is stored only in the arrival numbers, which the backlogs'
+//! keys have anyway.
+//!
+//! Invariants:
+//! - A result's number is above those of all earlier results of its group on this worker. The counter of its
+//!   key group stores that number, so a start continues from the highest counter of the group's egresses.
+//! - While one egress of the group has a line, the new results of all of them enter their backlogs.
+//! - An egress that is closed holds up the later results of the others. That ends when the session connects,
+//!   the wait for the clock is over, or a former session has finished. Damage and refusals may last, so they
+//!   hold up no other egress.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+
+use embassy_time::Instant;
+use fogfun_core::connector::ConnectorConfig;
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::value::Address;
+use fogfun_core::value::key_group::KeyGroup;
+
+use super::backlog::MOVED_BYTES;
+use super::growth::LowWater;
+use crate::memory::Share;
+use crate::{Notes, SESSION_TYPE, Worker};
+
+#[derive(Default)]
+pub(super) struct OrderGroup {
+    /// The number of its egresses, on all workers.
+    pub(super) egresses: usize,
+    last_arrival: u64,
+    /// Whether one of its backlogs may have a line.
+    pub(super) has_line: bool,
+    /// The bytes that its egresses on this worker have in the shared outbox.
+    pub(super) outbox_bytes: usize,
+    pub(super) low_water: LowWater,
+}
+
+impl OrderGroup {
+    /// Returns the groups of a module, and for each connector the index of its group.
+    pub(super) fn all_of(module: &[Arc<dyn ConnectorConfig>]) -> (Vec<Self>, Vec<Option<usize>>) {
+        let mut keys = Vec::new();
+        let mut groups = Vec::<Self>::new();
+        let mut join = |key| {
+            let group = keys.iter().position(|other| *other == key).unwrap_or(keys.len());
+            if group == keys.len() {
+                keys.push(key);
+                groups.push(Self::default());
+            }
+            groups[group].egresses += 1;
+            group
+        };
+        let of_connectors = module.iter().map(|config| config.order_key().map(&mut join)).collect();
+        (groups, of_connectors)
+    }
+}
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// At a start, makes the new results of an egress's group follow those that the egress has stored.
+    pub(super) fn recover_order(&mut self, index: usize) {
+        let slot = &self.connectors.slots[index];
+        let Some(group) = slot.order_group else { return };
+        let group = &mut self.connectors.order_groups[group];
+        group.last_arrival = group.last_arrival.max(self.storage.arrivals()[slot.home().group.index()]);
+        group.has_line |= slot.backlog.has_line();
+    }
+
+    /// Issues the arrival number of a message to a function or a connector.
+    #[inline]
+    pub(crate) fn next_arrival_at(&mut self, target: &Address, key_group: KeyGroup) -> u64 {
+        if !self.connectors.order_groups.is_empty()
+            && *target.function_type() == SESSION_TYPE
+            && let Some(index) = self.connectors.find(target.id())
+        {
+            return self.next_arrival_of(index, key_group);
+        }
+        self.storage.next_arrival(key_group)
+    }
+
+    /// Issues the arrival number of a value for a connector on this worker.
+    #[inline]
+    pub(super) fn next_arrival_of(&mut self, index: usize, key_group: KeyGroup) -> u64 {
+        let Some(group) = self.connectors.slots[index].order_group else {
+            return self.storage.next_arrival(key_group);
+        };
+        let group = &mut self.connectors.order_groups[group];
+        self.storage.restore_arrival(key_group, group.last_arrival);
+        group.last_arrival = self.storage.next_arrival(key_group);
+        group.last_arrival
+    }
+
+    /// Moves a page of a group's oldest results to the shared outbox, if that has room.
+    pub(super) fn refill_in_order(&mut self, now: Instant, group: usize) {
+        let outbox_bytes = self.connectors.order_groups[group].outbox_bytes;
+        let bytes_max = self.connectors.outbox_bytes_max(self.account.share(Share::Outboxes));
+        if outbox_bytes > bytes_max || !self.has_room_to_refill(outbox_bytes) {
+            return;
+        }
+        let merged = self.lines_of(group).filter(|&index| !self.connectors.slots[index].is_separate());
+        let mut heads: BinaryHeap<_> = merged.map(|index| self.head_of(index)).collect();
+        let mut room = self.account.page_bytes();
+        while room > 0
+            && let Some(Reverse((_, index))) = heads.pop()
+            && !self.connectors.slots[index].condition.is_closed
+        {
+            let last = heads.peek().map_or(u64::MAX, |Reverse((first, _))| *first);
+            match self.refill_up_to(now, index, last, room) {
+                Ok(bytes) => room = room.saturating_sub(bytes),
+                Err(error) => {
+                    self.report_unreadable(index, error);
+                    continue;
+                }
+            }
+            if self.connectors.slots[index].backlog.has_line() {
+                heads.push(self.head_of(index));
+            }
+        }
+        let has_line = self.lines_of(group).next().is_some();
+        self.connectors.order_groups[group].has_line = has_line;
+        self.flush_connectors(now);
+    }
+
+    /// Moves an egress's results up to the number `last` to the outbox. Returns how much of `room` they took.
+    fn refill_up_to(
+        &mut self,
+        now: Instant,
+        index: usize,
+        last: u64,
+        room: usize,
+    ) -> Result<usize, BaseError> {
+        let slot = &mut self.connectors.slots[index];
+        let address = slot.home().address.clone();
+        let page = slot.backlog.read_line_up_to(&self.storage, &address, last, room)?;
+        let bytes = page.records.iter().map(|record| record.bytes + MOVED_BYTES).sum();
+        for record in page.records {
+            self.move_to_outbox(now, index, &address, record);
+        }
+        if let Some(next) = page.next {
+            self.connectors.slots[index].backlog.skip_to(next);
+        }
+        self.report_lost(index);
+        Ok(bytes)
+    }
+
+    /// The undamaged egresses of a group whose backlogs have a line.
+    fn lines_of(&self, group: usize) -> impl Iterator<Item = usize> {
+        self.connectors.awake.slots().iter().copied().filter(move |&index| {
+            let slot = &self.connectors.slots[index];
+            slot.order_group == Some(group)
+                && slot.backlog.has_line()
+                && !self.storage.is_damaged(slot.home().group)
+        })
+    }
+
+    /// An egress's entry in the heap of a merge.
+    fn head_of(&self, index: usize) -> Reverse<(u64, usize)> {
+        Reverse((self.connectors.slots[index].backlog.first(), index))
+    }
+}

@@ -1,0 +1,245 @@
+//! Moves records from the backlogs to their outboxes, and pauses the worker while the backlogs are full.
+//!
+//! The backlogs of a worker share their storage, so an egress may use the room that the others do not need.
+//! While a peer is connected, its backlog also counts as full as soon as it grows, so functions cannot outrun
+//! a slow peer. A backlog whose records expire is exempt from that.
+
+use embassy_time::Instant;
+use fogfun_core::admin::{AlarmKind, EventText, wording};
+use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::value::Address;
+
+use super::backlog::{BacklogRecord, MOVED_BYTES};
+use super::growth::Level;
+use super::held_senders::Room;
+use super::records::Via;
+use super::{Slot, TopicHash, expired_results};
+use crate::damage::unless_damaged;
+use crate::mailbox::key_of;
+use crate::memory::{Share, Stage};
+use crate::{Notes, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Moves a page of each backlog or order group to its outbox if there is room, and checks their bounds.
+    pub(crate) fn advance_backlogs(&mut self, now: Instant) {
+        self.connectors.next_read = None;
+        if !self.connectors.may_have_backlog {
+            return;
+        }
+        if !self.lifecycle.is_stopping() {
+            self.refill_outboxes(now);
+        }
+        let is_outrun = self.observe_backlogs(now) > self.account.stage(Stage::OpenIntake) as u64;
+        let bytes = self.connectors.backlog_bytes();
+        let bytes_max = self.connectors.backlog_bytes_max(self.config.limits.backlog_bytes_max);
+        self.connectors.growth.observe(now, bytes, bytes_max);
+        self.account.set_backlog_full(is_outrun || bytes > bytes_max);
+        if !self.connectors.has_backlog() {
+            self.connectors.on_backlogs_empty();
+        }
+    }
+
+    fn refill_outboxes(&mut self, now: Instant) {
+        let mut from = 0;
+        while let Some(index) = self.connectors.awake.next(from) {
+            from = index + 1;
+            let slot = &self.connectors.slots[index];
+            if !slot.backlog.is_empty()
+                && self.storage.is_sound(slot.home().group)
+                && !self.connectors.is_closed_by_move(index)
+                && let Err(error) = self.advance_backlog(now, index)
+            {
+                self.report_unreadable(index, error);
+            }
+        }
+        for group in 0..self.connectors.order_groups.len() {
+            if self.connectors.order_groups[group].has_line {
+                self.refill_in_order(now, group);
+            }
+        }
+    }
+
+    /// Returns the most bytes by which a backlog or an order group has grown while it could drain.
+    fn observe_backlogs(&mut self, now: Instant) -> u64 {
+        let connectors = &mut self.connectors;
+        let is_sound = |slot: &Slot| !self.storage.is_damaged(slot.home().group);
+        let mut grown = 0;
+        for &index in connectors.awake.slots() {
+            let slot = &mut connectors.slots[index];
+            slot.observe_outflow(now);
+            if slot.order_group.is_none() && !slot.backlog.is_empty() {
+                let can_drain = is_sound(slot) && !slot.overflows_to_backlog();
+                let level = Level { bytes: slot.backlog.bytes_without_refused(), can_drain };
+                grown = grown.max(slot.backlog.low_water.observe(level));
+            }
+        }
+        for (number, group) in connectors.order_groups.iter_mut().enumerate() {
+            let mut level = Level { bytes: 0, can_drain: true };
+            let awake = connectors.awake.slots().iter().map(|&index| &connectors.slots[index]);
+            for slot in awake.filter(|slot| slot.order_group == Some(number) && is_sound(slot)) {
+                level.can_drain &= !slot.condition.is_away && !slot.condition.is_closed;
+                if !slot.has_expiring_backlog {
+                    level.bytes += slot.backlog.bytes_without_refused();
+                }
+            }
+            grown = grown.max(group.low_water.observe(level));
+        }
+        grown
+    }
+
+    /// Reports that a backlog cannot be read. Damage has an alarm of its own.
+    pub(super) fn report_unreadable(&mut self, index: usize, error: BaseError) {
+        if let Err(error) = unless_damaged::<()>(Err(error)) {
+            let text = EventText::about(self.connectors.slots[index].config.name(), &error.to_string());
+            self.outputs.event(AlarmKind::BacklogUnread, text);
+        }
+    }
+
+    /// Reports the records of a backlog that no read can find any more.
+    pub(super) fn report_lost(&mut self, index: usize) {
+        let slot = &mut self.connectors.slots[index];
+        if let lost @ 1.. = slot.backlog.take_lost() {
+            let reason = format!("storage has lost {}", wording::count(lost, "record"));
+            self.outputs
+                .event(AlarmKind::BacklogDamaged, EventText::about(slot.home().address.id(), &reason));
+        }
+    }
+
+    fn advance_backlog(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        if self.connectors.slots[index].has_expiring_backlog {
+            self.give_up_expired(now, index)?;
+        }
+        let condition = self.connectors.slots[index].condition;
+        if condition.is_closed || !self.has_room_to_refill(condition.bytes.outbox) {
+            return Ok(());
+        }
+        if !self.connectors.slots[index].backlog.refused.is_empty() {
+            self.retry_refused(now, index)?;
+        }
+        if self.connectors.slots[index].condition.is_closed || self.connectors.order_group(index).is_some() {
+            return Ok(());
+        }
+        self.refill_outbox(now, index)
+    }
+
+    /// Moves records from an egress's backlog to its outbox: first a page of those that were skipped earlier,
+    /// if their senders have room again, and then a page of the unread ones.
+    fn refill_outbox(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let records = self.connectors.slots[index].backlog.records();
+        let held_due = self.connectors.held_due(index, outboxes_bytes);
+        if let Some(from) = held_due {
+            self.refill_from_held(now, index, from)?;
+        }
+        let is_line_due = self.connectors.slots[index].backlog.has_line()
+            && self.connectors.has_outbox_room(index, outboxes_bytes)
+            && self.connectors.held_due(index, outboxes_bytes).is_none();
+        if is_line_due {
+            self.refill_from_line(now, index)?;
+        } else if held_due.is_none() {
+            return Ok(());
+        }
+        self.report_lost(index);
+        let slot = &self.connectors.slots[index];
+        if slot.orders_by_sender && slot.backlog.records() == records {
+            self.connectors.read_again_at(now);
+        }
+        self.flush_connectors(now);
+        Ok(())
+    }
+
+    fn refill_from_held(&mut self, now: Instant, index: usize, from: u64) -> Result<(), BaseError> {
+        let slot = &mut self.connectors.slots[index];
+        let address = slot.home().address.clone();
+        let page = slot.backlog.read_held(&self.storage, &address, from, self.account.page_bytes())?;
+        let last = page.last().map(|record| record.arrival);
+        for record in page {
+            // Skip a damaged record, whose sender is unknown. It is counted as lost once no sender has
+            // skipped records left.
+            let Some(envelope) = &record.envelope else { continue };
+            let sender = envelope.caller.as_ref();
+            let room = self.connectors.room_of(index, sender, self.account.share(Share::Outboxes));
+            if self.connectors.slots[index].backlog.held.take(sender, record.arrival, room) {
+                self.move_to_outbox(now, index, &address, record);
+            }
+        }
+        self.connectors.slots[index].backlog.end_held(last);
+        Ok(())
+    }
+
+    fn refill_from_line(&mut self, now: Instant, index: usize) -> Result<(), BaseError> {
+        let outboxes_bytes = self.account.share(Share::Outboxes);
+        let slot = &mut self.connectors.slots[index];
+        let address = slot.home().address.clone();
+        let page = slot.backlog.read_line(&self.storage, &address, self.account.page_bytes())?;
+        for record in page.into_iter().take(slot.room()) {
+            let slot = &self.connectors.slots[index];
+            if let Some(envelope) = &record.envelope
+                && slot.orders_by_sender
+                && let sender = envelope.caller.as_ref()
+                && (slot.backlog.held.contains(sender)
+                    || self.connectors.room_of(index, sender, outboxes_bytes) == Room::Used)
+            {
+                self.connectors.slots[index].backlog.pass_over(sender, record.arrival);
+            } else {
+                self.move_to_outbox(now, index, &address, record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the key of a record that has left its backlog.
+    pub(super) fn delete_from_backlog(&mut self, now: Instant, address: &Address, record: &BacklogRecord) {
+        self.epochs.mark_dirty(now);
+        self.epochs.add_dirty(record.bytes + MOVED_BYTES);
+        // Keep the delete in memory only if a later read could find the record again. Usually later reads
+        // start after it, and the delete goes only into the frame.
+        let key = key_of(address, record.arrival);
+        match key.to_vec() {
+            bytes if record.topic().is_some() || self.storage.overlay().shadows(&bytes) => {
+                self.storage.write(bytes, None)
+            }
+            _ => self.epochs.delete(&key),
+        }
+    }
+
+    /// Deletes a record from a backlog, and passes it to its connector. If the peer has refused an earlier
+    /// result of the same topic, the record stays in the backlog behind that one.
+    pub(super) fn move_to_outbox(
+        &mut self,
+        now: Instant,
+        index: usize,
+        address: &Address,
+        mut record: BacklogRecord,
+    ) {
+        let slot = &mut self.connectors.slots[index];
+        slot.backlog.remove(&record);
+        let arrival = record.arrival;
+        let is_retry = record.topic().is_some();
+        if !is_retry
+            && let Some(topic) = record.envelope.as_ref().and_then(|envelope| slot.held_topic(envelope))
+            && let Some(envelope) = record.envelope.take_if(|envelope| !slot.has_expired(now, envelope))
+        {
+            self.hold(now, index, topic, arrival, envelope);
+            return;
+        }
+        self.delete_from_backlog(now, address, &record);
+        if is_retry && let Some(envelope) = &mut record.envelope {
+            TopicHash::erase(envelope);
+        }
+        match record.envelope {
+            Some(envelope) if self.connectors.slots[index].takes_in(&envelope) => {
+                let via = Via::Backlog { time_ms: envelope.time_ms() };
+                self.pass_to_ingress(now, index, via, &envelope);
+            }
+            Some(envelope) if self.connectors.slots[index].has_expired(now, &envelope) => {
+                self.dead_letter_for(now, index, envelope, expired_results::reason());
+            }
+            Some(envelope) => _ = self.send_value(now, index, arrival, envelope, true),
+            None => self.outputs.event(
+                AlarmKind::BacklogDamaged,
+                EventText::about(address.id(), &format!("record {arrival} is damaged on storage")),
+            ),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! An egress without work takes no part in the worker's turns and epochs.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use embassy_time::Instant;
+use fogfun_core::connector::{
+    Connector, ConnectorConfig, ConnectorRole, Opening, Outgoing, SendError, WorkerApi,
+};
+use fogfun_core::state::epoch::Epoch;
+use fogfun_core::state::frame::FrameBuilder;
+use fogfun_core::value::TypeName;
+
+use super::bench::*;
+
+static NAME: TypeName = TypeName::from_static("test/idle");
+
+/// An egress that notes each call. Its one timeout is an hour after the start.
+#[derive(Clone, Default, Debug)]
+struct Probe {
+    calls: Arc<Mutex<Vec<&'static str>>>,
+    due: Option<Instant>,
+}
+
+impl Probe {
+    fn note(&self, call: &'static str) {
+        self.calls.lock().unwrap().push(call);
+    }
+
+    fn take_calls(&self) -> Vec<&'static str> {
+        std::mem::take(&mut self.calls.lock().unwrap())
+    }
+}
+
+impl ConnectorConfig for Probe {
+    fn name(&self) -> &TypeName {
+        &NAME
+    }
+
+    fn role(&self) -> ConnectorRole {
+        ConnectorRole::Egress
+    }
+
+    fn place(&self) -> String {
+        "attic:9".to_owned()
+    }
+
+    fn open(self: Arc<Self>, now: Instant, _: Opening<'_>) -> Box<dyn Connector> {
+        Box::new(Self {
+            calls: Arc::clone(&self.calls),
+            due: Some(now + embassy_time::Duration::from_secs(3_600)),
+        })
+    }
+}
+
+impl Connector for Probe {
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.note("poll");
+        self.due
+    }
+
+    fn handle_timeout(&mut self, _: Instant) {
+        self.note("timeout");
+        self.due = None;
+    }
+
+    fn flush(&mut self, _: Instant, _: &mut dyn WorkerApi) {
+        self.note("flush");
+    }
+
+    fn handle_outgoing(
+        &mut self,
+        _: Instant,
+        _: Outgoing<'_>,
+        _: &mut dyn WorkerApi,
+    ) -> Result<(), SendError> {
+        Ok(())
+    }
+
+    fn cut(&mut self, _: Epoch, _: &mut FrameBuilder) {
+        self.note("cut");
+    }
+}
+
+fn handle(bench: &mut Bench, text: &'static str) {
+    bench.send(&address("test/a", "a"), text);
+    bench.settle();
+    bench.commit();
+}
+
+/// Returns a node that has committed once since its start.
+fn idle() -> (Bench, Probe) {
+    let sender = || module(|context, text| if text == "send" { context.egress(&NAME, "x") } else { Ok(()) });
+    let probe = Probe::default();
+    let mut bench = Bench::new(1, limits(), sender());
+    bench.restart_with_kind(sender(), probe.clone());
+    handle(&mut bench, "count");
+    probe.take_calls();
+    (bench, probe)
+}
+
+#[test]
+fn an_idle_egress_is_not_called_until_its_timeout() {
+    let (mut bench, probe) = idle();
+    handle(&mut bench, "count");
+    assert!(!bench.is_timeout_due());
+    assert_eq!(probe.take_calls(), [""; 0]);
+    bench.pass_time(Duration::from_secs(3_600));
+    assert!(probe.take_calls().contains(&"timeout"));
+}
+
+#[test]
+fn a_result_between_a_cut_and_its_commit_keeps_the_egress_awake_for_the_next_cut() {
+    let (mut bench, probe) = idle();
+    bench.cut();
+    bench.gather();
+    bench.send(&address("test/a", "a"), "send");
+    bench.settle();
+    bench.tell_committed();
+    assert!(!probe.take_calls().contains(&"cut"));
+    bench.commit();
+    assert!(probe.take_calls().contains(&"cut"));
+    handle(&mut bench, "count");
+    assert_eq!(probe.take_calls(), [""; 0]);
+}
