@@ -168,7 +168,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         problems.extend(of_subscriptions(status));
         problems.extend(schedules::of_schedules(status));
         problems.extend(of_problems(status, &clock));
-        problems.extend(status.connectors().filter_map(backlogs::of_backlog));
+        problems.extend(status.workers.iter().filter_map(backlogs::of_backlogs));
         problems.extend(listener::of_listener(status));
         problems.extend(former_sessions::of_former_sessions(node));
         problems.extend(former_sessions::of_removed_egresses(status));

@@ -9,7 +9,7 @@ use fogfun_core::admin::AdminRequest;
 use fogfun_core::state::key::SESSION_TYPE;
 
 use super::arguments::{MessagesCommand, MessagesDrop};
-use super::{Exit, Failure, ask, print, status};
+use super::{Exit, Failure, ask, print, print_error, status};
 
 pub(super) fn messages(command: MessagesCommand) -> Result<Exit, Failure> {
     let MessagesCommand::Drop(arguments) = command;
@@ -60,7 +60,24 @@ fn drop_messages(arguments: MessagesDrop) -> Result<Exit, Failure> {
         return Err(Failure(exit, text));
     }
     print(&format!("dropped: {dropped}"));
+    if dropped < waiting {
+        tell_of_shared_outbox(&data, &name);
+    }
     Ok(Exit::Done)
+}
+
+/// Says where an egress's remaining results are, if they are in flight in a session that it shares.
+fn tell_of_shared_outbox(data: &Path, egress: &str) {
+    if let Ok(status) = status::of_running(data)
+        && let Some(egress) = status.connectors().find(|it| it.name == egress && it.outbox_in_flight > 0)
+        && let Some(session) = &egress.shares
+    {
+        print_error(&format!(
+            "still in flight in a shared session: {}. `fogfun messages drop {session}` drops them, together \
+             with those of its other egresses",
+            egress.outbox_in_flight
+        ));
+    }
 }
 
 /// Deletes the MQTT sessions of a site or a client id at the built-in broker, with their queues.

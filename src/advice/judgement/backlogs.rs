@@ -1,11 +1,16 @@
-//! Warns before the results that wait for one egress fill its storage, which stops all functions.
+//! Warns before the results that wait for a worker's egresses fill their storage, which stops all functions.
 
-use fogfun_core::admin::ConnectorStatus;
+use fogfun_core::admin::WorkerStatus;
 use fogfun_core::admin::wording::duration;
 
 use super::{AlarmKind, Problem};
 
-pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Problem> {
+pub(super) fn of_backlogs(worker: &WorkerStatus) -> Option<Problem> {
+    // The egress with the largest backlog reports the storage that all of them fill.
+    let waiting = worker.connectors.iter().filter(|egress| egress.backlog_percent.is_some());
+    let egress = waiting
+        .clone()
+        .max_by_key(|it| (it.backlog_percent, it.backlog_full_in_ms.is_some(), it.outbox_entries))?;
     let percent = egress.backlog_percent?.min(100);
     let is_soon = percent > 0 && egress.backlog_full_in_ms.is_some_and(|ms| ms < SOON_MS);
     if percent < PERCENT_MIN && !is_soon {
@@ -17,7 +22,13 @@ pub(super) fn of_backlog(egress: &ConnectorStatus) -> Option<Problem> {
         None => ". When it is full, all functions stop".to_owned(),
     };
     let name = &egress.name;
-    let text = format!("The results that wait for {name} fill {percent} % of its storage{outlook}");
+    let text = match waiting.count() {
+        1 => format!("The results that wait for {name} fill {percent} % of its storage{outlook}"),
+        all => format!(
+            "The results that wait for {all} egresses fill {percent} % of their storage, and {name} has the \
+             most{outlook}"
+        ),
+    };
     let advice = if egress.is_on_demand {
         "Bring the server back, drop the results, set the egress's `giveUpAfter` (`give_up_after` in Python \
          and Rust), or raise `base_bytes` in the board file."

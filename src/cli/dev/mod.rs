@@ -181,7 +181,7 @@ impl Runner<'_> {
     fn has_ended_sessions(&self) -> bool {
         let data = self.node.data();
         let is_marked = dev_mark::is_set(data);
-        let mut sessions = self.specification.at_brokers.iter();
+        let mut sessions = self.specification.sessions();
         data.join("log").exists()
             && sessions.any(|it| self.records.is_temporary(&it.broker) || is_marked && !it.names_client_id())
     }
@@ -194,7 +194,7 @@ impl Runner<'_> {
         if self.mode == Mode::Live
             && let Some(identity) = self.node.identity
         {
-            let all = self.specification.at_brokers.iter();
+            let all = self.specification.sessions();
             let lasting: Vec<_> = all.filter(|session| !self.records.is_temporary(&session.broker)).collect();
             sessions::end(&lasting, self.node.data(), identity);
         }

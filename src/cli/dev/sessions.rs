@@ -36,7 +36,7 @@ pub(super) fn end(sessions: &[&Declared<SessionConfig>], data: &Path, identity: 
         ));
     }
     let mut unreachable = Vec::new();
-    for session in sessions.iter().filter(|session| session.owner().is_none()) {
+    for session in sessions {
         let place = session.broker.place();
         if session.names_client_id() {
             print(&format!(

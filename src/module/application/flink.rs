@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fogfun_core::connector::ConnectorRole;
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::config::RetryPolicy;
 use fogfun_core::value::TypeName;
@@ -101,7 +102,8 @@ impl Application {
     /// Lists the parts that need a FogFun node, because Flink cannot run them.
     fn node_only_parts(&self) -> Vec<String> {
         let connectors = self.connectors();
-        let others = connectors.iter().map(|config| config.name());
+        let declared = connectors.iter().filter(|config| config.role() != ConnectorRole::SharedOutbox);
+        let others = declared.map(|config| config.name());
         let kafka = self.of_kind::<KafkaConfig>();
         let others = others.filter(|name| kafka.iter().all(|(_, kafka)| kafka.name != **name));
         let mut parts: Vec<_> = others.map(|name| format!("`{name}`, which does not use Kafka,")).collect();

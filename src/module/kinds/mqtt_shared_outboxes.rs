@@ -12,7 +12,7 @@ use fogfun_core::value::TypeName;
 use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SharedSession, Sharing};
 
 use super::mqtt_one_session::{self, SESSION_KEYS, has_qos_2, is_at, text_entry};
-use super::result_sources::sources_of;
+use super::result_sources::{source_of, sources_of};
 use super::{Specification, mqtt_broker, mqtt_egress};
 use crate::error::Report;
 use crate::settings::Declared;
@@ -23,9 +23,12 @@ impl Specification {
     pub(crate) fn share_outboxes(&mut self, documents: &[Yaml]) {
         let Some(document) = mqtt_broker::find(documents, None) else { return };
         let Some(broker) = document.find("spec") else { return };
-        let sources = sources_of(&self.at_brokers, |session| is_at(&session.spec, broker));
-        let Some((first, _)) = sources.first() else { return };
-        let application = self.at_brokers[*first].name.namespace().to_owned();
+        let is_here = |session: &Declared<SessionConfig>| is_at(&session.spec, broker);
+        let Some(first) = self.at_brokers.iter().find(|it| is_here(it) && source_of(it).is_some()) else {
+            return;
+        };
+        let application = first.name.namespace().to_owned();
+        let sources = sources_of(&self.at_brokers, |it| is_here(it) && !has_own_settings(it, broker));
         let is_allowed = self.allows_shared_outboxes(broker);
         for (source, name) in OUTBOXES {
             if self.ids().iter().any(|(id, _)| **id == name) {
@@ -38,8 +41,7 @@ impl Specification {
             let is_too_slow = source == ResultSource::Field && owner.broker.protocol == Protocol::V311;
             let mut members = Vec::new();
             if is_allowed && !is_too_slow && !owner.broker.is_listener() {
-                let of_source = sources.iter().filter(|(_, other)| *other == source).map(|(index, _)| *index);
-                members.extend(of_source.filter(|&index| !has_own_settings(&self.at_brokers[index], broker)));
+                members.extend(sources.iter().filter(|(_, other)| *other == source).map(|(index, _)| *index));
             }
             let config = Arc::make_mut(&mut owner.config);
             config.client_id = format!("fogfun-{application}-mqtt-{}-{IDENTITY}", name.name());

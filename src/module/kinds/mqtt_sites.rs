@@ -88,7 +88,7 @@ impl Specification {
         let Some(listener) = &self.listener else { return };
         let Some((sites, node)) = listener.sites.as_ref().zip(listener.spec.find("sites")) else { return };
         let mut has_egress = false;
-        for session in &self.at_listener {
+        for session in self.at_listener.iter().filter(|session| !session.is_shared_outbox()) {
             let Role::Egress(egress) = &session.role else { continue };
             let of_program = topics.iter().filter(|(id, _)| id == session.name.as_str()).map(|(_, it)| it);
             let templates: Vec<_> = egress.topic.iter().map(|it| &it.text).chain(of_program).collect();

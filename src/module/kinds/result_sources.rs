@@ -35,7 +35,7 @@ pub(super) fn sources_of(
     sources
 }
 
-fn source_of(egress: &Declared<SessionConfig>) -> Option<ResultSource> {
+pub(super) fn source_of(egress: &Declared<SessionConfig>) -> Option<ResultSource> {
     let text = egress.explicit(SOURCE)?.text()?;
     WORDS.iter().find(|(word, _)| *word == text).map(|(_, source)| *source)
 }

@@ -43,6 +43,7 @@ fn outputs_share_one_session_and_fields_another_unless_their_settings_need_their
         ("source: output", "source: output, keepAlive: 1 min", ["own", "fields"]),
         ("source: output", "source: output, broker: hub", ["own", "fields"]),
         ("source: output", "source: output, address: 'mqtt://attic'", ["own", "fields"]),
+        ("'lamp/room-{room}/set'", "'level/{room}', rate: 1/s", ["own", "fields"]),
         ("source: field, ", "", ["outputs", "own"]),
         ("level/{caller.id}", "lamp/{caller.id}/set", ["outputs", "outputs"]),
         ("level/{caller.id}", "lamp/room-hall/set", ["outputs", "outputs"]),

@@ -6,6 +6,8 @@
 //! switch later than the node, so the outbox is held until one has subscribed, or for five minutes. The
 //! listener always counts a result that finds no subscriber, and for five more minutes it also raises an
 //! alarm.
+//!
+//! A shared outbox passes on its results at once, because its egresses would overtake them with newer ones.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -44,8 +46,12 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     let retired = had_session.then(retire).unwrap_or_default();
     let of_other_kind = recovered.of_other_kind;
     let (outbox, stale) = recovered.into_outbox();
-    let first_held = outbox.first().cloned().or_else(|| waiting_for_broker(&config, &first_waiting?));
-    let awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || first_held.is_some();
+    let mut first_held = None;
+    let mut awaits_listener = false;
+    if !config.is_shared_outbox() {
+        first_held = outbox.first().cloned().or_else(|| waiting_for_broker(&config, &first_waiting?));
+        awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || first_held.is_some();
+    }
     Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
@@ -70,8 +76,8 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     })
 }
 
-/// Returns the record of a result in the backlog, if it has waited there for a broker. Only an egress at a
-/// broker notes the time of a result.
+/// Returns the record of a result in the backlog, if it has waited there for a broker. No other result
+/// there has a time.
 fn waiting_for_broker(config: &SessionConfig, waiting: &Envelope) -> Option<OutboxRecord> {
     let Role::Egress(egress) = &config.role else { return None };
     SentAt::read(waiting)?;
@@ -153,7 +159,7 @@ impl Connector for ConnectorAtListener {
         if self.held_until.is_some_and(|until| now < until) {
             return;
         }
-        if self.held_until.take().is_some() {
+        if self.held_until.take().is_some() || !self.held().is_empty() {
             self.moved_until = now + HELD_MAX;
             self.held_bytes = 0;
             self.first_held = None;
@@ -277,7 +283,7 @@ impl Connector for ConnectorAtListener {
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {
-        if self.config.is_shared_outbox() && self.first_held.is_none() {
+        if self.config.is_shared_outbox() {
             return None;
         }
         let mut problems = Vec::from_iter(ConnectorProblem::of_other_kind(self.of_other_kind, 0));

@@ -7,8 +7,8 @@ becomes `fogfun replica`, which listens on a port and starts the processes as a 
 from __future__ import annotations
 
 import importlib.util
-import linecache
 import json
+import linecache
 import os
 import sys
 import traceback

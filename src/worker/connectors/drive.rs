@@ -2,6 +2,7 @@
 
 use embassy_time::Instant;
 use fogfun_core::admin::DeadLetterKind;
+use fogfun_core::connector::expiry::SentAt;
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice, SessionStart, SocketRequest};
 use fogfun_core::connector::{
     AllConfigs, Connector, MessageId, Opening, Outgoing, Reason, SendError, StoredEntries,
@@ -490,6 +491,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             Err(SendError::NoRoom { time_ms }) => {
                 if let Some(time_ms) = time_ms {
                     Headers::stamp(&mut envelope.headers, time_ms);
+                }
+                // The time marks a result that waits for a broker. If its egress then moves to the listener,
+                // the result waits there for its subscriber.
+                if self.connectors.slots[index].order_group.is_some() && SentAt::read(&envelope).is_none() {
+                    SentAt { runtime_ms: now.as_millis(), unix_ms: None }.write(&mut envelope);
                 }
                 self.push_backlog(index, arrival, &envelope);
                 return true;

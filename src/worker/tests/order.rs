@@ -372,6 +372,7 @@ fn the_operator_can_drop_the_results_in_a_shared_outbox() {
     let mut plant = start(&yaml(DEFAULT));
     call(&mut plant, 0..10);
     plant.cut();
+    assert_eq!(status(&mut plant).connectors().map(|it| it.outbox_in_flight).sum::<u64>(), 10);
     assert_eq!(plant.bench.drop_results(&TypeName::from_static("fogfun/outputs")), 10);
     call(&mut plant, 10..20);
     plant.reconnect();
@@ -389,7 +390,8 @@ fn an_egress_uses_the_storage_that_the_others_do_not_need_and_their_sum_is_bound
     assert!(plant.bench.status(0).intake_closed.is_none());
     send(&mut plant, 150..180, |_| "pump");
     assert!(plant.bench.status(0).intake_closed.is_some());
-    assert!(plant.connector("test/valve").backlog_percent.unwrap() >= 100);
+    let said = problems(&mut plant).concat();
+    assert!(said.contains("2 egresses fill 100 % of their storage, and test/valve has the most"), "{said}");
     plant.reconnect();
     assert_eq!(heard(&plant), Vec::from_iter(0..180));
 }

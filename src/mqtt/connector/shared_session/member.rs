@@ -17,7 +17,6 @@ use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
-use fogfun_core::connector::expiry::SentAt;
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Parcel, SocketRequest};
 use fogfun_core::connector::shared_session::{Amount, News, SessionView};
 use fogfun_core::connector::{
@@ -319,11 +318,6 @@ impl Connector for Member {
             return own.stamp(now, envelope);
         }
         self.results.stamp(now, envelope);
-        // The time marks a result that waits for a broker. If the egress then moves to the listener, the
-        // result waits there for its subscriber.
-        if !self.view.is_ready && !self.config.has_one_session() && SentAt::read(envelope).is_none() {
-            SentAt { runtime_ms: now.as_millis(), unix_ms: None }.write(envelope);
-        }
     }
 
     fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
@@ -435,6 +429,8 @@ impl Connector for Member {
             });
             return Some(status);
         }
+        // A shared outbox has no `rate`, so it publishes its results as fast as the broker takes them.
+        let outbox_in_flight = if self.config.has_one_session() { 0 } else { self.view.unsent.records };
         Some(ConnectorStatus {
             broker: self.config.broker.place(),
             peer: None,
@@ -448,7 +444,8 @@ impl Connector for Member {
             unmoved_since_ms: self.results.held_until(self.now).map(|until| until.as_millis()),
             received: self.received_by_qos.iter().sum(),
             received_by_qos: self.received_by_qos,
-            published: self.view.finished,
+            published: self.view.finished + outbox_in_flight,
+            outbox_in_flight,
             problems: Vec::from_iter(ConnectorProblem::of_other_kind(self.of_other_kind, 0)),
             ..general
         })
