@@ -21,7 +21,7 @@ use fogfun_host::operator::{PAGE_ADDRESS, admin};
 use fogfun_host::snapshots::SnapshotTask;
 use fogfun_host::snapshots::place::Destination;
 use fogfun_host::{compute, dry_run};
-use fogfun_module::{Application, BoardProfile, BuiltIn, Specification, parse_duration};
+use fogfun_module::{Application, BoardProfile, BuiltIn, Specification, parse_duration, without_sources};
 use fogfun_mqtt::config::IDENTITY;
 use fogfun_process::NoThread;
 use fogfun_process::clock::wall_ms;
@@ -147,7 +147,7 @@ fn others(arguments: &Run, application: &Application, text: &str) -> Result<Opti
     let compare_every = seconds("--compare-every", arguments.compare_every, turns)?;
     let replace = if arguments.exit_when_deposed { end_process } else { replace_process };
     let types = application.function_types().map(|name| xxh3_64(name.as_str().as_bytes()));
-    let module = types.fold(xxh3_64(text.as_bytes()), |module, name| module ^ name);
+    let module = types.fold(xxh3_64(without_sources(text).as_bytes()), |module, name| module ^ name);
     Ok(Some(ClusterOptions {
         key,
         shares_machine: peers.iter().any(|peer| is_this_machine(peer)),

@@ -278,6 +278,13 @@ impl Connector for MqttConnector {
         {
             self.session.start(now);
         }
+        // A shared outbox without egresses has connected only to send its last results.
+        if self.session.is_ready()
+            && self.unsent() == 0
+            && self.members.as_ref().is_some_and(|it| it.is_deserted())
+        {
+            self.session.handle_input(now, ConnectorInput::Stop { deadline: now });
+        }
         if let Some(report) = self.report.take() {
             self.session.offer_report(now, *report);
         }

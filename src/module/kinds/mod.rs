@@ -55,6 +55,7 @@ pub use app::{App, OwnDocuments, REVIEW_MARK};
 use endpoint::Version;
 pub(super) use mqtt_broker::share_broker;
 pub(super) use program::EACH_CORE;
+pub use result_sources::without_sources;
 pub(super) use schedule::read_zone_file;
 pub(super) use time::{KIND as TIME_KIND, TimeSettings};
 

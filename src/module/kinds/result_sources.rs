@@ -15,6 +15,13 @@ pub(super) fn check(fields: &mut Fields<'_>, report: &mut Report) {
     }
 }
 
+/// Returns a module's text as an older version has it, whose wiring lacks the two keys. The boards of a
+/// cluster compare this text.
+pub fn without_sources(text: &str) -> String {
+    let key_of = |line| Some(str::strip_prefix(line, "  ")?.split_once(':')?.0);
+    text.split_inclusive('\n').filter(|line| !matches!(key_of(*line), Some(SOURCE | SOURCE_TOPIC))).collect()
+}
+
 /// Returns the index and the source of each egress that has one, among the sessions that `is_wanted` accepts.
 /// A field whose topic can be that of an output counts as an output, so that the later value stays retained.
 pub(super) fn sources_of(

@@ -63,3 +63,10 @@ fn the_shared_outboxes_log_in_as_the_broker_says_and_are_no_egresses() {
     assert_eq!(module.named(Direction::Out).len(), 2);
     assert_eq!(module.brokered_count(), 3, "an older board compares this number");
 }
+
+#[test]
+fn boards_compare_the_wiring_that_an_older_version_has_too() {
+    let older = "kind: fogfun.mqtt.v1/egress  # app.py:4\nspec:\n  id: home/lamp.room\n";
+    let newer = format!("{older}  source: output\n  sourceTopic: \"lamp/{{room}}\"\n");
+    assert_eq!(crate::without_sources(&newer), older);
+}

@@ -319,6 +319,8 @@ fn o8_a_shared_outbox_without_egresses_sends_its_last_results_and_then_stays_awa
         plant.step();
         change(&mut plant, &yaml(of_broker));
         plant.reconnect();
+        assert_eq!(plant.connections(), connections);
+        assert_eq!(problems(&mut plant), [""; 0]);
         plant.restart(1);
         plant.reconnect();
         let mut heard = heard(&plant);
@@ -365,6 +367,18 @@ fn home_assistants_birth_reaches_a_field_through_its_shared_outbox() {
     plant.publish("homeassistant/status", "online".to_owned());
     plant.reconnect();
     assert_eq!(plant.heard_on("homeassistant/sensor/fogfun/level/config").len(), 2);
+}
+
+#[test]
+fn results_with_qos_0_that_an_outage_drops_do_not_count_as_sent() {
+    let mut plant = start(&yaml(DEFAULT).replace("source: output", "source: output, qos: 0"));
+    call(&mut plant, 0..10);
+    plant.live();
+    plant.cut();
+    call(&mut plant, 10..20);
+    plant.reconnect();
+    assert_eq!(heard(&plant), Vec::from_iter(0..10));
+    assert_eq!(status(&mut plant).records_out(), 10);
 }
 
 #[test]

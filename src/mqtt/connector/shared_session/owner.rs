@@ -170,16 +170,25 @@ impl Members {
 
     /// Whether this is a shared outbox without results, whose egresses all have other sessions.
     pub(in crate::connector) fn is_unused(&self) -> bool {
-        self.sharing == Sharing::Outbox && self.is_held_back
+        self.sharing == Sharing::Outbox
+            && self.outbox.is_empty()
+            && (self.is_held_back || self.members.is_empty())
+    }
+
+    /// Whether this is a shared outbox that no egress of the module uses.
+    pub(in crate::connector) fn is_deserted(&self) -> bool {
+        self.sharing == Sharing::Outbox && self.members.is_empty()
     }
 
     /// Counts a result that enters the outbox.
     pub(in crate::connector) fn on_result(&mut self, record: &OutboxRecord) {
         let position = self.position_of(record);
+        // Without a connection, the session drops a result with QoS 0.
+        let is_published = record.qos == Qos::AtMostOnce && self.told.is_reached;
         if let Some(position) = position {
             let view = self.change_view(position);
             view.taken.add(bytes_of(record));
-            view.finished += u64::from(record.qos == Qos::AtMostOnce);
+            view.finished += u64::from(is_published);
         }
         if record.qos != Qos::AtMostOnce {
             self.enter(position, record);
