@@ -20,9 +20,6 @@ use crate::shape::Shape;
 /// The limit, in both directions, announced for a settable number. Home Assistant's default range is 1 to
 /// 100, and it refuses values outside the range.
 const NUMBER_MAX: i64 = 1_000_000;
-/// The Home Assistant components for which a bool's payloads must be announced here. For a switch and a
-/// binary sensor, the node announces `true` and `false` itself.
-const ON_OFF_COMPONENTS: [&str; 4] = ["fan", "humidifier", "light", "siren"];
 
 /// What an [`App`](crate::App) says about all its objects.
 pub(crate) struct Settings {
@@ -298,12 +295,29 @@ fn control(shape: &Shape, topic: &str, keys: &Value) -> Value {
             json!({"min": -NUMBER_MAX, "max": NUMBER_MAX, "step": if shape.kind() == "int" { 1.0 } else { 0.01 }})
         }
         ("select", Shape::Choice(options)) => json!({"options": options}),
-        _ if shape.kind() == "bool" && ON_OFF_COMPONENTS.contains(&component) => {
-            json!({"payload_on": "true", "payload_off": "false"})
-        }
+        _ if shape.kind() == "bool" => bool_payloads(component, keys),
         _ => Value::Null,
     };
     json!({"component": component, "discovery": merged(json!({"command_topic": format!("{topic}/set")}), further)})
+}
+
+/// Returns the discovery keys with which a component's commands and states are `true` and `false`. The node
+/// itself announces those of a switch.
+fn bool_payloads(component: &str, keys: &Value) -> Value {
+    let pair = |of_true: &str, of_false: &str| json!({of_true: "true", of_false: "false"});
+    // The user's template yields Home Assistant's own words for the states.
+    let has_template = !keys["valueTemplate"].is_null() || !keys["discovery"]["value_template"].is_null();
+    let states = |of_true, of_false| if has_template { Value::Null } else { pair(of_true, of_false) };
+    match component {
+        "fan" | "humidifier" | "light" => pair("payload_on", "payload_off"),
+        // Without a template, a siren's command is a JSON object.
+        "siren" => merged(pair("payload_on", "payload_off"), json!({"command_template": "{{ value }}"})),
+        "lock" => merged(pair("payload_lock", "payload_unlock"), states("state_locked", "state_unlocked")),
+        "cover" | "valve" => {
+            merged(pair("payload_open", "payload_close"), states("state_open", "state_closed"))
+        }
+        _ => Value::Null,
+    }
 }
 
 /// Spells the keys of an attribute as `module.yaml` does: `give_up_after` becomes `giveUpAfter`, and a

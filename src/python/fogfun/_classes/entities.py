@@ -12,6 +12,18 @@ _OWN_KEYS = {
     *("state_on", "state_off", "stat_on", "stat_off"),
     *("schema", "state_value_template", "stat_val_tpl", "command_template", "cmd_tpl"),
 }
+# The keys with which the other components send and read a bool. A siren would send a JSON object.
+_BOOL_COMMANDS = {
+    "siren": {"command_template": "{{ value }}"},
+    "lock": {"payload_lock": "true", "payload_unlock": "false"},
+    "cover": {"payload_open": "true", "payload_close": "false"},
+    "valve": {"payload_open": "true", "payload_close": "false"},
+}
+_BOOL_STATES = {
+    "lock": {"state_locked": "true", "state_unlocked": "false"},
+    "cover": {"state_open": "true", "state_closed": "false"},
+    "valve": {"state_open": "true", "state_closed": "false"},
+}
 _NUMBER_MAX = 1_000_000
 
 
@@ -22,13 +34,22 @@ def with_bool_payloads(entity: Mapping[str, Any], bool_topics: Collection[str]) 
     node's template translates the state.
     """
     discovery = entity.get("discovery", {})
-    if entity.get("component") not in _ON_OFF_COMPONENTS or "valueTemplate" in entity:
+    if command_topic_of(entity) not in bool_topics:
         return entity
-    if not isinstance(discovery, Mapping) or not _OWN_KEYS.isdisjoint(discovery):
-        return entity
-    if discovery.get("command_topic") not in bool_topics:
-        return entity
-    return {**entity, "discovery": {**discovery, "payload_on": "true", "payload_off": "false"}}
+    component = entity.get("component", "")
+    keys = {**_BOOL_COMMANDS.get(component, {}), **discovery}
+    if "valueTemplate" not in entity:
+        if "value_template" not in discovery:
+            keys = {**_BOOL_STATES.get(component, {}), **keys}
+        if component in _ON_OFF_COMPONENTS and _OWN_KEYS.isdisjoint(discovery):
+            keys.update(payload_on="true", payload_off="false")
+    return {**entity, "discovery": keys}
+
+
+def command_topic_of(entity: Any) -> Any:
+    """Returns `None` for a malformed entity too, which the node reports."""
+    discovery = entity.get("discovery") if isinstance(entity, Mapping) else None
+    return discovery.get("command_topic") if isinstance(discovery, Mapping) else None
 
 
 def control_of(entity: Mapping[str, Any], shape: tuple[Any, ...], command_topic: str) -> Mapping[str, Any]:
