@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::objects::{Class, Field};
+use fogfun_core::admin::objects::{Class, Field, ObjectRequest};
 use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::value::Builtin;
 use serde_json::value::RawValue;
@@ -28,7 +28,7 @@ pub struct Row {
 
 /// Reads the rows page by page. A row that fits into a page is a consistent view of its object.
 pub struct RowReader<'a> {
-    function_type: &'a str,
+    function_type: String,
     class: Option<&'a Class>,
     after: Option<String>,
     is_done: bool,
@@ -39,14 +39,20 @@ pub struct RowReader<'a> {
 impl<'a> RowReader<'a> {
     /// Creates a reader for one function type. With a `class`, each row has the class's fields, with defaults
     /// for those that are not stored. Without one, it has all stored states.
-    pub fn new(function_type: &'a str, class: Option<&'a Class>) -> Self {
-        Self { function_type, class, after: None, is_done: false, unfinished: Vec::new() }
+    pub fn new(function_type: &str, class: Option<&'a Class>) -> Self {
+        Self {
+            function_type: function_type.to_owned(),
+            class,
+            after: None,
+            is_done: false,
+            unfinished: Vec::new(),
+        }
     }
 
     /// Returns the request for the next page of state entries; `None` after the last page.
     pub fn next_request(&self) -> Option<AdminRequest> {
         let states =
-            StateFilter { function_type: Some(self.function_type.to_owned()), ..StateFilter::default() };
+            StateFilter { function_type: Some(self.function_type.clone()), ..StateFilter::default() };
         let request =
             AdminRequest::StateList { states, after: self.after.clone(), entries_max: PAGE_ENTRIES };
         (!self.is_done).then_some(request)
@@ -101,6 +107,28 @@ impl<'a> RowReader<'a> {
 
 pub fn default_of(field: &Field) -> Option<AdminValue> {
     Some(AdminValue { typename: field.typename.clone(), bytes: field.default.clone()?, is_cut: false })
+}
+
+/// Returns the request that has an object return a published field to its default. The object stores that
+/// default, so that the field still counts as published.
+pub fn reset_of(field: &Field) -> ObjectRequest {
+    let state = field.state.clone();
+    match default_of(field) {
+        Some(default) => ObjectRequest::Correct { state, text: cell_of(&default).text, expected: None },
+        None => ObjectRequest::Import { values: [(state, None)].into() },
+    }
+}
+
+/// Returns the request that resets a field without its object; `None` if its state must be deleted instead.
+/// The default of an entity is stored, because the node's next start publishes only stored values. The
+/// object's next call publishes the default of any other field, once that has no state.
+pub fn direct_reset_of(field: &Field, stored: &StateEntry) -> Option<AdminRequest> {
+    let value = default_of(field)?;
+    if !field.has_entity || field.has_broker || value.typename != stored.value.typename {
+        return None;
+    }
+    let StateEntry { function_type, id, name, .. } = stored.clone();
+    Some(AdminRequest::StateSet { function_type, id, name, value, expected: None })
 }
 
 /// Binary data is written in hexadecimal digits.

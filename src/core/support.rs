@@ -41,6 +41,8 @@ pub enum Feature {
     Objects,
     /// The outboxes that the outputs and the fields of objects share by default.
     SharedOutboxes,
+    /// The node's requests to objects to announce their entities, and the values that these send to egresses.
+    Announcements,
     /// A new feature goes before this variant.
     End,
 }

@@ -55,6 +55,10 @@ pub fn announcement(
         set("payload_on", "true".into());
         set("payload_off", "false".into());
     }
+    if entity.component == "cover" && entity.discovery.get("payload_open").is_some_and(|it| it == "true") {
+        // A bool has no third value, so Home Assistant must not offer to stop the cover.
+        set("payload_stop", Value::Null);
+    }
     if let Some((key, template)) = state_template(entity, *format) {
         set(key, template.into());
     }
@@ -76,7 +80,29 @@ pub fn announces(egress: &EgressConfig, caller: Option<&Address>, announced_at: 
     egress.home_assistant.iter().any(|entity| discovery_topic(entity, &topic) == announced_at)
 }
 
-fn discovery_topic(entity: &Entity, topic: &str) -> String {
+/// Whether Home Assistant sends commands for this entity.
+pub fn is_control(entity: &Entity) -> bool {
+    entity.discovery.contains_key("command_topic")
+}
+
+/// Returns a hash that changes when the announcements of an egress change, or go to another broker.
+pub fn settings_hash(config: &SessionConfig) -> u64 {
+    let mut bytes = config.broker.place().into_bytes();
+    let caller = Address::new(config.name.clone(), "id").ok();
+    if let Role::Egress(EgressConfig { topic: Some(template), home_assistant, .. }) = &config.role
+        && let Ok(topic) = template.fill(caller.as_ref())
+    {
+        for record in home_assistant.iter().filter_map(|it| announcement(config, it, caller.as_ref(), &topic))
+        {
+            bytes.extend_from_slice(record.topic.as_bytes());
+            bytes.extend_from_slice(&record.payload);
+        }
+    }
+    xxh3_64(&bytes)
+}
+
+/// Returns the topic on which the entity of the state topic `topic` is announced.
+pub fn discovery_topic(entity: &Entity, topic: &str) -> String {
     let object = object_id(&entity_id(entity, topic));
     format!("{}/{}/fogfun/{object}/config", prefix_of(entity), entity.component)
 }

@@ -61,6 +61,14 @@ impl<'a> Arguments<'a> {
     }
 
     /// Whether the arguments are those of a message, a timer, a question or a continuation.
+    /// Whether the message is an MQTT record with an empty payload, which the method takes as a text.
+    pub(crate) fn is_empty_text(&self) -> bool {
+        let Source::Record(payload, Some(headers), None) = &self.source else { return false };
+        payload.bytes().is_empty()
+            && headers.bytes("qos").is_some()
+            && self.method.payloads().any(|parameter| parameter.shape.present().kind() == "str")
+    }
+
     pub(crate) fn is_call(&self) -> bool {
         matches!(self.source, Source::Call(..))
     }

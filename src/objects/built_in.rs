@@ -4,6 +4,8 @@
 //! changes nothing, and no message runs a method. A message reads only the fields that it names, so a field
 //! whose stored value no longer fits its type can be corrected.
 
+use std::collections::BTreeMap;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnswer, ObjectRequest};
 use fogfun_core::connector::REPLY_TYPE;
@@ -14,7 +16,7 @@ use jiff::civil::DateTime;
 
 use crate::Result;
 use crate::encoding::json_value;
-use crate::fields::{State, StoredField};
+use crate::fields::{State, StoredField, announce_controls};
 use crate::served_class::ServedClass;
 use crate::shape::Shape;
 
@@ -50,12 +52,17 @@ impl<'a> BuiltInCall<'a, '_> {
     fn run(&mut self, request: ObjectRequest) -> Result {
         match request {
             ObjectRequest::Correct { state, text, expected } => {
-                self.correct(&state, &text, expected.as_deref())
+                self.correct(&state, &text, expected.as_deref())?;
+                self.announce_controls()
             }
-            ObjectRequest::Import { values } => self.import(&values),
+            ObjectRequest::Import { values } => {
+                self.import(&values)?;
+                self.announce_controls()
+            }
             ObjectRequest::Check { rows } => self.check(&rows),
             ObjectRequest::Refresh { .. } if self.answer.is_new => Ok(()),
             ObjectRequest::Refresh { states } => states.iter().try_for_each(|state| self.refresh(state)),
+            ObjectRequest::Announce { states } => self.announce(&states),
             ObjectRequest::Remove {} => self.served.forget(self.context),
         }
     }
@@ -107,9 +114,31 @@ impl<'a> BuiltInCall<'a, '_> {
 
     fn refresh(&mut self, state: &str) -> Result {
         let (index, field) = self.field(state)?;
-        field.load(self.context, self.object.slot(index))?;
+        let is_stored = field.load(self.context, self.object.slot(index))?;
+        if !is_stored && !field.is_none_absent {
+            return Ok(());
+        }
         let json = self.json(index)?;
         field.publish(self.context, &json)
+    }
+
+    fn announce(&mut self, states: &BTreeMap<String, Vec<String>>) -> Result {
+        if self.answer.is_new && self.served.class.id.as_deref() != Some(self.context.self_address().id()) {
+            return Ok(());
+        }
+        for (state, replaced) in states {
+            let (_, field) = self.field(state)?;
+            field.announce(self.context, replaced)?;
+        }
+        Ok(())
+    }
+
+    /// Announces the controls of an object that this message has created.
+    fn announce_controls(&mut self) -> Result {
+        if self.answer.is_new && self.served.exists(self.context)? {
+            announce_controls(self.context, &self.served.fields)?;
+        }
+        Ok(())
     }
 
     /// Finds a field, and notes it in the answer, so that any later error refers to this field.

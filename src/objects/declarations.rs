@@ -66,6 +66,8 @@ pub(crate) struct DeclaredField {
     /// How long after its assignment the field expires, in milliseconds. Zero means never.
     pub(crate) expires: f64,
     pub(crate) topic: Option<String>,
+    /// Whether the field is an entity of Home Assistant; `None` if an earlier version wrote the JSON.
+    pub(crate) has_entity: Option<bool>,
 }
 
 #[derive(Serialize, Deserialize)]

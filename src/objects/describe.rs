@@ -60,6 +60,7 @@ fn of_field(field: &StoredField) -> DeclaredField {
         shape: if field.is_none_absent { field.shape.present() } else { &field.shape }.clone(),
         expires: 0.0,
         topic: topic_of(field),
+        has_entity: Some(!field.declared.entities.is_empty()),
     }
 }
 
@@ -129,6 +130,7 @@ fn field_for_operator(field: &StoredField) -> for_operator::Field {
         default: field.default.as_ref().map(|default| BASE64_STANDARD.encode(default.bytes())),
         topic: topic_of(field),
         has_broker: field.declared.topic.as_ref().is_some_and(|(_, keys)| !keys["broker"].is_null()),
+        has_entity: !field.declared.entities.is_empty(),
     }
 }
 

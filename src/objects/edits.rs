@@ -51,8 +51,31 @@ impl Edit<'_> {
         match self.now.classes.get(function_type) {
             Some(now) => ClassEdit { edit: self, function_type, before, now }.warnings(),
             None if self.now.functions.iter().any(|bound| bound == function_type) => Vec::new(),
-            None => vec![self.of_lost_class(former, before)],
+            None => {
+                let mut warnings = vec![self.of_lost_class(former, before)];
+                let left = before.fields.values().filter_map(|field| self.of_left_entity(before, field));
+                warnings.extend(left.map(|text| at(&self.now.place, &text)));
+                warnings
+            }
         }
+    }
+
+    /// Warns if no field has the entity of a former field any more. The node cannot withdraw that entity,
+    /// because the egress that has announced it is gone, or announces nothing.
+    fn of_left_entity(&self, class: &DeclaredClass, field: &DeclaredField) -> Option<String> {
+        let topic = field.topic.as_ref()?;
+        let present = self.now.classes.values().flat_map(|class| class.fields.values());
+        let mut heirs = present.filter(|other| other.topic == field.topic);
+        let which = match field.has_entity {
+            Some(true) if heirs.all(|heir| heir.has_entity == Some(false)) => "the entities",
+            None if heirs.next().is_none() => "any entities",
+            _ => return None,
+        };
+        Some(format!(
+            "Home Assistant keeps {which} of {}.{} on `{topic}`, which the node no longer updates or removes. \
+             Delete them in Home Assistant",
+            class.name, field.name
+        ))
     }
 
     fn present_type<'a>(&'a self, former: &'a str) -> &'a str {
@@ -82,6 +105,9 @@ impl ClassEdit<'_> {
         let mut warnings = Vec::from_iter(self.of_id());
         for (state, field) in &self.before.fields {
             warnings.extend(self.of_field(state, field));
+            let present = self.now.fields.get(self.present_state(state));
+            let place = present.map_or(&self.now.place, |present| &present.place);
+            warnings.extend(self.edit.of_left_entity(self.before, field).map(|text| at(place, &text)));
         }
         for (state, is_reduced) in &self.before.windows {
             warnings.extend(self.of_windows(state, *is_reduced));
@@ -234,8 +260,8 @@ fn of_options(title: &str, before: &DeclaredField, now: &DeclaredField) -> Vec<S
     }
     if let (Some(topic), None) = (&before.topic, &now.topic) {
         problems.push(format!(
-            "{title} is no longer published, but the broker keeps its values on `{topic}`, and Home \
-             Assistant keeps any entity for it. Clear each of these topics with an empty retained message"
+            "{title} is no longer published, but the broker keeps its values on `{topic}`. Clear each of \
+             these topics with an empty retained message"
         ));
     }
     problems

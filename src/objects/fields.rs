@@ -9,9 +9,11 @@
 //! - The first call of a method with `&mut self` stores all fields, so that the object exists.
 //! - A call stores and publishes a published field that has no state yet, so that its entity shows. With
 //!   `&self`, only an input does that, so a misspelt id or a message to a removed object creates no object.
+//! - An object's first call announces the controls that have no value, so that a user can set them.
 
 use std::ops::Range;
 
+use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{Context, FunctionError, TypeName, TypedValue};
 use smol_str::SmolStr;
@@ -114,7 +116,8 @@ impl Snapshot {
             return Ok(());
         }
         let is_mutating = self.access == Access::Change;
-        let is_created = is_mutating && !self.fields.iter().any(|before| before.is_stored);
+        let is_new = self.is_new();
+        let is_created = is_mutating && is_new;
         let start = self.json.len();
         for (index, (field, before)) in fields.iter().zip(&self.fields).enumerate() {
             let needs_default =
@@ -131,11 +134,51 @@ impl Snapshot {
                 field.publish(context, json)?;
             }
         }
-        Ok(())
+        if is_new { announce_controls(context, fields) } else { Ok(()) }
+    }
+
+    /// Keeps [`store`](Self::store) from creating the object, unless the method has changed a field.
+    pub(crate) fn skip_if_new_and_unchanged(&mut self, object: &mut dyn State) {
+        let is_unchanged = |(index, before): (usize, &FieldBefore)| {
+            let mut json = Vec::new();
+            object.slot(index).write(&mut json).is_ok() && json == self.json[before.json.clone()]
+        };
+        if self.is_new()
+            && (self.access != Access::Change || self.fields.iter().enumerate().all(is_unchanged))
+        {
+            self.access = Access::Inspect;
+        }
+    }
+
+    fn is_new(&self) -> bool {
+        self.fields.iter().all(|before| !before.is_stored)
     }
 }
 
+/// Announces each control that has no state, because no published value does that.
+pub(crate) fn announce_controls(context: &mut Context<'_>, fields: &[StoredField]) -> Result {
+    for field in fields.iter().filter(|field| field.is_control()) {
+        if context.stored(&field.state, |_| ())?.is_none() {
+            field.announce(context, &[])?;
+        }
+    }
+    Ok(())
+}
+
 impl StoredField {
+    fn is_control(&self) -> bool {
+        let mut entities = self.declared.entities.iter();
+        entities.any(|keys| self.setter.is_some() || !keys["discovery"]["command_topic"].is_null())
+    }
+
+    /// Has the egress announce the field's entities, and withdraw those on the discovery topics `replaced`.
+    pub(crate) fn announce(&self, context: &mut Context<'_>, replaced: &[String]) -> Result {
+        let Some(egress) = &self.egress else { return Ok(()) };
+        let value = (!replaced.is_empty()).then(|| replaced.join("\n").into_bytes().into());
+        context
+            .egress(egress, TypedValue { typename: ANNOUNCE_TYPENAME.into(), value, ..TypedValue::default() })
+    }
+
     /// Returns whether the field has a state. Without one, it keeps its default.
     pub(crate) fn load(&self, context: &mut Context<'_>, slot: &mut dyn Slot) -> Result<bool> {
         let loaded = context.stored(&self.state, |stored| slot.load(&stored.typename, &stored.value))?;

@@ -9,7 +9,7 @@ mod inputs;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use fogfun_core::admin::objects::FORGET_TOKEN;
+use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TOKEN};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::compute::helper::Provider;
 use fogfun_core::connector::format::Format;
@@ -358,6 +358,9 @@ impl Harness {
     }
 
     fn send_out(&mut self, sender: &Address, EgressRecord { egress, value }: EgressRecord) -> Result {
+        if value.typename == ANNOUNCE_TYPENAME {
+            return Ok(());
+        }
         if let Some(question) = Question::of(&value) {
             self.effects.asked.push(Sent::new(egress.as_str(), question.text().as_bytes()));
             let timeout_ms = self.now_ms.saturating_add(question.timeout_ms.unwrap_or_default());

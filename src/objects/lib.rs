@@ -45,6 +45,8 @@ mod harness;
 mod object;
 mod outputs;
 mod questions;
+#[doc(hidden)]
+pub mod refresh;
 mod rejection;
 mod served_class;
 mod shape;

@@ -48,7 +48,11 @@ pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Resul
         AdminReply::Done { count } => Ok(json!({ "count": count })),
         AdminReply::Error { text } => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
         AdminReply::Damaged { .. } => unreachable!("the caller has already unwrapped a `Damaged` reply"),
-        AdminReply::Migration { .. } | AdminReply::StoredStates { .. } | AdminReply::Objects { .. } => {
+        AdminReply::Migration { .. }
+        | AdminReply::StoredStates { .. }
+        | AdminReply::Objects { .. }
+        | AdminReply::EntitySettings { .. }
+        | AdminReply::Retained { .. } => {
             unreachable!("the page sends no request that has this reply")
         }
         AdminReply::Status(_) => unreachable!("a status is read as it is"),

@@ -106,6 +106,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::Objects { function_type, .. } => {
                 Err(format!("`{function_type}` is not a function type"))
             }
+            AdminRequest::EntitySettingsGet => self.read_entity_settings(),
+            AdminRequest::EntitySettingsSet { json } => Ok(self.write_entity_settings(now, &json)),
+            AdminRequest::RetainedList { after } => self.list_retained(&cursor(after)?),
             AdminRequest::ObjectDelete { function_type, id } => {
                 Ok(AdminReply::Done { count: self.delete_object(now, &parse_address(&function_type, &id)?)? })
             }

@@ -70,6 +70,7 @@ mod permits;
 mod quarantine;
 mod recording;
 mod recovery;
+mod refresh;
 mod remote;
 mod removal;
 pub mod replay;
@@ -653,3 +654,9 @@ mod effort;
 mod properties;
 #[cfg(test)]
 mod tests;
+
+// The tests declare objects, whose macros name `fogfun::TypeName` and the items of `fogfun::objects`.
+#[cfg(test)]
+extern crate self as fogfun;
+#[cfg(test)]
+use fogfun_core::TypeName;

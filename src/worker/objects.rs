@@ -10,7 +10,7 @@
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AdminReply;
-use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk};
+use fogfun_core::admin::objects::{OPERATOR_HEADER, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::remote::method::CALL_TYPENAME;
 use fogfun_core::state::base::{BaseError, BaseRead};
 use fogfun_core::state::value::Envelope;
@@ -57,7 +57,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 continue;
             }
             let id = ask.id.clone();
-            if let Some(why) = self.why_not_asked(function_type) {
+            if let Some(why) = self.why_not_asked(function_type, &ask.request) {
                 let unanswered = Some(why.to_owned());
                 request.answers.push(ObjectAnswer { id, unanswered, ..ObjectAnswer::default() });
                 continue;
@@ -72,13 +72,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.reply_if_complete(now, request);
     }
 
-    fn why_not_asked(&self, function_type: &TypeName) -> Option<&'static str> {
+    fn why_not_asked(&self, function_type: &TypeName, request: &ObjectRequest) -> Option<&'static str> {
+        let needed = match request {
+            ObjectRequest::Announce { .. } => Feature::Announcements,
+            _ => Feature::Objects,
+        };
         let application = &self.config.application;
         if self.lifecycle.is_at_rest() {
             Some("the node is stopped")
         } else if !application.is_class(function_type) {
             Some("no class serves this function type")
-        } else if !self.connectors.features().has(Feature::Objects) {
+        } else if !self.connectors.features().has(needed) {
             Some(OLDER_BOARD)
         } else if self.intake_status().is_some() || self.lifecycle.is_stopping() {
             Some("the node is not accepting messages right now")
@@ -206,3 +210,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const UNANSWERED: &str = "the object did not answer within 5 s";
 const NOT_WITHDRAWN: &str = "the object did not answer, and your request was dropped or moved from its queue";
+
+// In the tests, this module stands in for `fogfun::objects`: see the end of `lib.rs`.
+#[cfg(test)]
+pub(crate) use fogfun_objects::{Call, Cx, Object, State, generated};

@@ -29,6 +29,7 @@ mod operations;
 mod order;
 mod own_timers;
 mod records_in;
+mod refresh;
 mod refused;
 mod remote;
 mod shared;

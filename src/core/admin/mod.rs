@@ -121,6 +121,12 @@ pub enum AdminRequest {
     /// Sends an operator's requests, such as setting a field, to objects of a class. Waits some seconds for
     /// their answers.
     Objects { function_type: String, asks: Vec<objects::ObjectAsk> },
+    /// Returns the settings with which the entities of fields were last announced.
+    EntitySettingsGet,
+    /// Replaces what [`Self::EntitySettingsGet`] returns.
+    EntitySettingsSet { json: String },
+    /// Lists one page of the listener's stored retained values.
+    RetainedList { after: Option<String> },
     /// Deletes all states of an id and the timers that it has set, without calling its function.
     ObjectDelete { function_type: String, id: String },
     /// Cancels the timer with this key, which this function type and id have set.
@@ -200,7 +206,8 @@ impl AdminRequest {
             Self::MigrationProgress | Self::StoredStates { .. } => true,
             Self::MessageCount { .. } | Self::ClientQueueCount { .. } => true,
             Self::ClientQueueDrop { .. } => false,
-            Self::Binds { .. } => true,
+            Self::Binds { .. } | Self::EntitySettingsGet | Self::RetainedList { .. } => true,
+            Self::EntitySettingsSet { .. } => false,
             Self::Objects { .. } | Self::ObjectDelete { .. } | Self::TimerCancel { .. } => false,
             Self::MessageSetAside { .. } | Self::RecordSend { .. } => false,
             Self::MessageSend { .. } | Self::JournalFlush | Self::JournalErase => false,
@@ -282,6 +289,15 @@ pub enum AdminReply {
     Objects {
         #[serde(deserialize_with = "lenient::list")]
         answers: Vec<objects::ObjectAnswer>,
+    },
+    /// The stored settings of entities. The text is empty if there are none.
+    EntitySettings {
+        json: String,
+    },
+    /// Retained records as the listener stores them, in base64. They are paged like [`Self::State`].
+    Retained {
+        records: Vec<String>,
+        next: Option<String>,
     },
     /// The status of a migration. Its end is reported only when it is committed.
     Migration {

@@ -32,9 +32,13 @@ pub enum ObjectRequest {
     /// of the class can answer this request.
     #[serde(rename = "fogfun.check")]
     Check { rows: Vec<FieldTexts> },
-    /// Publishes the current values of these fields again, if the object exists.
+    /// Publishes the current values of these fields again, except a default that was never published.
     #[serde(rename = "fogfun.refresh")]
     Refresh { states: Vec<String> },
+    /// Announces the entities of these fields without a value, if the object exists or has the class's fixed
+    /// id. Each state has the discovery topics of the entities that the current ones replace.
+    #[serde(rename = "fogfun.announce")]
+    Announce { states: BTreeMap<String, Vec<String>> },
     #[serde(rename = "fogfun.remove")]
     Remove {},
 }
@@ -78,6 +82,11 @@ pub const FORGET_TOKEN: &str = "fogfun.forget";
 /// A value of this type tells an MQTT egress to clear the sender's topic, and to withdraw the topic's Home
 /// Assistant entities.
 pub const FORGET_TYPENAME: &str = "fogfun.types/forget";
+/// A value of this type tells an MQTT egress to announce the entities of the sender's topic, and to publish
+/// nothing on that topic. Each line of the value is the discovery topic of an entity to withdraw.
+pub const ANNOUNCE_TYPENAME: &str = "fogfun.types/announce";
+/// The id under which a node stores the settings with which its entities were last announced.
+pub const ENTITY_SETTINGS_ID: &str = "fogfun/entities";
 
 /// The part of an application's stored declarations that the commands and the page use.
 #[derive(Deserialize, Debug, Default)]
@@ -117,6 +126,8 @@ pub struct Field {
     pub topic: Option<String>,
     /// Whether the field declares explicitly on which broker its topic is published.
     pub has_broker: bool,
+    /// Whether the field declares an entity of Home Assistant.
+    pub has_entity: bool,
 }
 
 impl Class {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::objects::ENTITY_SETTINGS_ID;
 use super::{AdminReply, AdminRequest, DeadLetterGroup, MIGRATION_ID, StateFilter, TimerEntry};
 use crate::value::key_group::{KeyGroup, Placement, WorkerIndex, named};
 
@@ -14,7 +15,7 @@ impl AdminRequest {
                 placement.owner(after.as_deref().and_then(group_of_cursor).unwrap_or(KeyGroup::FIRST)),
             ];
         }
-        self.id().map_or_else(|| placement.workers().collect(), |id| vec![placement.owner_of(id)])
+        self.key_group().map_or_else(|| placement.workers().collect(), |group| vec![placement.owner(group)])
     }
 
     /// Builds the request that cancels the timer `key`. `sender` is the address that set it, as one text.
@@ -24,9 +25,12 @@ impl AdminRequest {
         Some(Self::TimerCancel { function_type, id, key: key.to_owned() })
     }
 
-    /// The key group that holds the whole answer, if the request names one id.
+    /// The key group that holds the whole answer, if there is one. The listener's data is in the first.
     pub fn key_group(&self) -> Option<KeyGroup> {
-        self.id().map(KeyGroup::of)
+        match self {
+            Self::RetainedList { .. } => Some(KeyGroup::FIRST),
+            _ => self.id().map(KeyGroup::of),
+        }
     }
 
     fn id(&self) -> Option<&str> {
@@ -43,6 +47,7 @@ impl AdminRequest {
             | Self::StateList { states: StateFilter { id: Some(id), .. }, .. }
             | Self::IdList { ids: StateFilter { id: Some(id), .. }, .. } => Some(id),
             Self::Migrate { .. } | Self::MigrationProgress => Some(MIGRATION_ID),
+            Self::EntitySettingsGet | Self::EntitySettingsSet { .. } => Some(ENTITY_SETTINGS_ID),
             _ => None,
         }
     }

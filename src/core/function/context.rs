@@ -571,6 +571,12 @@ impl Context<'_> {
         self.effects
     }
 
+    /// Whether the invocation has written, sent or scheduled anything so far.
+    #[doc(hidden)]
+    pub fn has_effects(&self) -> bool {
+        !self.effects.is_empty()
+    }
+
     /// Discards all effects of a failed invocation.
     #[doc(hidden)]
     pub fn forget_effects(&mut self) {

@@ -17,6 +17,7 @@ fn text_of_built_in(call: &Value) -> Option<String> {
         "import" => "import a row".to_owned(),
         "check" => "check the rows of a table".to_owned(),
         "refresh" => "publish fields again".to_owned(),
+        "announce" => "announce entities".to_owned(),
         "remove" => "remove the object".to_owned(),
         _ => return None,
     })

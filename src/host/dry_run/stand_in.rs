@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use embassy_time::Instant;
+use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::admin::{AlarmKind, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorInput, Intake, Parcel};
 use fogfun_core::connector::{
@@ -142,6 +143,7 @@ impl Connector for StandIn {
         worker: &mut dyn WorkerApi,
     ) -> Result<(), SendError> {
         match &*self.config {
+            StandInConfig::Mqtt(_) if value.envelope.value.typename == ANNOUNCE_TYPENAME => {}
             StandInConfig::Mqtt(session) => {
                 let Role::Egress(egress) = &session.role else {
                     return Err(SendError::Unfit(NOT_AN_EGRESS.to_owned()));

@@ -30,6 +30,7 @@ use fogfun_engine::leadership_check::LeadershipCheck;
 use fogfun_engine::{Delivery, Engine};
 use fogfun_journal::Journal;
 use fogfun_module::Application;
+use fogfun_objects::refresh::Input as RefreshInput;
 use fogfun_process::clock::{self, Clock};
 use fogfun_process::failpoint;
 use fogfun_process::inbox::Inbox;
@@ -42,7 +43,7 @@ use smol::channel::Sender;
 
 use self::wait::Work;
 use super::error::RunError;
-use super::refresh::Refresh;
+use super::refresh::RefreshTask;
 use super::threads::{StoreJob, StorePath, invoke_for_a_turn};
 use super::usage::Usage;
 use super::watchdog::Watchdog;
@@ -153,7 +154,7 @@ pub struct Shell {
     questions_asked: u64,
     /// `None` in an offline command, which knows no functions.
     usage: Option<Usage>,
-    refresh: Option<Refresh>,
+    refresh: Option<RefreshTask>,
     alarms: Alarms,
     /// The outcome of each session's first connection attempt; `None` after `ready` is logged.
     attempts: Option<Vec<Attempt>>,
@@ -302,7 +303,7 @@ impl Shell {
             let application = &self.config.application;
             let inbox = &self.paths.main;
             self.config.journal.start(self.config.boot);
-            let start_refresh = |data| Refresh::start(application, &executor, inbox, data);
+            let start_refresh = |data| RefreshTask::start(application, &executor, inbox, data);
             self.refresh = self.config.data.clone().and_then(start_refresh);
             self.usage = Some(Usage::start(application, &executor, inbox, Rc::clone(&self.programs)));
             if let Some(port) = &mut self.config.metrics {
@@ -518,7 +519,7 @@ impl Shell {
     fn on_serving(&mut self) {
         self.alarms.on_serving();
         if let Some(refresh) = &self.refresh {
-            refresh.on_serving();
+            refresh.handle_input(RefreshInput::Serving);
         }
     }
 
@@ -668,7 +669,7 @@ impl Shell {
             SocketRequest::Close { connection } => self.network.close(connector, connection),
             SocketRequest::Reached { is_reached } => {
                 if is_reached && let Some(refresh) = &self.refresh {
-                    refresh.on_connected(connector);
+                    refresh.handle_input(RefreshInput::Connected(connector));
                 }
                 // Record the outcome of the first connection attempt, for the `ready` line. A session in a
                 // damaged key group never connects, but reports an outcome too.

@@ -3,7 +3,7 @@
 use fogfun_core::value::TypeName;
 use serde_json::{Value, json};
 
-use super::Module;
+use super::{Application, Module};
 use crate::kinds::{OwnDocuments, REVIEW_MARK};
 
 /// The description of an application's Rust objects, which their `App` passes to the module.
@@ -28,6 +28,13 @@ pub struct BuiltIn {
     /// The objects' generated YAML, followed by their declarations and warnings, in the format that a Python
     /// application prints.
     pub objects: Option<String>,
+}
+
+impl Application {
+    /// Whether the application has objects in Rust, or an `App` in Python.
+    pub fn has_classes(&self) -> bool {
+        !self.object_types.is_empty() || self.specification.app_place.is_some()
+    }
 }
 
 impl Module {

@@ -19,6 +19,10 @@
 //! next republishing round. The review after a start also announces an entity again if its discovery settings
 //! have changed.
 //!
+//! An object may also ask for the announcement of its topic without a record. It then lists the entities that
+//! the current ones replace, because their stored announcements may have expired. These are withdrawn twice
+//! too.
+//!
 //! A withdrawal is committed with the change to its stored announcement, so a crash loses or keeps both.
 
 use std::any::Any;
@@ -26,18 +30,19 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use embassy_time::Instant;
-use fogfun_core::admin::objects::FORGET_TYPENAME;
-use fogfun_core::connector::{AllConfigs, KeyApi, RENEWAL_MS};
+use fogfun_core::admin::objects::{ANNOUNCE_TYPENAME, FORGET_TYPENAME};
+use fogfun_core::connector::{AllConfigs, KeyApi, Outgoing, RENEWAL_MS, SendError};
 use fogfun_core::limits::Limit;
 use fogfun_core::state::key::{Key, address_of};
 use fogfun_core::state::value::Envelope;
-use fogfun_core::value::Address;
+use fogfun_core::value::{Address, TypedValue};
 use foldhash::fast::FixedState;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::review::Review;
 use super::round::Round;
 use crate::config::{EgressConfig, Entity, Role, SessionConfig};
+use crate::format::outbox_of;
 use crate::home_assistant::{announcement, announces, entity_id, withdrawal};
 use crate::publish::OutboxRecord;
 
@@ -108,11 +113,32 @@ impl Announcer {
         topic: &str,
         worker: &mut dyn KeyApi,
     ) -> Vec<OutboxRecord> {
-        if is_forget(value) {
-            self.withdraw(value.caller.as_ref(), topic, worker)
-        } else {
-            self.announce(now, incarnation, value.caller.as_ref(), topic, worker)
+        let caller = value.caller.as_ref();
+        match value.value.typename.as_str() {
+            FORGET_TYPENAME => self.withdraw(caller, topic, worker),
+            ANNOUNCE_TYPENAME => {
+                let mut records = self.withdraw_replaced(value, worker);
+                records.extend(self.announce(now, incarnation, caller, topic, worker));
+                records.dedup_by(|one, other| one.topic == other.topic);
+                records
+            }
+            _ => self.announce(now, incarnation, caller, topic, worker),
         }
+    }
+
+    /// Withdraws the entities whose discovery topics are the lines of `value`, unless an egress has them.
+    fn withdraw_replaced(&self, value: &Envelope, worker: &mut dyn KeyApi) -> Vec<OutboxRecord> {
+        let caller = value.caller.as_ref();
+        let mut records = Vec::new();
+        for announced_at in String::from_utf8_lossy(value.value.bytes()).lines() {
+            if !self.is_current(caller, announced_at) {
+                let record = withdrawal(&self.config, announced_at);
+                let key = self.key(xxh3_64(announced_at.as_bytes()));
+                worker.remember(&key, &with_caller(&head_of(REPLACED, &record), caller));
+                records.push(record);
+            }
+        }
+        records
     }
 
     fn withdraw(
@@ -127,7 +153,8 @@ impl Announcer {
         for entity in &egress.home_assistant {
             let Some(announced) = announcement(&self.config, entity, caller, topic) else { break };
             let key = self.key(xxh3_64(entity_id(entity, topic).as_bytes()));
-            worker.remember(&key, &with_caller(&head_of(WITHDRAWN, &announced), caller));
+            let before = worker.remember(&key, &with_caller(&head_of(WITHDRAWN, &announced), caller));
+            records.extend(self.withdrawal_if_moved(&before, &announced));
             records.push(withdrawal(&self.config, &announced.topic));
         }
         records
@@ -155,13 +182,16 @@ impl Announcer {
             if before.starts_with(&head) {
                 continue;
             }
-            // If the kind of entity has changed, so has its discovery topic. Withdraw the old announcement.
-            if let Some(earlier) = texts_of(&before).next().filter(|earlier| *earlier != record.topic) {
-                records.push(withdrawal(&self.config, earlier));
-            }
+            records.extend(self.withdrawal_if_moved(&before, &record));
             records.push(record);
         }
         records
+    }
+
+    /// Withdraws a stored announcement if the kind of its entity has changed, and so its discovery topic.
+    fn withdrawal_if_moved(&self, stored: &[u8], current: &OutboxRecord) -> Option<OutboxRecord> {
+        let earlier = texts_of(stored).next()?;
+        (earlier != current.topic).then(|| withdrawal(&self.config, earlier))
     }
 
     /// Processes the next batch of stored announcements, if one is due. Returns the records that republish
@@ -185,7 +215,7 @@ impl Announcer {
         }
         for (topic, stored) in self.review.poll_page(now, outbox_bytes, worker) {
             let Some((hash, texts)) = stored.split_first_chunk::<8>() else { continue };
-            if *hash == WITHDRAWN {
+            if *hash == WITHDRAWN || *hash == REPLACED {
                 continue;
             }
             let (new_hash, record) = match (self.withdrawal_of(&stored), self.announcement_of(topic, &stored))
@@ -215,8 +245,12 @@ impl Announcer {
     /// unknown.
     fn withdrawal_of(&self, stored: &[u8]) -> Option<OutboxRecord> {
         let (announced_at, caller) = topic_and_caller(stored)?;
-        let is_current = self.egresses().any(|egress| announces(egress, caller.as_ref(), announced_at));
+        let is_current = self.is_current(caller.as_ref(), announced_at);
         (!is_current || stored.starts_with(&WITHDRAWN)).then(|| withdrawal(&self.config, announced_at))
+    }
+
+    fn is_current(&self, caller: Option<&Address>, announced_at: &str) -> bool {
+        self.egresses().any(|egress| announces(egress, caller, announced_at))
     }
 
     /// The module's egresses with entities at the same broker. This one comes first, since it usually makes
@@ -252,10 +286,22 @@ impl Announcer {
     }
 }
 
-/// Whether the value is the notice that its sender, an object, was deleted. It becomes a record with an empty
-/// payload, which is published only with the retain flag, to clear the topic.
-pub(super) fn is_forget(value: &Envelope) -> bool {
-    value.value.typename == FORGET_TYPENAME
+/// Converts a value into its record. The record of a request to announce only determines the topic.
+pub(super) fn record_of(egress: &EgressConfig, outgoing: &Outgoing<'_>) -> Result<OutboxRecord, SendError> {
+    let Envelope { caller, value, .. } = outgoing.envelope;
+    let value = if value.typename == ANNOUNCE_TYPENAME { &TypedValue::default() } else { value };
+    outbox_of(egress, caller.as_ref(), value, outgoing.message_id)
+        .map_err(|error| SendError::Unfit(error.to_string()))
+}
+
+/// Whether a value's own record is published. The notice that its sender was deleted has an empty payload,
+/// which is only needed to clear a retained topic.
+pub(super) fn is_published(value: &Envelope, record: &OutboxRecord) -> bool {
+    match value.value.typename.as_str() {
+        ANNOUNCE_TYPENAME => false,
+        FORGET_TYPENAME => record.retain,
+        _ => true,
+    }
 }
 
 fn hash_of(entity: &Entity, announcement: &OutboxRecord, incarnation: u64) -> [u8; 8] {
@@ -280,6 +326,9 @@ fn egress_with_entities(config: &SessionConfig) -> Option<&EgressConfig> {
 /// Replaces the hash of a stored announcement that was withdrawn. So if the earlier settings return, the
 /// topic's next record announces it again.
 const WITHDRAWN: [u8; 8] = [0; 8];
+/// The hash of a withdrawn announcement that is stored under its discovery topic, because another entity has
+/// its usual key. The next round withdraws it again, unless the earlier settings have returned.
+const REPLACED: [u8; 8] = [0xFF; 8];
 
 /// Separates the fields of a stored announcement: its discovery topic, and the sender's function type and id.
 /// This byte never occurs in UTF-8, so older versions cannot mistake all three for one topic to withdraw.

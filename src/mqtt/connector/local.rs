@@ -25,7 +25,7 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::Key;
 use fogfun_core::state::value::Envelope;
 
-use super::announcer::{Announcer, is_forget};
+use super::announcer::{Announcer, is_published, record_of};
 use super::former_sessions::CurrentSessions;
 use super::post::Post;
 use super::records::{accept_again, accept_posted, take_posted};
@@ -198,9 +198,7 @@ impl Connector for ConnectorAtListener {
         if !value.has_room {
             return Err(SendError::NoRoom { time_ms: None });
         }
-        let Envelope { caller, value: argument, .. } = value.envelope;
-        let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
-            .map_err(|error| SendError::Unfit(error.to_string()))?;
+        let record = record_of(egress, &value)?;
         if record.topic.starts_with('$') {
             return Err(SendError::Unfit(
                 "the listener does not accept topics that begin with `$`".to_owned(),
@@ -211,7 +209,7 @@ impl Connector for ConnectorAtListener {
                 announcer.records_before(now, INCARNATION, value.envelope, &record.topic, worker.keys());
             before.iter().for_each(|record| self.post(record, now, worker));
         }
-        if is_forget(value.envelope) && !record.retain {
+        if !is_published(value.envelope, &record) {
             self.unpublished += 1;
             return Ok(());
         }

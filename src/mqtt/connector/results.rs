@@ -14,7 +14,7 @@ use fogfun_core::connector::{AllConfigs, MessageId, NOT_AN_EGRESS, Outgoing, Sen
 use fogfun_core::state::value::Envelope;
 use smol_str::SmolStr;
 
-use super::announcer::{Announcer, is_forget};
+use super::announcer::{Announcer, is_published, record_of};
 use crate::config::{Qos, Role, SessionConfig};
 use crate::format::outbox_of;
 use crate::listener::record::Record;
@@ -57,9 +57,7 @@ impl Results {
         if Record::of_message(value.envelope).is_some() {
             return Ok(Vec::new().into_iter().chain(None));
         }
-        let Envelope { caller, value: argument, .. } = value.envelope;
-        let record = outbox_of(egress, caller.as_ref(), argument, value.message_id)
-            .map_err(|error| SendError::Unfit(error.to_string()))?;
+        let record = record_of(egress, value)?;
         let may_wait = record.qos != Qos::AtMostOnce || config.is_paced();
         if !value.has_room && may_wait {
             return Err(SendError::NoRoom { time_ms: None });
@@ -76,7 +74,7 @@ impl Results {
                 worker.keys(),
             );
         }
-        let is_sent = record.retain || !is_forget(value.envelope);
+        let is_sent = is_published(value.envelope, &record);
         Ok(before.into_iter().chain(is_sent.then_some(record)))
     }
 

@@ -71,6 +71,7 @@ use io::{Input, Output};
 pub use lost_queues::LostQueue;
 pub(super) use records::record;
 use records::record::{POSTED_TYPES, Record};
+pub use retained::decode_retained;
 use routing::connectors::{SubscribedConnectors, mark_key};
 use server::Server;
 use sessions::session::Session;

@@ -43,6 +43,11 @@ struct PreviousValue {
     is_same: bool,
 }
 
+/// Returns the topic and the payload of a stored retained value.
+pub fn decode_retained(stored: &[u8]) -> Option<(&str, &[u8])> {
+    Parts::decode(stored).map(|parts| (parts.topic, parts.payload))
+}
+
 /// Stores or deletes the value of the record's topic [3.3.1-5 to -7].
 pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerContext<'_>) {
     let key = retained_key(parts.topic);

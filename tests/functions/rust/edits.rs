@@ -187,11 +187,31 @@ fn of_fields() -> Vec<Case> {
             count.clone(),
             "",
         ),
+        warns("Home Assistant keeps the entities of Meter.shown on `shown`")
+            .python(", home_assistant={}", "", ":33:")
+            .rust(&with_entity(), meter!({ #[publish("shown")] shown: i64 }), ""),
         warns("Meter.kept still expire 60 s").python("Field(0, expires=60)", "0", ""),
         warns("are published to `kept` only when they change")
             .python("expires=60", "expires=60, publish='kept'", "")
             .rust(&count, meter!({ #[publish("kept")] count: i64 }), ""),
     ]
+}
+
+fn with_entity() -> String {
+    meter!({ #[publish("shown")] #[home_assistant(unit = "L")] shown: i64 })
+}
+
+#[test]
+fn an_entity_is_left_behind_unless_a_field_keeps_its_topic() {
+    let is_left = |after: String| {
+        warnings(&with_entity(), &after, &[])
+            .unwrap()
+            .concat()
+            .contains("the entities of Meter.shown on `shown`")
+    };
+    assert!(is_left(meter!({ count: i64 })));
+    assert!(is_left(meter!({ #[publish("moved")] #[home_assistant(unit = "L")] shown: i64 })));
+    assert!(!is_left(meter!({ #[publish("shown")] #[home_assistant(unit = "L")] renamed: i64 })));
 }
 
 fn of_inner_types() -> Vec<Case> {

@@ -142,6 +142,49 @@ fn an_entity_follows_the_type_of_its_field() {
     assert_says(&wiring, r#"[{"component":"sensor","name":"celsius","unit":"°C"}]"#);
 }
 
+#[derive(Default, State)]
+struct Gate {
+    #[publish("gate/{id}/locked", settable)]
+    #[home_assistant(component = "lock")]
+    is_locked: bool,
+    #[publish("gate/{id}/open", settable)]
+    #[home_assistant(component = "cover")]
+    is_open: Option<bool>,
+    #[publish("gate/{id}/loud", settable)]
+    #[home_assistant(component = "siren")]
+    is_loud: Option<bool>,
+}
+
+#[function("home/gate")]
+impl Gate {
+    #[on("key/{id}")]
+    fn turned(&mut self, word: String) {
+        self.is_locked = word == "lock";
+    }
+
+    #[on("holder/{id}")]
+    fn held(&mut self, name: String) {
+        self.is_locked = name.is_empty();
+    }
+}
+
+#[test]
+fn each_control_of_a_bool_sends_true_and_false() {
+    let wiring = Module::from(App::new("home").with::<Gate>()).with_wiring("");
+    assert_says(&wiring, r#""payload_lock":"true","payload_unlock":"false","state_locked":"true""#);
+    assert_says(&wiring, r#""payload_close":"false","payload_open":"true","state_closed":"false""#);
+    assert_says(&wiring, r#""command_template":"{{ value }}""#);
+}
+
+#[test]
+fn an_empty_text_creates_an_object_only_if_its_method_does_something() -> Result {
+    let mut harness = Harness::new(App::new("home").with::<Gate>()).unwrap();
+    assert!(harness.publish("key/a", "")?.published.is_empty());
+    assert_eq!(harness.publish("key/a", "open")?.published, [("gate/a/locked", "false")]);
+    assert_eq!(harness.publish("holder/b", "")?.published, [("gate/b/locked", "true")]);
+    Ok(())
+}
+
 #[test]
 fn outputs_share_one_session_and_fields_another() {
     let wiring = Module::from(App::new("home").with::<Room>()).with_wiring("");

@@ -13,7 +13,7 @@ use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
 use fogfun_web::files::PageFile;
-use fogfun_web::routes::{ENTRIES_MAX, Route, StatePlace};
+use fogfun_web::routes::{ENTRIES_MAX, Route};
 use fogfun_web::sorted_ids::{SortedIds, SortedQuery};
 use fogfun_web::{access, answers};
 use hyper::body::Incoming;
@@ -104,8 +104,7 @@ async fn serve(
         }
         Route::DeleteState(place) => {
             let before = entries(shared.ask(place.get()).await?)?;
-            let StatePlace { function_type, id, name } = place;
-            shared.answered(AdminRequest::StateDelete { function_type, id, name }).await?;
+            shared.delete_state(place, before.first()).await?;
             json!({ "was": answers::held(&before) })
         }
         Route::RemoveObject { function_type, id } => shared.remove(function_type, id).await?,

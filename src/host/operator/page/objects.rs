@@ -2,7 +2,7 @@
 //! object applies the changes itself. If it does not answer, the request to it is withdrawn, and its states
 //! are edited directly.
 
-use fogfun_advice::table::default_of;
+use fogfun_advice::table::{default_of, direct_reset_of, reset_of};
 use fogfun_advice::value::{shown, text_of};
 use fogfun_core::admin::objects::{Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
@@ -86,6 +86,30 @@ impl Shared {
                 }
             }
             _ => Err(unexpected()),
+        }
+    }
+
+    /// Deletes a state. If it is a published field, its object publishes the default.
+    pub(super) async fn delete_state(
+        &self,
+        place: StatePlace,
+        stored: Option<&StateEntry>,
+    ) -> Result<(), Refusal> {
+        let StatePlace { function_type, id, name } = place;
+        let class = self.declarations().await.objects.remove(&function_type).unwrap_or_default();
+        let published = class.fields.iter().find(|field| field.state == name && field.topic.is_some());
+        let mut reset = None;
+        if let (Some(field), Some(stored)) = (published, stored) {
+            let answer = self.ask_object(&function_type, &id, reset_of(field)).await?;
+            match (answer.unanswered, answer.error) {
+                (None, None) => return Ok(()),
+                (Some(_), _) => reset = direct_reset_of(field, stored),
+                (None, Some(_)) => {}
+            }
+        }
+        match self.ask(reset.unwrap_or(AdminRequest::StateDelete { function_type, id, name })).await? {
+            AdminReply::Error { text } => Err(bad(text)),
+            _ => Ok(()),
         }
     }
 

@@ -34,6 +34,19 @@ def exists(context: CallContext) -> bool:
     return any(state and state[HAS_VALUE] for state in stored)
 
 
+def is_new(context: CallContext) -> bool:
+    """Whether the object had no state before this call."""
+    before = map(context.states_before.get, context.state_names)
+    return not any(state and state[HAS_VALUE] for state in before)
+
+
+def announce_controls(members: Members, instance: Any) -> None:
+    """Announces each control that has no value, so that a user can give it one."""
+    for field in members.fields.values():
+        if field.is_control and not field.is_published(instance):
+            field.announce(instance)
+
+
 def forget(members: Members, context: CallContext) -> None:
     """Removes the object, after all else that its call has done."""
     context.written.update(dict.fromkeys(context.state_names))
@@ -47,7 +60,7 @@ class BuiltInCall:
         self._members = members
         self._instance = instance
         self._context: CallContext = instance.context
-        self._answer: dict[str, Any] = {"ticket": int(ticket), "is_new": not exists(self._context)}
+        self._answer: dict[str, Any] = {"ticket": int(ticket), "is_new": is_new(self._context)}
 
     def run(self) -> None:
         methods: dict[str, Callable[..., None]] = {
@@ -55,12 +68,15 @@ class BuiltInCall:
             "fogfun.import": self._import,
             "fogfun.check": self._check,
             "fogfun.refresh": self._refresh,
+            "fogfun.announce": self._announce,
             "fogfun.remove": self._remove,
         }
         call = read_json(self._context.argument[CONTENT])
         undo = self._context.prepare_undo()
         try:
             methods[call["method"]](**call["kwargs"])
+            if self._answer["is_new"] and exists(self._context):
+                announce_controls(self._members, self._instance)
         except Exception as error:
             undo()
             self._answer["error"] = str(error)
@@ -105,6 +121,11 @@ class BuiltInCall:
         if not self._answer["is_new"]:
             for state in states:
                 self._field(state).publish_again(self._instance)
+
+    def _announce(self, states: dict[str, list[str]]) -> None:
+        if not self._answer["is_new"] or self._context.address.id == self._members.id:
+            for state, replaced in states.items():
+                self._field(state).announce(self._instance, replaced)
 
     def _remove(self) -> None:
         self._context.written[FORGET] = None

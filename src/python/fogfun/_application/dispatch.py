@@ -29,13 +29,13 @@ from .._classes.methods import CALL, Method
 from .._classes.topics import match_topic
 from .._codecs.packing import unpack
 from .._questions.answers import CLIENT, TYPES, Answers, reply_with
-from .._questions.asking import ASKING
+from .._questions.asking import ASKING, QUESTION
 from .._questions.continuations import may_continue
 from .._questions.open_questions import QUESTIONS
 from .._values.json import read_json
 from .._values.typed import CONTENT, TYPENAME
 from .._windows import Windows
-from .built_in import OPERATOR, BuiltInCall, exists
+from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
 
 # What `_route` returns for a message that `Answers` handles. No other message pays for that check.
 _OF_QUESTION = object()
@@ -53,6 +53,7 @@ class Dispatcher:
         self._methods = {method.name: method for method in members.methods.values()}
         self._mutable = [field for field in members.fields.values() if field.is_json]
         self._published = [field for field in members.fields.values() if field.output]
+        self._has_empty_control = any(field.is_control and field.none_clears for field in self._published)
         for window in members.window_methods:
             on_close = partial(self.handle, body=window.method)
             members.windows[window.state] = Windows(window.state, on_close=on_close, **window.options)
@@ -108,10 +109,26 @@ class Dispatcher:
     def _finish(self, instance: Any) -> None:
         for field in self._mutable:
             field.store_change_in_place(instance)
+        context = instance.context
+        if not context.written and is_new(context) and self._has_only_read(instance, context):
+            return
         for field in self._published:
             field.publish_change(instance)
+        if self._has_empty_control and is_new(context):
+            announce_controls(self.members, instance)
         if ASKING in instance.__dict__:
             instance.__dict__[ASKING].finish()
+
+    def _has_only_read(self, instance: Any, context: CallContext) -> bool:
+        """Whether a question, an HTTP request or the clearing of a topic has sent nothing but its reply."""
+        if len(context.sent) > 1 or ASKING in instance.__dict__:
+            return False
+        method = self._methods.get(find_header(context.headers, "method") or "")
+        if method is None:
+            return bool(context.argument[TYPENAME] == QUESTION)
+        if method.is_request and not find_header(context.headers, "qos"):
+            return len(context.sent) == (1 if context.caller else 0)
+        return not context.sent and not context.argument[CONTENT] and method.reader.takes_text
 
     def _route(self, instance: Any, context: CallContext) -> Any:
         headers = context.headers

@@ -4,7 +4,7 @@ The node keeps the declarations that last ran, and compares the next ones with t
 
     version, name, place
     classes        by type: name, place, id, fields, windows, methods
-      fields       by state: name, place, type, expires, topic
+      fields       by state: name, place, type, expires, topic, has_entity
       windows      by state: whether they have `reduce`
       methods      by stored name: name, place, is_input, is_sent, timer_keys, parameters
     dataclasses    by name and key: name, type, is_required
@@ -69,7 +69,12 @@ def _field_for_operator(field: StoredField) -> Declared:
         "default": default,
         "topic": field.output.to if field.output else None,
         "has_broker": bool(field.output and field.output.broker),
+        "has_entity": _has_entity(field),
     }
+
+
+def _has_entity(field: StoredField) -> bool:
+    return bool(field.output and field.output.entities())
 
 
 class _Writer:
@@ -108,6 +113,7 @@ class _Writer:
             "type": self._of_shape(shape[1] if is_none_left_out else shape),
             "expires": field.spec.duration,
             "topic": field.output.to if field.output else None,
+            "has_entity": _has_entity(field),
         }
 
     def _of_method(self, attribute: str, method: Method, place: str) -> Declared:

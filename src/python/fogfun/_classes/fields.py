@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import marshal
 from datetime import timedelta
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, Sequence, TypeVar, cast
 
 from statefun import ValueSpec, simple_type
 
@@ -22,7 +22,7 @@ from .._codecs.stored import StoredCodecs
 from .._codecs.unused import UNUSED, UnusedAttributes
 from .._values.plain import state_tree_json
 from .._values.states import JSON_TYPE
-from .._values.typed import CONTENT, HAS_VALUE, ValueParts
+from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
 from .declarations import to_timedelta
 from .outputs import Entities, Output, bind
 
@@ -30,6 +30,8 @@ T = TypeVar("T")
 
 EXPIRED = "_expired"
 """The stored name of the method of `Function` that the timer of an expiring field calls."""
+ANNOUNCE = "fogfun.types/announce"
+"""The type of the value with which an egress announces its entities, and publishes nothing else."""
 
 _STATE_NAME_BYTES_MAX = 64
 # The key of the `UnusedAttributes` in the `__dict__` of an object. No attribute can have it.
@@ -109,6 +111,7 @@ class StoredField:
         self.specs = [self.spec]
         self.output = bind(options.output, namespace, attribute, types.published) if options.output else None
         self._publish = self.output.publisher() if self.output else None
+        self.is_control = bool(self.output and self.output.has_control())
         # This state holds the default while that is what was published last. It does not expire.
         self._published_default: str | None = None
         if self.output and options.expires and self._default:
@@ -231,8 +234,17 @@ class StoredField:
             instance.cancel(getattr(instance, EXPIRED), key=self._state)
 
     def publish_again(self, instance: Any) -> None:
-        if self._publish:
+        if self._publish and (self.none_clears or self.is_published(instance)):
             self._publish(instance, self.load(self.stored(instance)))
+
+    def is_published(self, instance: Any) -> bool:
+        return any(_present(instance.context.stored(spec.name)) for spec in self.specs)
+
+    def announce(self, instance: Any, replaced: Sequence[str] = ()) -> None:
+        """`replaced` has the discovery topics of the entities that the egress must withdraw."""
+        if self.output:
+            value = Value(ANNOUNCE, bool(replaced), "\n".join(replaced).encode())
+            instance.context.send_egress(LazyEgressMessage(self.output.id, value))
 
     def _note_published(
         self, instance: Any, state: str, stored: ValueParts | None, before: ValueParts | None

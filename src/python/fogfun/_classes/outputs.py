@@ -19,7 +19,7 @@ from .._codecs.packing import FORMATS, Packer, payload_format, unpack
 from .._values.plain import message_json, message_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
 from .declarations import Place, duration_text, lacking_unit, timedelta_as_text
-from .entities import control_of, with_bool_payloads
+from .entities import command_topic_of, control_of, with_bool_payloads
 from .parameters import REQUEST, Parameters
 from .readers import localise
 from .topics import placeholders
@@ -131,7 +131,7 @@ def as_control(output: Any, shape: Shape) -> Output[Any, Any]:
     control: Output[Any, Any] = copy.copy(output)
     egress = control._egress = copy.copy(output._egress)
     if egress._entities is not None:
-        first, *others = [egress._entities] if isinstance(egress._entities, Mapping) else egress._entities
+        first, *others = egress.entities()
         egress._entities = [control_of(first, shape, command_topic(output)), *others]
     return control
 
@@ -258,6 +258,12 @@ class Egress:
         """Whether the broker keeps something of each topic: its last value, or its entities."""
         return not self._is_http and bool(self._keys["retain"] or self._entities is not None)
 
+    def entities(self) -> Sequence[Mapping[str, Any]]:
+        return [self._entities] if isinstance(self._entities, Mapping) else self._entities or []
+
+    def has_control(self) -> bool:
+        return any(map(command_topic_of, self.entities()))
+
     def has_keywords_in_topic(self) -> bool:
         return bool(self._levels)
 
@@ -289,8 +295,7 @@ class Egress:
             spec["url" if self._is_http else "topic"] = self.to
             spec["format"] = spec["format"] or FORMATS.get(self._codec.plain, "json")
         if self._entities is not None:
-            entities = [self._entities] if isinstance(self._entities, Mapping) else self._entities
-            spec["homeAssistant"] = [self._with_defaults(entity, bool_topics) for entity in entities]
+            spec["homeAssistant"] = [self._with_defaults(entity, bool_topics) for entity in self.entities()]
         return f"fogfun.{'http' if self._is_http else 'mqtt'}.v1/egress", _with_caller(spec)
 
     def _with_defaults(self, entity: Mapping[str, Any], bool_topics: set[str]) -> dict[str, Any]:

@@ -44,6 +44,7 @@ class RecordReader:
         self.exact = None if self._checks_text else self._exact
         """A payload of this type is the method's only argument, as it is."""
         self.takes_bool = self._payload is not None and self._payload.codec.plain is bool
+        self.takes_text = self._payload is not None and self._payload.codec.plain is str
         self.takes_int = self._payload is not None and self._payload.codec.plain is int
 
     def _add(self, parameter: Parameter, codec: Codec, topics: list[list[str]]) -> None:

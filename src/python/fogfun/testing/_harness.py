@@ -23,6 +23,7 @@ from .._calls.records import value_or_bytes
 from .._calls.sending import message_to
 from .._checks.idle_code import refuse_idle_code
 from .._checks.review import warn_of_unserved
+from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
 from .._classes.parameters import REQUEST
 from .._questions.answers import CLIENT
@@ -454,7 +455,7 @@ class Harness:
             if sent.argument.typename == QUESTION:
                 take_question(self._clock, self._module, address, sent)
                 effects.asked.append(self._published(address, sent))
-            else:
+            elif sent.argument.typename != ANNOUNCE:
                 _rules.check_published(address, sent, self._module)
                 effects.egress.append((f"{sent.egress_namespace}/{sent.egress_type}", _published(sent.argument)))
                 effects.published.append(self._published(address, sent))

@@ -69,6 +69,57 @@ class Forget(unittest.TestCase):
         self.assertEqual(home.publish("retire/m1", "").published, [("bill/m1", 5), ("water/m1/total", -1)])
 
 
+READER = """from __future__ import annotations
+from fogfun import *
+app = App("home")
+class Meter(Function, app=app):
+    total: int = Field(0, publish="total/{id}")
+    limit: int | None = Field(None, publish="limit/{id}", home_assistant={}, settable=True)
+    seen: list[int] = []
+    echo = Output("echo", int)
+    @on_request
+    def read(self) -> int:
+        EFFECT
+        return self.total + len(self.seen)
+    @on("text/{id}")
+    def text(self, text: str):
+        EFFECT
+    @on("ping/{id}")
+    def ping(self): pass
+class House(Function, app=app, id="main"):
+    @on("sum")
+    def add_up(self): self.ask(Meter.of("m1").read, timeout=5).then(self.done)
+    def done(self, total: int | Failed): assert not isinstance(total, Failed)
+"""
+
+
+def reader(effect: str = "pass") -> Harness:
+    return Harness(load(READER.replace("EFFECT", effect)))
+
+
+def published_by_reads(effect: str) -> list[Any]:
+    return [
+        reader(effect).publish("sum", "").published,
+        reader(effect).request("/home/meter/m1/read").published,
+        reader(effect).publish("text/m1", "").published,
+    ]
+
+
+class Reading(unittest.TestCase):
+    def test_a_call_that_only_reads_creates_no_object(self) -> None:
+        self.assertEqual(published_by_reads("pass"), [[], [], []])
+
+    def test_a_call_that_writes_sends_or_schedules_creates_its_object(self) -> None:
+        for effect in ["self.seen.append(1)", "self.echo(1)", "self.after(5).ping()"]:
+            for published in published_by_reads(effect):
+                self.assertIn(("total/m1", 0), published, effect)
+
+    def test_any_other_call_publishes_the_defaults(self) -> None:
+        self.assertEqual(reader().publish("text/m1", "hello").published, [("total/m1", 0)])
+        self.assertEqual(reader().publish("ping/m1", "").published, [("total/m1", 0)])
+        self.assertEqual(reader().call("home/meter", "m1", "read").published, [("total/m1", 0)])
+
+
 class Settable(unittest.TestCase):
     def test_a_command_assigns_the_field_unless_it_is_retained(self) -> None:
         home = Harness(meter('mode: Mode = Field(Mode.ECO, publish="mode/{id}", settable=True)'))
@@ -85,3 +136,15 @@ class Settable(unittest.TestCase):
             text = str(wiring(meter(field), "app.py"))
             for word in [*words, "it/{caller.id}/set"]:
                 self.assertIn(word, text, declared)
+
+    def test_each_control_of_a_bool_sends_true_and_false(self) -> None:
+        for component, words in [
+            ("siren", ['payload_on: "true"', 'command_template: "{{ value }}"']),
+            ("lock", ['payload_lock: "true"', 'state_unlocked: "false"']),
+            ("valve", ['payload_open: "true"', 'state_closed: "false"']),
+            ("cover", ['payload_close: "false"', 'state_open: "true"']),
+        ]:
+            entity = {"component": component}
+            field = f'it: bool = Field(True, publish="it/{{id}}", home_assistant={entity}, settable=True)'
+            for word in words:
+                self.assertIn(word, wiring(meter(field), "app.py"))

@@ -1,0 +1,250 @@
+//! One attempt to compare all classes, as a series of requests.
+//!
+//! 1. It reads the stored settings of the entities, and stores which of them have changed.
+//! 2. It reads the declarations, and the listener's retained values.
+//! 3. For each class, it reads the broker's retained values, lists the objects, and sends them requests.
+//! 4. It stores which fields all objects have announced.
+//!
+//! After a crash before the last step, the next attempt asks for these announcements again. A failure skips
+//! only the work that depends on it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use embassy_time::Instant;
+use fogfun_advice::table::RowReader;
+use fogfun_core::admin::objects::{Class, ObjectAsk};
+use fogfun_core::admin::{AdminReply, AdminRequest};
+use fogfun_core::connector::io::ConnectorIndex;
+use fogfun_module::Application;
+
+use super::retained::RetainedValues;
+use super::rule::{ClassRule, Retained};
+use super::settings::Settings;
+
+/// What the shell must read or send.
+pub enum Request {
+    /// Reads the classes from the declarations in the data directory.
+    Declarations,
+    /// Reads the retained values that match the topic filters, through a second connection to the broker of
+    /// this egress.
+    Retained(ConnectorIndex, Vec<String>),
+    /// Sends an admin request to the workers.
+    Admin(Box<AdminRequest>),
+}
+
+/// The outcome of a [`Request`].
+pub enum Response {
+    /// The classes, by function type.
+    Declarations(BTreeMap<String, Class>),
+    /// The values at the broker.
+    Retained(RetainedValues),
+    /// The committed reply of the workers.
+    Admin(AdminReply),
+    /// Why the request failed.
+    Failed(String),
+}
+
+pub(super) struct Attempt {
+    pub(super) began: Instant,
+    pub(super) scope: Scope,
+    pub(super) failure: Option<Failure>,
+    application: Arc<Application>,
+    /// The work that is left. An open request belongs to the first step.
+    steps: VecDeque<Step>,
+    /// `None` while the stored settings are unknown.
+    settings: Option<Settings>,
+    retained: Retained,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The attempt only records which settings have changed.
+    Settings,
+    Comparison,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("{0}. The node compares them again when a program starts")]
+    Unanswered(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+enum Step {
+    ReadSettings,
+    StoreSettings,
+    ReadDeclarations,
+    ReadListener { after: Option<String> },
+    ReadBroker(ConnectorIndex, Vec<String>),
+    Compare(Box<ClassPass>),
+}
+
+/// Lists the objects of one class page by page, and sends them the requests that the rule finds.
+struct ClassPass {
+    rule: ClassRule,
+    reader: RowReader<'static>,
+    asks: VecDeque<ObjectAsk>,
+    /// Whether all objects so far were listed, and have carried out their requests.
+    is_complete: bool,
+}
+
+impl Attempt {
+    pub(super) fn new(now: Instant, application: &Arc<Application>, scope: Scope) -> Self {
+        let mut steps = VecDeque::from([Step::ReadSettings, Step::StoreSettings]);
+        if scope == Scope::Comparison {
+            steps.push_back(Step::ReadDeclarations);
+        }
+        Self {
+            began: now,
+            scope,
+            failure: None,
+            application: Arc::clone(application),
+            steps,
+            settings: None,
+            retained: Retained::default(),
+        }
+    }
+
+    pub(super) fn has_settings(&self) -> bool {
+        self.settings.is_some()
+    }
+
+    /// Returns `None` when the attempt is over.
+    pub(super) fn next_request(&mut self) -> Option<Request> {
+        loop {
+            let request = match self.steps.front_mut()? {
+                Step::ReadDeclarations => return Some(Request::Declarations),
+                Step::ReadBroker(egress, filters) => {
+                    self.retained.at_broker = None;
+                    return Some(Request::Retained(*egress, filters.clone()));
+                }
+                Step::ReadSettings => Some(AdminRequest::EntitySettingsGet),
+                Step::StoreSettings => self.settings.as_mut().and_then(Settings::request_to_store),
+                Step::ReadListener { after } => Some(AdminRequest::RetainedList { after: after.clone() }),
+                Step::Compare(pass) => pass.next_request(),
+            };
+            if let Some(request) = request {
+                return Some(Request::Admin(Box::new(request)));
+            }
+            if let Some(Step::Compare(pass)) = self.steps.pop_front()
+                && pass.is_complete
+                && let Some(settings) = &mut self.settings
+            {
+                pass.rule.note_announced(settings);
+            }
+        }
+    }
+
+    pub(super) fn handle_response(&mut self, response: Response) {
+        let Some(step) = self.steps.pop_front() else { return };
+        if let Some(why) = response.why_unanswered() {
+            self.failure = Some(Failure::Unanswered(why.to_owned()));
+        }
+        match (step, response) {
+            (Step::ReadSettings, Response::Admin(AdminReply::EntitySettings { json })) => {
+                self.settings = Some(Settings::new(&self.application, &json));
+            }
+            (Step::StoreSettings, Response::Admin(AdminReply::Done { .. })) => {}
+            (Step::ReadSettings | Step::StoreSettings, _) => self.settings = None,
+            (_, Response::Declarations(classes)) => self.plan(&classes),
+            (_, Response::Retained(values)) => self.retained.at_broker = Some(values),
+            (_, Response::Admin(AdminReply::Retained { records, next })) => {
+                self.retained.at_listener.get_or_insert_default().insert_stored(&records);
+                if next.is_some() {
+                    self.steps.push_front(Step::ReadListener { after: next });
+                }
+            }
+            (step, Response::Failed(why) | Response::Admin(AdminReply::Error { text: why })) => {
+                self.fail(&step, why);
+            }
+            (Step::Compare(mut pass), Response::Admin(reply)) => {
+                if pass.handle_reply(reply, &self.retained) {
+                    self.steps.push_front(Step::Compare(pass));
+                }
+            }
+            (step, Response::Admin(_)) => self.fail(&step, "storage is damaged".to_owned()),
+        }
+    }
+
+    fn plan(&mut self, classes: &BTreeMap<String, Class>) {
+        let rules = ClassRule::of_all(&self.application, classes, self.settings.as_ref());
+        if rules.iter().any(ClassRule::reads_listener) {
+            self.steps.push_back(Step::ReadListener { after: None });
+        }
+        for rule in rules {
+            if let Some((egress, filters)) = rule.filters_at_broker() {
+                self.steps.push_back(Step::ReadBroker(egress, filters));
+            }
+            let reader = RowReader::new(&rule.function_type, None);
+            let pass = ClassPass { rule, reader, asks: VecDeque::new(), is_complete: true };
+            self.steps.push_back(Step::Compare(Box::new(pass)));
+        }
+        self.steps.push_back(Step::StoreSettings);
+    }
+
+    fn fail(&mut self, step: &Step, why: String) {
+        self.failure.get_or_insert(Failure::Other(why));
+        match step {
+            Step::ReadListener { .. } => self.retained.at_listener = None,
+            Step::ReadBroker(..) => self.steps.retain(|step| !matches!(step, Step::ReadBroker(..))),
+            _ => {}
+        }
+    }
+}
+
+impl ClassPass {
+    fn next_request(&mut self) -> Option<AdminRequest> {
+        if self.asks.is_empty() {
+            return self.reader.next_request();
+        }
+        let asks = self.asks.drain(..self.asks.len().min(ASKS_MAX)).collect();
+        Some(AdminRequest::Objects { function_type: self.rule.function_type.clone(), asks })
+    }
+
+    /// Returns whether the pass can continue.
+    fn handle_reply(&mut self, reply: AdminReply, retained: &Retained) -> bool {
+        match reply {
+            AdminReply::State { entries, next } => {
+                let is_last = next.is_none();
+                for row in self.reader.take(entries, next) {
+                    self.asks.extend(self.rule.asks_of(row, retained));
+                }
+                if is_last {
+                    self.asks.extend(self.rule.last_ask(retained));
+                }
+            }
+            AdminReply::Objects { answers } => {
+                self.is_complete &= answers.iter().all(|it| it.unanswered.is_none() && it.error.is_none());
+            }
+            AdminReply::Damaged { rest: Some(rest), .. } => {
+                self.is_complete = false;
+                self.rule.on_unlisted_objects();
+                return self.handle_reply(*rest, retained);
+            }
+            _ => return false,
+        }
+        true
+    }
+}
+
+impl Response {
+    /// Whether the workers were busy with the request until this response.
+    pub(super) fn is_work(&self) -> bool {
+        let Self::Admin(reply) = self else { return false };
+        match reply {
+            AdminReply::State { .. } | AdminReply::Retained { .. } | AdminReply::Damaged { .. } => true,
+            AdminReply::Objects { .. } => self.why_unanswered().is_none(),
+            _ => false,
+        }
+    }
+
+    fn why_unanswered(&self) -> Option<&str> {
+        let Self::Admin(AdminReply::Objects { answers }) = self else { return None };
+        answers.iter().find_map(|answer| answer.unanswered.as_deref())
+    }
+}
+
+/// The most messages to objects in one request. Chosen: a record waits behind at most this many calls.
+const ASKS_MAX: usize = 50;

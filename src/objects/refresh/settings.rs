@@ -1,0 +1,107 @@
+//! Remembers the settings of each egress's entities, and the fields whose objects have all announced them.
+//!
+//! The worker stores this as one value, so it is replicated and backed up with the objects. Unlike an
+//! egress's own record of an announcement, it does not expire. docs/internals/formats/keys.md has the format.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fogfun_core::admin::AdminRequest;
+use fogfun_module::Application;
+use fogfun_mqtt::config::{Entity, Role, SessionConfig};
+use fogfun_mqtt::home_assistant::settings_hash;
+use serde::{Deserialize, Serialize};
+
+/// Both maps are keyed by the name of the egress.
+pub(super) struct Settings {
+    current: BTreeMap<String, OfEgress>,
+    stored: BTreeMap<String, OfEgress>,
+}
+
+#[derive(Serialize, Deserialize, Default, Clone, PartialEq)]
+#[serde(default)]
+struct OfEgress {
+    hash: u64,
+    entities: BTreeSet<Identity>,
+    /// The entities that the egress had with earlier settings.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    replaced: BTreeSet<Identity>,
+    /// The fields whose objects have all announced the settings with this hash.
+    announced: BTreeSet<String>,
+}
+
+/// The settings that determine an entity's discovery topic.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Identity {
+    component: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suffix: Option<String>,
+}
+
+pub(super) fn entities_of(session: &SessionConfig) -> &[Entity] {
+    match &session.role {
+        Role::Egress(egress) => &egress.home_assistant,
+        Role::Ingress { .. } => &[],
+    }
+}
+
+impl Settings {
+    /// Compares the application with the stored `json`. If that is empty or unreadable, all entities are new.
+    pub(super) fn new(application: &Application, json: &str) -> Self {
+        let stored: BTreeMap<String, OfEgress> = serde_json::from_str(json).unwrap_or_default();
+        let mut current = BTreeMap::new();
+        for session in application.mqtt().filter(|session| !entities_of(session).is_empty()) {
+            let before = stored.get(session.name.as_str()).cloned().unwrap_or_default();
+            current.insert(session.name.to_string(), before.updated(session));
+        }
+        Self { current, stored }
+    }
+
+    pub(super) fn is_announced(&self, egress: &str, field: &str) -> bool {
+        self.current.get(egress).is_some_and(|it| it.announced.contains(field))
+    }
+
+    pub(super) fn replaced(&self, egress: &str) -> Vec<Entity> {
+        let replaced = self.current.get(egress).into_iter().flat_map(|it| it.replaced.clone());
+        let entity = |Identity { component, prefix, suffix }| Entity {
+            component,
+            prefix,
+            suffix,
+            ..Entity::default()
+        };
+        replaced.map(entity).collect()
+    }
+
+    pub(super) fn note_announced(&mut self, egress: &str, field: String) {
+        if let Some(of_egress) = self.current.get_mut(egress) {
+            of_egress.announced.insert(field);
+        }
+    }
+
+    /// Returns `None` if nothing has changed, so a start with unchanged settings writes nothing.
+    pub(super) fn request_to_store(&mut self) -> Option<AdminRequest> {
+        if self.current == self.stored {
+            return None;
+        }
+        self.stored = self.current.clone();
+        Some(AdminRequest::EntitySettingsSet { json: serde_json::to_string(&self.current).ok()? })
+    }
+}
+
+impl OfEgress {
+    fn updated(self, session: &SessionConfig) -> Self {
+        let hash = settings_hash(session);
+        if hash == self.hash {
+            return self;
+        }
+        let identity = |Entity { component, prefix, suffix, .. }| Identity { component, prefix, suffix };
+        let entities: BTreeSet<_> = entities_of(session).iter().cloned().map(identity).collect();
+        let mut earlier = self.entities;
+        // If the last change was never announced, the entities that it has replaced are still there.
+        if self.announced.is_empty() {
+            earlier.extend(self.replaced);
+        }
+        Self { hash, replaced: &earlier - &entities, entities, announced: BTreeSet::new() }
+    }
+}

@@ -1,0 +1,59 @@
+//! Reads and writes the stored data that the refresh of fields and entities compares with the objects.
+//!
+//! The worker does not interpret that data: `src/objects/refresh.rs` does.
+
+use std::ops::ControlFlow;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use embassy_time::Instant;
+use fogfun_core::admin::AdminReply;
+use fogfun_core::admin::objects::ENTITY_SETTINGS_ID;
+use fogfun_core::limits::Limit;
+use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::key::{Key, Kind, listener_key};
+use fogfun_core::state::value::{decode_remembered, encode_remembered};
+use fogfun_core::support::Feature;
+
+use super::connectors::OLDER_BOARD;
+use super::{Notes, Worker};
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    pub(super) fn read_entity_settings(&self) -> Result<AdminReply, String> {
+        if !self.connectors.features().has(Feature::Announcements) {
+            return Err(OLDER_BOARD.to_owned());
+        }
+        let stored = self.storage.read(&SETTINGS_KEY.to_vec()).map_err(|error| error.to_string())?;
+        let (_, json) = decode_remembered(stored.as_deref().unwrap_or_default());
+        Ok(AdminReply::EntitySettings { json: String::from_utf8_lossy(json).into_owned() })
+    }
+
+    pub(super) fn write_entity_settings(&mut self, now: Instant, json: &str) -> AdminReply {
+        self.epochs.mark_dirty(now);
+        self.epochs.add_dirty(json.len());
+        self.storage.write(SETTINGS_KEY.to_vec(), Some(encode_remembered(NEVER_MS, json.as_bytes())));
+        AdminReply::Done { count: 1 }
+    }
+
+    pub(super) fn list_retained(&self, after: &[u8]) -> Result<AdminReply, String> {
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
+        let scanned = self.storage.scan(&listener_key(Kind::Retained, &[]), after, &mut |key, value| {
+            records.push(BASE64_STANDARD.encode(value));
+            bytes += value.len();
+            if bytes < PAGE_BYTES.get() {
+                return ControlFlow::Continue(());
+            }
+            next = Some(hex::encode(key));
+            ControlFlow::Break(())
+        });
+        scanned.map_err(|error| error.to_string())?;
+        Ok(AdminReply::Retained { records, next })
+    }
+}
+
+/// Earlier versions ignore this key, because no egress has its id.
+const SETTINGS_KEY: Key<'static> = Key::Announced { id: ENTITY_SETTINGS_ID, topic: 0 };
+const NEVER_MS: u64 = u64::MAX;
+/// The size at which a page of retained values ends. Chosen: about 1,000 values, like a page of states.
+const PAGE_BYTES: Limit<usize> = Limit { real: 64 * 1024, tiny: 64 };
