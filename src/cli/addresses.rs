@@ -20,8 +20,9 @@ pub(super) fn with_address_split<'w>(words: &[&'w str]) -> Vec<&'w str> {
         ["timers", ..] => (1, None),
         _ => return words.to_vec(),
     };
-    let takes_value =
-        |word: &str| word.starts_with("--") && !["--", "--json", "--yes", "--all-ids"].contains(&word);
+    let takes_value = |word: &str| {
+        word.starts_with("--") && !["--", "--json", "--yes", "--all-ids", "--all-objects"].contains(&word)
+    };
     let is_positional = |at: &usize| !words[*at].starts_with('-') && !takes_value(words[at - 1]);
     let mut split = words.to_vec();
     if let Some(at) = (first..words.len()).find(is_positional)

@@ -118,7 +118,8 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
             StateCommand::Get(get) => (&mut get.data, Use::Keeps),
             StateCommand::Set(set) => (&mut set.data, Use::Destroys),
             StateCommand::Delete(delete) => {
-                let only_counts = (delete.all_ids || delete.names.len() == 1) && !delete.yes;
+                let only_counts =
+                    (delete.all_ids || delete.all_objects || delete.names.len() == 1) && !delete.yes;
                 (&mut delete.data, if only_counts { Use::Keeps } else { Use::Destroys })
             }
             StateCommand::Export(export) => (&mut export.data, Use::Keeps),

@@ -11,6 +11,7 @@ use fogfun_core::admin::{Action, AdminReply, AdminRequest, Lacks, Migration, Mig
 use fogfun_host::node::start;
 use fogfun_module::BoardProfile;
 
+use super::addresses::class_of;
 use super::arguments::{StateDelete, StateRename};
 use super::data::with_data;
 use super::terminal::{can_draw, put, redraw};
@@ -68,16 +69,40 @@ pub(super) fn delete_for_all_ids(arguments: StateDelete) -> Result<Exit, Failure
     print(&format!("found: the states of {}", count(ids, "id")));
     print(&format!("to delete them permanently: {}", command(Action::Delete)));
     print(&format!("to rename them: {}", command(Action::Rename { to: to.to_owned(), replace: false })));
+    if let Some(command) = command_for_objects(&data, &migration) {
+        print(&format!("to remove the objects, with their timers, topics and entities: {command}"));
+    }
     Ok(Exit::Done)
 }
 
-/// Prints what was deleted and what is left. `check` keeps warning of the removed type until no timers or
-/// messages are left either, which may take a repeated command that finds no states.
+/// Returns the command that removes the objects, if the migration is about all states of a class.
+fn command_for_objects(data: &Path, migration: &Migration) -> Option<String> {
+    if migration.name.is_some() || class_of(data, &migration.function_type).is_none() {
+        return None;
+    }
+    let function_type = shell_quoted(&migration.function_type);
+    Some(with_data(&format!("fogfun state delete {function_type} --all-objects --yes"), data))
+}
+
 fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus) -> Result<Exit, Failure> {
     let ids = status.changed.ids;
     if ids > 0 {
         print(&format!("deleted: the states of {}", count(ids, "id")));
     }
+    report_left(data, migration)?;
+    if ids == 0 {
+        return report_no_states(migration, status);
+    }
+    if let Some(command) = command_for_objects(data, migration) {
+        print("any retained topics and Home Assistant entities of these ids stay");
+        print(&format!("to remove each object that has a state or a timer, with its topics: {command}"));
+    }
+    Ok(Exit::Done)
+}
+
+/// Prints what a deletion has left. `check` keeps warning of the removed type until no timers or messages are
+/// left either, which may take a repeated command that finds no states.
+pub(super) fn report_left(data: &Path, migration: &Migration) -> Result<(), Failure> {
     let left = if migration.name.is_none() { waiting_for(data, &migration.function_type)? } else { None };
     if let Some(left) = left {
         let command =
@@ -91,7 +116,7 @@ fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus)
     } else {
         declarations::follow(data, migration);
     }
-    if ids == 0 { report_no_states(migration, status) } else { Ok(Exit::Done) }
+    Ok(())
 }
 
 /// Describes the timers and messages of a function type, if it has any.

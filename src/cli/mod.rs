@@ -9,6 +9,7 @@
 )]
 
 mod addresses;
+mod all_objects;
 mod arguments;
 mod ask;
 mod board;

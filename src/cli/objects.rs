@@ -1,11 +1,11 @@
-//! Sets a field of an object, or removes an object with its states, timers and retained topics.
+//! Sets or resets a field of an object, or removes an object with its states, timers and retained topics.
 //!
 //! The command asks the object to make the change itself. If the object does not answer, the request is
 //! withdrawn, and the command edits the stored states directly.
 
 use std::path::Path;
 
-use fogfun_advice::table::default_of;
+use fogfun_advice::table::{default_of, direct_reset_of, reset_of};
 use fogfun_core::admin::objects::{Class, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::count;
@@ -91,11 +91,37 @@ pub(super) fn correct(
     Ok(None)
 }
 
-fn held(data: &Path, [function_type, id]: [&str; 2], field: &Field) -> Result<Option<AdminValue>, Failure> {
+/// Deletes the value of a published field, and has its object publish the default.
+pub(super) fn reset(data: &Path, address: [&str; 2], field: &Field) -> Result<Exit, Failure> {
+    let Some(stored) = entry_of(data, address, field)? else {
+        return Err(Failure(Exit::NotFound, "not found".to_owned()));
+    };
+    let topic = field.topic_of(&stored.id).unwrap_or_default();
+    let answer = ask_object(data, address, reset_of(field))?;
+    let direct_reset = if answer.unanswered.is_some() { direct_reset_of(field, &stored) } else { None };
+    if let Some(why) = answer.unanswered.or(answer.error) {
+        let remedy = if direct_reset.is_some() { ". Repeat this command later to publish it" } else { "" };
+        let StateEntry { function_type, id, name, .. } = stored;
+        ask::reply(data, &direct_reset.unwrap_or(AdminRequest::StateDelete { function_type, id, name }))?;
+        print_error(&format!("warning: the default was not published to {topic}, because {why}{remedy}"));
+    }
+    print("deleted: 1");
+    Ok(Exit::Done)
+}
+
+fn held(data: &Path, address: [&str; 2], field: &Field) -> Result<Option<AdminValue>, Failure> {
+    Ok(entry_of(data, address, field)?.map(|entry| entry.value))
+}
+
+fn entry_of(
+    data: &Path,
+    [function_type, id]: [&str; 2],
+    field: &Field,
+) -> Result<Option<StateEntry>, Failure> {
     let (function_type, id) = (function_type.to_owned(), id.to_owned());
     let get = AdminRequest::StateGet { function_type, id, name: field.state.clone() };
     match ask::reply(data, &get)? {
-        AdminReply::State { entries, .. } => Ok(entries.into_iter().next().map(|entry| entry.value)),
+        AdminReply::State { entries, .. } => Ok(entries.into_iter().next()),
         _ => Err(ask::unexpected()),
     }
 }

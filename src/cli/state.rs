@@ -8,7 +8,9 @@ use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use serde_json::json;
 
 use super::arguments::{StateCommand, StateDelete, StateList, StateSet};
-use super::{Exit, Failure, addresses, ask, decode, migrate, objects, print, print_error, table};
+use super::{
+    Exit, Failure, addresses, all_objects, ask, decode, migrate, objects, print, print_error, table,
+};
 
 /// The most entries that `get` shows for one address.
 const ENTRIES_OF_ADDRESS_MAX: u32 = 10_000;
@@ -41,6 +43,7 @@ pub(super) fn state(command: StateCommand) -> Result<Exit, Failure> {
             })
         }
         StateCommand::Set(set) => self::set(set),
+        StateCommand::Delete(delete) if delete.all_objects => all_objects::remove(delete),
         StateCommand::Delete(delete) if delete.all_ids => migrate::delete_for_all_ids(delete),
         StateCommand::Delete(delete) => self::delete(delete),
         StateCommand::Rename(rename) => migrate::rename(rename),
@@ -94,6 +97,10 @@ fn delete(delete: StateDelete) -> Result<Exit, Failure> {
     match &names[..] {
         [id] => objects::remove(&data, [&function_type, id], yes),
         [id, name] => {
+            let class = addresses::class_of(&data, &function_type).unwrap_or_default();
+            if let Some(field) = class.field(name).filter(|field| field.topic.is_some()) {
+                return objects::reset(&data, [&function_type, id], field);
+            }
             let id = id.clone();
             let name = stored_name(&data, &function_type, name.clone());
             let request = AdminRequest::StateDelete { function_type: function_type.clone(), id, name };
@@ -101,7 +108,7 @@ fn delete(delete: StateDelete) -> Result<Exit, Failure> {
                 .inspect_err(|_| addresses::warn_of_unknown_type(&data, &function_type))
         }
         _ => Err(Failure::usage(
-            "expected TYPE ID for an object, TYPE ID NAME for one state, or TYPE [NAME] --all-ids",
+            "expected TYPE ID for an object, TYPE ID NAME for one state, TYPE --all-objects, or TYPE [NAME] --all-ids",
         )),
     }
 }

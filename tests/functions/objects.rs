@@ -138,6 +138,61 @@ fn a_removed_object_leaves_nothing_and_stays_away() {
 }
 
 #[test]
+fn all_objects_are_removed_with_their_timers_and_topics() {
+    let Some((home, mut node)) = with_meter() else { return };
+    expect(&node, "state delete city/meter --all-ids", 0, "city/meter --all-objects --yes");
+    expect(&node, "state delete city/meter --all-ids --yes", 0, "city/meter --all-objects --yes");
+    expect(&node, "state set city/meter 8 litres 1", 0, "is a new object");
+    expect(&node, "state delete city/meter --all-objects", 0, "found: 2 objects");
+    node.stop();
+    expect(&node, "state delete city/meter --all-objects --yes", 1, "the node is stopped");
+    start(&mut node);
+    expect(&node, "state delete city/meter --all-objects --yes", 0, "removed: 2 objects");
+    expect(&node, "state delete city/meter --all-objects --yes", 3, "has a state or a timer");
+    wait_until("all topics are cleared", PATIENCE, || topics(&home.out).is_empty());
+}
+
+#[test]
+fn a_deleted_field_shows_its_default() {
+    let Some((home, mut node)) = with_meter() else { return };
+    expect(&node, "state delete city/meter 007 litres", 0, "deleted: 1");
+    wait_topic(&home.out, "out/007/litres", "0");
+    expect(&node, "state delete city/meter 8 litres", 3, "not found");
+    expect(&node, "state set city/meter 007 is_open false", 0, "published");
+    wait_topic(&home.out, "out/007/open", "false");
+    node.stop();
+    expect(&node, "state delete city/meter 007 is_open", 0, "not published to out/007/open");
+    node.start();
+    wait_topic(&home.out, "out/007/open", "true");
+}
+
+#[test]
+fn the_listener_gets_the_stored_values_and_new_controls_but_no_default() {
+    let Some((_home, mut node)) = with_meter() else { return };
+    node.stop();
+    let port = free_port();
+    let listener = format!("kind: fogfun.mqtt.v1/listener\nspec: {{address: 127.0.0.1, port: {port}}}\n");
+    node.write_file(
+        "module.yaml",
+        &format!("kind: fogfun.python.v1/app\nspec: {{file: app.py}}\n---\n{listener}"),
+    );
+    let fields = r#"
+    total: int = Field(0, publish="out/{id}/total", home_assistant={})
+    limit: Optional[int] = Field(None, publish="out/{id}/limit", home_assistant={}, settable=True)
+"#;
+    node.write_file("app.py", &format!("{METER}{fields}"));
+    start(&mut node);
+    let out = Subscriber::start(port, Version::Mqtt5, "new", "#", Qos::ExactlyOnce);
+    wait_topic(&out, "out/007/litres", "5");
+    ingress::send(port, "in/8", "1", false);
+    for id in ["007", "8"] {
+        let control = format!("homeassistant/number/fogfun/out_{id}_limit/config");
+        wait_until("the control is announced", PATIENCE, || topics(&out).contains_key(&control));
+    }
+    assert!(out.records().iter().all(|it| it.topic != "out/007/total" && !it.topic.ends_with("/limit")));
+}
+
+#[test]
 fn a_broker_that_has_lost_its_values_gets_the_fields_again_but_no_output() {
     let Some((Home { out, mut broker, .. }, node)) = with_meter() else { return };
     drop(out);

@@ -107,12 +107,13 @@ pub(crate) struct StateSet {
 }
 
 /// Remove an object (one id of a function type) with its states, timers and retained MQTT topics, or delete
-/// one of its states. With --all-ids, delete one state or all states of a function type.
+/// one of its states. With --all-objects, remove all objects of a function type. With --all-ids, delete only
+/// states: one or all of a function type.
 #[derive(FromArgs)]
 #[argh(
     subcommand,
     name = "delete",
-    example = "{command_name} example/fridge kitchen --yes\n{command_name} example/fridge kitchen statistics\n{command_name} example/fridge statistics --all-ids --yes\n{command_name} example/fridge --all-ids --yes"
+    example = "{command_name} example/fridge kitchen --yes\n{command_name} example/fridge kitchen statistics\n{command_name} example/fridge statistics --all-ids --yes\n{command_name} example/fridge --all-objects --yes"
 )]
 pub(crate) struct StateDelete {
     /// function type, namespace/name
@@ -124,6 +125,9 @@ pub(crate) struct StateDelete {
     /// for all ids of the function type
     #[argh(switch)]
     pub(crate) all_ids: bool,
+    /// remove every object of the function type, with its timers, topics and entities
+    #[argh(switch)]
+    pub(crate) all_objects: bool,
     /// remove the object, or delete for all ids; without this switch the command only shows what it would
     /// delete
     #[argh(switch)]

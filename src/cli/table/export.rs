@@ -56,7 +56,7 @@ fn states_as_columns(arguments: &StateExport) -> Result<Vec<Field>, Failure> {
     Ok(names.into_iter().map(|name| Field { state: name.clone(), name, ..Field::default() }).collect())
 }
 
-pub(super) fn visit_rows(
+pub(in crate::cli) fn visit_rows(
     data: &Path,
     function_type: &str,
     class: Option<&Class>,

@@ -5,7 +5,7 @@ mod export;
 mod import;
 mod reader;
 
-pub(super) use export::export;
+pub(super) use export::{export, visit_rows};
 pub(super) use import::import;
 pub(super) use reader::names_of;
 
