@@ -118,6 +118,10 @@ impl ConnectorConfig for SessionConfig {
         self.give_up_after().is_some()
     }
 
+    fn rate_interval(&self) -> std::time::Duration {
+        self.spacing()
+    }
+
     fn pattern_of(&self, topic: &str) -> Option<&str> {
         crate::routes::matching(self.subscriptions(), topic).next().map(|first| first.pattern.text.as_str())
     }

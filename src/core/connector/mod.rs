@@ -141,6 +141,11 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
+    /// The time that the egress's `rate` leaves between two results; zero without a `rate`.
+    fn rate_interval(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Whether the egress accepts an `HttpRequest`. If it does not, the worker turns such a value into a dead
     /// letter.
     fn takes_requests(&self) -> bool {

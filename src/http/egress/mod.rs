@@ -102,6 +102,10 @@ impl ConnectorConfig for EgressConfig {
         self.answers
     }
 
+    fn rate_interval(&self) -> std::time::Duration {
+        self.spacing
+    }
+
     fn takes_requests(&self) -> bool {
         true
     }
