@@ -6,6 +6,7 @@
 
 mod arrivals;
 mod outcomes;
+mod peak;
 mod trend;
 
 pub use arrivals::Arrivals;

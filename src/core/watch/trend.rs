@@ -1,18 +1,32 @@
-//! Distinguishes a queue that falls behind from one that catches up, by its lengths in the last minute.
+//! Distinguishes a queue that falls behind from one that catches up, by its lengths in the last minute and
+//! by its [`Peak`].
 
 use std::collections::VecDeque;
 
 use embassy_time::{Duration, Instant};
 
+use super::peak::Peak;
 use crate::admin::{QueueKind, QueueStatus};
+use crate::backoff::ticks;
 
 /// Tracks a queue's length over the last minute, to tell whether it is falling behind. A queue that empties
 /// within seconds costs no allocation.
 #[derive(Default, Debug)]
 pub struct Trend {
-    /// Since when the queue has not been empty, and the current period.
-    current: Option<(Instant, Period)>,
+    current: Option<Backlog>,
     past: VecDeque<Period>,
+    /// The interval of a rate limit that lets items leave so rarely that a constant length says nothing.
+    long_pause: Option<Duration>,
+}
+
+/// What is known about a queue since it was last empty.
+#[derive(Clone, Copy, Debug)]
+struct Backlog {
+    began: Instant,
+    period: Period,
+    peak: Peak,
+    /// Until this time the queue is between two bursts, so it does not catch up by becoming shorter.
+    next_burst_by: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -23,13 +37,24 @@ struct Period {
 }
 
 impl Trend {
+    /// Creates the trend of a queue whose rate limit lets one item leave per `interval`.
+    pub fn with_rate(interval: std::time::Duration) -> Self {
+        Self { long_pause: (interval >= LONG_PAUSE).then(|| ticks(interval)), ..Self::default() }
+    }
+
     #[inline]
     pub fn observe(&mut self, now: Instant, length: u64) {
         if length == 0 {
             return self.forget();
         }
         let new = Period { begin: now, shortest: length, last: length };
-        let (_, period) = self.current.get_or_insert((now, new));
+        let first = || Backlog { began: now, period: new, peak: Peak::new(now, length), next_burst_by: now };
+        let Backlog { began, period, peak, next_burst_by } = self.current.get_or_insert_with(first);
+        if let Some(expected_by) = peak.observe(now, period.last, length)
+            && now >= *began + BURST_TIME
+        {
+            *next_burst_by = expected_by.max(*next_burst_by);
+        }
         if now < period.begin + PERIOD {
             period.shortest = period.shortest.min(length);
             period.last = length;
@@ -51,20 +76,29 @@ impl Trend {
 
     /// Since when the queue has not been empty.
     pub fn began(&self) -> Option<Instant> {
-        self.current.map(|(began, _)| began)
+        self.current.map(|backlog| backlog.began)
     }
 
     /// Whether the queue is falling behind: its oldest item, which arrived at `oldest`, has waited for a
-    /// minute, and the queue has not become shorter.
+    /// minute, and the queue has not become shorter, or grows from burst to burst.
     pub fn is_behind(&self, now: Instant, oldest: Instant) -> bool {
-        let Some((began, current)) = self.current else { return false };
+        let Some(Backlog { began, period: current, peak, next_burst_by }) = self.current else {
+            return false;
+        };
         let from = began.max(oldest);
         if now < from + LATE {
             return false;
         }
+        if let Some(pause) = self.long_pause {
+            let has_grown = peak.at() > began + BURST_TIME && now < peak.at() + pause + LATE;
+            return current.last > PACED_ITEMS_MAX && (has_grown || now < next_burst_by);
+        }
+        if now < next_burst_by {
+            return true;
+        }
         // Picks the earlier time with whose queue length to compare: a minute ago, but not within the first
         // half minute of the wait, in which a burst may still be arriving.
-        let then = (now - LATE).max(from + LATE / 2);
+        let then = (now - LATE).max(from + BURST_TIME);
         let periods = self.past.iter().chain([&current]);
         let period = periods.take_while(|period| period.begin <= then).last().unwrap_or(&current);
         let length_then = if then < period.begin + PERIOD { period.shortest } else { period.last };
@@ -91,6 +125,13 @@ impl Trend {
 }
 
 const LATE: Duration = Duration::from_secs(60);
+/// How long the items of one burst may take to arrive (chosen).
+const BURST_TIME: Duration = Duration::from_secs(30);
+/// From this interval of a rate limit on, only a growing queue is behind. With a shorter one, an item leaves
+/// between any two lengths that are compared.
+const LONG_PAUSE: std::time::Duration = std::time::Duration::from_secs(20);
+/// This many items may wait for a slow rate limit without being behind, however they have arrived (chosen).
+const PACED_ITEMS_MAX: u64 = 2;
 /// A queue's length history has one entry per period of this length, with the shortest and the last length in
 /// it (chosen).
 const PERIOD: Duration = Duration::from_secs(5);
@@ -136,5 +177,24 @@ mod tests {
     #[test]
     fn a_queue_that_was_empty_begins_anew() {
         assert!(!is_behind_at(100, 1, |second| second.abs_diff(50)));
+    }
+
+    #[test]
+    fn growing_bursts_are_behind_until_two_of_them_have_failed_to_come() {
+        let length = |second: u64| 1_000 * (1 + second.min(400) / 200) - second;
+        assert!(!is_behind_at(199, 1, length));
+        assert!((200..800).all(|end| is_behind_at(end, 1, length)));
+        assert!(!is_behind_at(800, 1, length));
+    }
+
+    #[test]
+    fn one_burst_into_a_steady_queue_is_not_behind_while_it_drains() {
+        let length = |second| if second < 600 { 500 - second % 2 } else { 5_000 - second };
+        assert!(!is_behind_at(700, 1, length));
+    }
+
+    #[test]
+    fn a_backlog_that_drains_in_spite_of_small_bursts_is_not_behind_between_them() {
+        assert!(!is_behind_at(500, 1, |second| 1_000 + 100 * (second / 200) - second));
     }
 }

@@ -38,6 +38,10 @@ impl Counts {
 }
 
 impl Outflow {
+    pub(super) fn with_rate(interval: std::time::Duration) -> Self {
+        Self { trend: Trend::with_rate(interval), ..Self::default() }
+    }
+
     /// Returns how many results have left since the last observation.
     pub(super) fn observe(&mut self, now: Instant, counts: Counts) -> u64 {
         let last = std::mem::replace(&mut self.last, counts);
