@@ -174,7 +174,7 @@ impl Connectors {
                 backlog: Backlog::default(),
                 records: 0,
                 away_since: None,
-                outflow: Outflow::default(),
+                outflow: Outflow::with_rate(config.rate_interval()),
                 outcomes: Outcomes::default(),
             }
         };
