@@ -3,7 +3,7 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fogfun_core::remote::call::{CallFailure, Failure};
 use fogfun_core::remote::url::Url;
@@ -22,6 +22,9 @@ use crate::connections::{dial, tls};
 pub(super) struct Connection {
     pub(super) sender: SendRequest<FullBody>,
     pub(super) traffic: Rc<Traffic>,
+    pub(super) opened_at: Instant,
+    /// The route's `pool_ttl` with jitter, so that connections that were opened together expire apart.
+    pub(super) ttl: Duration,
     /// hyper's connection task, which does the I/O for `sender`.
     driver: Task<hyper::Result<()>>,
 }
@@ -58,8 +61,12 @@ pub(super) async fn open(shared: &Shared, route: &Route, url: &Url) -> Result<Co
         return Err(Failure::new(CallFailure::Broken, "the node is stopping"));
     };
     let driver = executor.spawn(connection);
-    Ok(Connection { sender, traffic, driver })
+    let ttl = route.transport.pool_ttl.mul_f64(1.0 + fastrand::f64() * TTL_JITTER);
+    Ok(Connection { sender, traffic, opened_at: Instant::now(), ttl, driver })
 }
+
+/// The largest random extension of `pool_ttl`, as a fraction of it.
+const TTL_JITTER: f64 = 0.2;
 
 /// Returns hyper's request sender, and the future that does its I/O.
 pub(super) async fn handshake(

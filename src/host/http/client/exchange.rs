@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fogfun_core::remote::call::{Call, CallFailure, CallOutcome, Failure};
 use fogfun_core::remote::config::Transport;
+use fogfun_core::remote::outcome::judge;
 use fogfun_core::remote::url::Url;
 use fogfun_http::client::{Headers, Partial, Tap, redirect};
 use hyper::Response;
@@ -36,7 +37,11 @@ pub(super) async fn perform(shared: &Rc<Shared>, call: &Call) -> Result<CallOutc
     };
     // The programs' supervisor treats `Unreachable` as proof that no process received the request. So for a
     // program, report `Broken` instead if the request was already sent once.
-    if endpoint.is_program { attempted.map_err(|failure| exchange.in_doubt(failure)) } else { attempted }
+    if endpoint.config.is_program() {
+        attempted.map_err(|failure| exchange.in_doubt(failure))
+    } else {
+        attempted
+    }
 }
 
 pub(super) async fn send(
@@ -78,7 +83,9 @@ pub(super) async fn fetch(
 ) -> Result<Response<Bytes>, Failure> {
     let exchange = Exchange::new(shared, route);
     let (response, lease) = exchange.ask(url, request).await.map_err(|failure| exchange.in_doubt(failure))?;
-    exchange.read_whole(response, lease, bytes_max).await
+    let response = exchange.read_whole(response, &lease, bytes_max).await?;
+    exchange.keep(lease);
+    Ok(response)
 }
 
 struct Exchange<'a> {
@@ -213,37 +220,41 @@ impl<'a> Exchange<'a> {
         lease: Lease,
     ) -> Result<CallOutcome, Failure> {
         let bytes_max = call.reply_bytes_max.unwrap_or(self.transport().payload_bytes_max);
-        let (head, body) = self.read_whole(response, lease, bytes_max).await?.into_parts();
+        let (head, body) = self.read_whole(response, &lease, bytes_max).await?.into_parts();
         let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        Ok(CallOutcome::Answered {
+        let outcome = CallOutcome::Answered {
             status: head.status.as_u16(),
             content_type: content_type.map(str::to_owned),
             body,
             unix_us: None,
-        })
+        };
+        let retry = &self.shared.endpoints[call.endpoint.0].config.retry;
+        if !self.route.renews_connections || judge(&outcome, retry).is_ok() {
+            self.keep(lease);
+        }
+        Ok(outcome)
     }
 
     async fn read_whole(
         &self,
         response: Response<Incoming>,
-        lease: Lease,
+        lease: &Lease,
         bytes_max: usize,
     ) -> Result<Response<Bytes>, Failure> {
         let (head, mut incoming) = response.into_parts();
         let body = Partial::new(&head.headers, incoming.size_hint().lower(), bytes_max)?;
         let read = read(&mut incoming, body);
         let body = unless_quiet(self.transport(), &lease.connection.traffic, read).await?;
-        drop(incoming);
-        self.keep(lease);
         Ok(Response::from_parts(head, body))
     }
 
     fn keep(&self, lease: Lease) {
-        let time_max = self.transport().pool_ttl;
-        if !time_max.is_zero() && !lease.connection.sender.is_closed() {
-            // Jitter keeps connections that were opened together from expiring together.
-            let jitter = time_max.mul_f64(fastrand::f64() * TTL_JITTER);
-            lease.slot.keep(lease.connection, time_max + jitter);
+        let Lease { slot, connection } = lease;
+        let now = Instant::now();
+        let since = if self.route.renews_connections { connection.opened_at } else { now };
+        let expiry = since + connection.ttl;
+        if now < expiry && !connection.sender.is_closed() {
+            slot.keep(connection, expiry);
             self.shared.sweep();
         }
     }
@@ -278,9 +289,6 @@ async fn read_beginning(incoming: &mut Incoming, body: &mut Vec<u8>, bytes_max: 
     }
     Read::Whole
 }
-
-/// The largest random extension of a connection's idle time, as a fraction of it.
-const TTL_JITTER: f64 = 0.2;
 
 /// Runs `work`, and fails if the connection is idle for longer than the transport's read or write timeout.
 async fn unless_quiet<T>(

@@ -216,6 +216,9 @@ pub(crate) struct Route {
     /// An egress's header names, with their original capitalisation. Only such a route, that of an egress,
     /// tolerates malformed responses.
     header_names: Option<Arc<[String]>>,
+    /// Whether `pool_ttl` is a connection's lifetime instead of its idle time, and an error closes it. A
+    /// function's URL may have several replicas, and only a new connection can reach another one.
+    renews_connections: bool,
 }
 
 impl Route {
@@ -230,6 +233,7 @@ impl Route {
             transport,
             tls: RefCell::new(None),
             header_names: None,
+            renews_connections: false,
         }
     }
 }
@@ -239,18 +243,19 @@ struct Endpoint {
     /// The headers of every request except `host` and `content-length`, or the reason why they are invalid.
     headers: RefCell<Rc<Result<Headers, InvalidHeader>>>,
     secrets: Option<Declared<EndpointConfig>>,
-    is_program: bool,
+    config: Arc<EndpointConfig>,
     /// When the secrets were read.
     read_at: Cell<Instant>,
 }
 
 impl Endpoint {
     fn new((index, config): (usize, Arc<EndpointConfig>)) -> Self {
+        let route = Route::new(EndpointIndex(index), config.transport.clone());
         Self {
-            route: Route::new(EndpointIndex(index), config.transport.clone()),
+            route: Route { renews_connections: !config.is_program(), ..route },
             headers: RefCell::new(Rc::new(Headers::new(&config.transport))),
             secrets: None,
-            is_program: config.is_program(),
+            config,
             read_at: Cell::new(Instant::now()),
         }
     }

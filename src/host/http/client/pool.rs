@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fogfun_core::remote::call::EndpointIndex;
 use fogfun_core::remote::url::{Server, Url};
@@ -98,15 +98,15 @@ impl Slot {
         None
     }
 
-    /// Returns the connection to the pool, where it may stay idle for `time_max`.
-    pub(super) fn keep(self, connection: Connection, time_max: Duration) {
+    /// Returns the connection to the pool, where it may stay until `expiry`.
+    pub(super) fn keep(self, connection: Connection, expiry: Instant) {
         let mut origins = self.pool.origins.borrow_mut();
         let idle: usize = origins.values().map(|connections| connections.idle.len()).sum();
         if (idle as u64) < self.pool.idle_max
             && let Some(connections) = origins.get_mut(&self.origin)
             && connections.under_way + connections.idle.len() <= self.connections_max
         {
-            connections.idle.push((Instant::now() + time_max, connection));
+            connections.idle.push((expiry, connection));
         }
     }
 }

@@ -531,6 +531,36 @@ fn idle_connections_are_closed_in_time() {
 }
 
 #[test]
+fn a_connection_to_a_url_ends_after_the_call_that_outlasts_its_lifetime() {
+    let server = Server::start(|mut peer| {
+        while peer.request().is_some() {
+            std::thread::sleep(2 * SHORT);
+            peer.pong();
+        }
+    });
+    let mut client = Client::new(Transport { pool_ttl: SHORT, ..transport() });
+    for opened in 1..3 {
+        assert_eq!(client.ask(&server.url("/")), pong());
+        assert_eq!(client.count("connections_opened"), opened);
+    }
+}
+
+#[test]
+fn a_retry_leaves_the_replica_that_answered_with_an_error() {
+    for status in [500, 503, 200] {
+        let server = Server::start(move |mut peer| {
+            while peer.number == 0 && peer.request().is_some() {
+                peer.send(format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n").as_bytes());
+            }
+            peer.pongs();
+        });
+        let mut client = Client::new(transport());
+        assert_eq!(client.ask(&server.url("/")), answered(status, "", b""));
+        assert_eq!(client.ask(&server.url("/")), pong());
+    }
+}
+
+#[test]
 fn the_idle_connections_of_all_servers_take_a_quarter_of_the_open_files() {
     let servers = [Server::echo(), Server::echo(), Server::echo()];
     let mut client = Client::new(transport());
