@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fogfun_core::admin::CertificateStatus;
 use fogfun_core::value::credentials::CertificateUse;
+use fogfun_process::clock::wall_ms;
 use pkcs8::der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use pkcs8::der::{Decode, Reader, SliceReader, Tag, Tagged};
 
@@ -15,7 +16,7 @@ pub type CertificateFiles = BTreeMap<PathBuf, CertificateUse>;
 /// For each file, returns the dates of the certificate that expires first. Skips a file that cannot be read,
 /// because the connection that needs the file reports the error.
 pub fn read(files: &CertificateFiles) -> Vec<CertificateStatus> {
-    files.iter().filter_map(|(path, used)| first_to_end(path, *used)).collect()
+    files.iter().filter_map(|(path, used)| first_to_end(path, *used, wall_ms())).collect()
 }
 
 /// The current expiry dates of the certificate files, also after a renewal. A thread reads the files, so that
@@ -47,7 +48,7 @@ impl CertificateWatch {
     }
 }
 
-fn first_to_end(path: &Path, used: CertificateUse) -> Option<CertificateStatus> {
+fn first_to_end(path: &Path, used: CertificateUse, now_ms: u64) -> Option<CertificateStatus> {
     let certificates = super::certificates(path).ok()?;
     let mut all: Vec<_> = certificates.iter().filter_map(|der| Validity::of(der)).collect();
     if used == CertificateUse::Trusted {
@@ -60,6 +61,10 @@ fn first_to_end(path: &Path, used: CertificateUse) -> Option<CertificateStatus> 
         all.retain(|it| {
             !others.iter().any(|other| other.subject == it.subject && other.ends_ms > it.ends_ms)
         });
+        let is_recent = |it: &Validity<'_>| now_ms < it.ends_ms + EXPIRED_SHOWN_MS;
+        if all.iter().any(is_recent) {
+            all.retain(is_recent);
+        }
     }
     let Validity { begins_ms, ends_ms, .. } = all.into_iter().min_by_key(|it| it.ends_ms)?;
     Some(CertificateStatus { file: path.display().to_string(), begins_ms, ends_ms })
@@ -108,6 +113,9 @@ fn unix_ms(time: AnyRef<'_>) -> Option<u64> {
 }
 
 const READ_EVERY: Duration = Duration::from_secs(10);
+/// How long an expired CA certificate is reported if its file has a later one. After 14 days, a connection
+/// that needs it has raised its own alarm.
+const EXPIRED_SHOWN_MS: u64 = 14 * 86_400_000;
 /// A CA file with more certificates than this gets no expiry warning. It is treated as a system bundle, in
 /// which some unused CA is always about to expire.
 const AUTHORITIES_MAX: usize = 20;
@@ -126,7 +134,7 @@ mod tests {
             for _ in $(seq 21); do cat shed; done > bundle";
         let Some(directory) = run_openssl(script) else { return };
         let days = |file: &str, used| {
-            let first = first_to_end(&directory.path().join(file), used)?;
+            let first = first_to_end(&directory.path().join(file), used, wall_ms())?;
             Some((first.ends_ms - first.begins_ms) / 86_400_000)
         };
         assert_eq!(days("new", CertificateUse::Presented), Some(20_000));
@@ -134,5 +142,20 @@ mod tests {
         assert_eq!(days("all", CertificateUse::Trusted), Some(9));
         assert_eq!(days("bundle", CertificateUse::Trusted), None);
         assert_eq!(days("key", CertificateUse::Presented), None);
+    }
+
+    #[test]
+    fn an_authority_beside_a_later_one_is_ignored_14_days_after_its_end() {
+        let script = "
+            new() { openssl req -x509 -newkey ed25519 -nodes -keyout key -subj /CN=$1 -days $2; }
+            (new old 100; new home 200) > all";
+        let Some(directory) = run_openssl(script) else { return };
+        let on_day = |day: u64, used| {
+            let first = first_to_end(&directory.path().join("all"), used, wall_ms() + day * 86_400_000)?;
+            Some((first.ends_ms - first.begins_ms) / 86_400_000)
+        };
+        let ends = [90, 113, 115, 201, 300].map(|day| on_day(day, CertificateUse::Trusted));
+        assert_eq!(ends, [100, 100, 200, 200, 100].map(Some));
+        assert_eq!(on_day(115, CertificateUse::Presented), Some(100));
     }
 }
