@@ -279,7 +279,7 @@ impl Connector for ListenerConnector {
     }
 
     fn add_progress(&self, now: Instant, worker: &mut WorkerStatus) {
-        worker.queues.extend(status::of_subscribers(now, &self.server));
+        worker.queues.extend(status::of_subscribers(now, &self.server, &self.state));
         worker.refusals.push(self.state.outcomes.status(now, LISTENER_NAME));
     }
 

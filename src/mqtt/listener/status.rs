@@ -48,11 +48,13 @@ pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
 }
 
 /// The queues of the connected clients that are furthest behind.
-pub(super) fn of_subscribers(now: Instant, server: &Server) -> Vec<QueueStatus> {
+pub(super) fn of_subscribers(now: Instant, server: &Server, state: &ListenerState) -> Vec<QueueStatus> {
     let of_session = |session: &Session| {
         let connection = session.connection.as_deref().filter(|connection| connection.is_open())?;
-        // A client without a keep-alive counts as alive now, because its silence proves nothing.
-        let alive_at = if connection.silence_max.is_some() { connection.heard_at } else { now };
+        // A client without a keep-alive may sleep with its socket open, so its silence counts as absence. It
+        // is never disconnected, so it is reported before its queue loses records.
+        let is_at_risk = connection.silence_max.is_none() && session.is_queue_half_full(&state.config);
+        let alive_at = if is_at_risk { now } else { connection.heard_at };
         connection.lateness.status(now, &session.id, &session.queue, alive_at)
     };
     let mut queues: Vec<_> = server.sessions.iter().filter_map(of_session).collect();

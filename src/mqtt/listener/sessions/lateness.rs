@@ -1,7 +1,7 @@
 //! Measures how long records wait for a connected subscriber, for `status`.
 //!
-//! A client does not count as slow while it is disconnected, or has vanished and its keep-alive has yet to
-//! expire.
+//! A client does not count as slow while it is disconnected, or has been silent since its oldest record
+//! arrived.
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{QueueKind, QueueStatus};

@@ -6,6 +6,7 @@ use fogfun_core::state::epoch::Epoch;
 use super::{Allowance, Session};
 use crate::config::Qos;
 use crate::listener::access::Identity;
+use crate::listener::config::ListenerConfig;
 use crate::listener::context::ListenerContext;
 use crate::listener::records::record::Parts;
 use crate::listener::sessions::connection::Connection;
@@ -46,8 +47,7 @@ impl Session {
         let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
         self.queue.push(delivery, is_in_memory.then_some(awaited), context);
         // A full queue drops an extra sixteenth, so that drops and their log lines are rare.
-        let bytes_max =
-            self.declared.as_ref().map_or(context.state.config.queue_bytes_max, |it| it.queue_bytes_max);
+        let bytes_max = self.stored_bytes_max(&context.state.config);
         if self.queue.stored_bytes() > bytes_max {
             let dropped = self.queue.drop_from_storage(bytes_max - bytes_max / 16, context);
             self.note_dropped(dropped, "exceeds `queueBytesMax`", context);
@@ -57,6 +57,15 @@ impl Session {
             let dropped = self.queue.drop_from_memory(bytes_max / 16 * 15);
             self.note_dropped(dropped, &format!("exceeds {} MiB of memory", bytes_max >> 20), context);
         }
+    }
+
+    pub(in crate::listener) fn is_queue_half_full(&self, config: &ListenerConfig) -> bool {
+        self.queue.stored_bytes() > self.stored_bytes_max(config) / 2
+            || self.queue.entry_bytes() > config.queue_memory_bytes_max() / 2
+    }
+
+    fn stored_bytes_max(&self, config: &ListenerConfig) -> u64 {
+        self.declared.as_ref().map_or(config.queue_bytes_max, |it| it.queue_bytes_max)
     }
 
     pub(in crate::listener) fn note_dropped(
