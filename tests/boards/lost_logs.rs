@@ -61,6 +61,20 @@ fn given_up(board: &Node) -> Option<PathBuf> {
 }
 
 #[test]
+fn only_a_stopped_board_warns_that_its_export_may_be_old() {
+    let mut boards = new_boards();
+    let [active, stopped, _] = start(&mut boards);
+    commit(&boards, "first");
+    wait_for_equal_copies(&boards);
+    boards[stopped].stop();
+    for (board, warnings) in [(active, 0), (stopped, 1)] {
+        let output = boards[board].command(&["state", "export", "counting/count"]);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "id,n\nfirst,1\n");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).matches("may be old").count(), warnings);
+    }
+}
+
+#[test]
 fn entries_that_a_killed_board_has_lost_are_kept_aside_and_reported_on_every_board() {
     let mut boards = new_boards();
     let [intact, damaged, lagging] = start(&mut boards);

@@ -234,6 +234,9 @@ pub(crate) fn assemble(
             with_data("fogfun doctor --accept", &start.data)
         );
     }
+    if purpose == Purpose::Read && recovered.has_members {
+        warn_of_old_copy();
+    }
     let is_embedded = start.embedded.is_some();
     let mut services = Services { ports, metrics, ..Services::new(start, is_served, supervisor)? };
     services.start_compute(None, drop)?;
@@ -250,6 +253,14 @@ pub(crate) fn assemble(
         shell,
         threads::spawn_store(store, is_served.then_some(&reader), path, main, answer).map_err(NoThread)?,
     ))
+}
+
+/// Warns only once, although a command opens the data directory for each page that it reads.
+fn warn_of_old_copy() {
+    static WARNING: std::sync::Once = std::sync::Once::new();
+    WARNING.call_once(|| {
+        log::warn!("this board of a cluster is stopped, so its values may be old: ask the active board");
+    });
 }
 
 /// The parts of a node that exist before its state is read.

@@ -53,6 +53,8 @@ pub struct Recovered {
     pub disk_full: Option<String>,
     /// The log is replicated to other boards.
     pub is_shared: bool,
+    /// Whether the log lists the members of a cluster. Unlike `is_shared`, a read-only store sets it too.
+    pub has_members: bool,
     /// The operator made this board continue without the others.
     pub is_alone: bool,
 }
@@ -261,6 +263,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             log: self.limits.fill(self.unfolded_bytes),
             is_read_only: self.is_read_only,
             disk_full: None,
+            has_members: !last.members.is_empty(),
             is_shared: matches!(self.unfolded, UnfoldedChanges::Shared(_)),
             is_alone: false,
         }
