@@ -146,6 +146,10 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
                      the results are wrong, drop the dead letters: the waiting results then become dead \
                      letters."
                 }
+                AlarmKind::ResultsLate => {
+                    "The server accepts requests, but seems to hang. Look for the cause in its log. Each \
+                     question waits until its timeout."
+                }
                 _ if clock.age_ms(reported.since_ms) < GRACE_MS => continue,
                 AlarmKind::HttpHeld => {
                     "Correct the egress's URL, its login or the server; a changed egress needs a restart. \

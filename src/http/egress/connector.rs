@@ -35,6 +35,7 @@ use super::questions::{End, Questions};
 use super::record::{Record, Sender};
 use super::request::{Abandon, Request};
 use super::search::Search;
+use super::silence::Silence;
 use super::stamp::Stamp;
 use super::tally::Tally;
 
@@ -54,6 +55,7 @@ pub(super) struct Egress {
     search: Search,
     expiry: Expiry,
     questions: Questions,
+    silence: Silence,
     /// Set while the functions cannot accept answers, during a move to Flink. The egress then neither starts
     /// nor finishes a request.
     is_paused: bool,
@@ -115,6 +117,7 @@ impl Egress {
             search: Search::NEW,
             expiry,
             questions: Questions::new(now, next),
+            silence: Silence::new(now, 0),
             is_paused: false,
             salt: opening.seed,
             times: PointTimes::new(now, times.as_deref()),
@@ -145,6 +148,10 @@ impl Egress {
 
     fn on_answer(&mut self, answered: Answered, worker: &mut dyn WorkerApi) {
         self.expiry.on_request_ended(self.now);
+        if !matches!(answered.outcome, Outcome::Failed(Failure { status: None, .. })) {
+            self.lanes.on_response(self.now, answered.number);
+            self.silence = Silence::new(self.now, self.questions.count());
+        }
         // Ignore the answer if the operator removed the record while its request was in flight.
         let Some(sender) = self.lanes.sender_of(answered.number) else { return };
         self.questions.on_attempt_ended(self.now, self.lanes.records_of(sender)[0].0, &answered);
@@ -329,6 +336,19 @@ impl Egress {
         in_flight.filter_map(|record| self.question_ends(record)).fold(until, Ord::max)
     }
 
+    /// Reports a server at which questions pile up without any answer.
+    fn hang(&self) -> Option<ConnectorProblem> {
+        let open = self.questions.count();
+        if open <= self.config.places.count() as u64 || self.now >= self.silence.hangs_until() {
+            return None;
+        }
+        Some(ConnectorProblem {
+            kind: AlarmKind::ResultsLate.into(),
+            text: format!("{} answers no question, and {open} have piled up", self.config.url.origin()),
+            since_ms: self.silence.since().as_millis(),
+        })
+    }
+
     /// Returns up to two problems: the longest-lasting failure that needs the operator, and the
     /// longest-lasting one that does not.
     fn problems(&self) -> impl Iterator<Item = ConnectorProblem> {
@@ -385,7 +405,8 @@ impl Connector for Egress {
         let stop = self.stop.into_iter().flat_map(|stop| [stop.last_start, stop.deadline]);
         let lanes = if self.may_start() { self.lanes.poll_timeout() } else { None };
         let expiry = if self.is_paused { None } else { self.expiry.poll_timeout() };
-        stop.chain([self.expiry.held_until()]).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
+        let ends = [self.expiry.held_until(), self.silence.hangs_until()];
+        stop.chain(ends).filter(|at| self.now < *at).chain(lanes).chain(expiry).min()
     }
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
@@ -405,6 +426,7 @@ impl Connector for Egress {
             self.start_requests(worker);
         }
         self.questions.flush(worker);
+        self.silence.observe(now, self.questions.count(), self.lanes.oldest_start());
     }
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
@@ -535,6 +557,9 @@ impl Connector for Egress {
             status.connection = ConnectionStatus::Connected;
             status.away_since_ms = None;
             status.problems.extend(self.problems());
+            if status.problems.is_empty() {
+                status.problems.extend(self.hang());
+            }
         }
         status.problems.extend(self.stranded.clone());
         Some(status)

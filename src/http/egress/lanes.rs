@@ -28,7 +28,7 @@ use fogfun_core::connector::queue::shrink;
 
 use super::outcome::{Cause, Failure, Outcome};
 use super::pace::Pace;
-use super::places::Places;
+use super::places::{Place, Places, Renewals};
 use super::record::{Record, Sender};
 
 #[derive(Debug)]
@@ -44,6 +44,7 @@ pub(super) struct Lanes {
     parked: Vec<Turn>,
     in_flight: BTreeMap<u64, Attempt>,
     places: Places,
+    renewals: Renewals,
     /// The requests in flight whose records were removed. They are listed until the host is told to abort
     /// them.
     abandoned: Vec<u64>,
@@ -122,7 +123,7 @@ pub(super) struct Turn {
 #[derive(Debug)]
 struct Attempt {
     sender: Sender,
-    began: Instant,
+    place: Place,
     is_repeat: bool,
     /// Set if the record is a question.
     deadline: Option<Deadline>,
@@ -197,6 +198,7 @@ impl Lanes {
             parked: Vec::new(),
             in_flight: BTreeMap::new(),
             places,
+            renewals: Renewals::default(),
             abandoned: Vec::new(),
             pace,
             started: 0,
@@ -245,7 +247,8 @@ impl Lanes {
         self.was_repeat = is_repeat;
         self.started += 1;
         let pause = self.pace.on_start(now);
-        let attempt = Attempt { sender, began: now, is_repeat, deadline, pause, taken: self.taken };
+        let attempt =
+            Attempt { sender, place: Place::new(now), is_repeat, deadline, pause, taken: self.taken };
         self.in_flight.insert(self.started, attempt);
         self.started
     }
@@ -281,7 +284,7 @@ impl Lanes {
     /// When a lane that is ready may start its request, unless another request must end first.
     fn next_turn_at(&self) -> Option<Instant> {
         let ready_at = if self.ready.is_empty() { self.next_repeat_at()? } else { Instant::MIN };
-        let free_at = self.places.free_at(self.in_flight.values().map(|attempt| attempt.began), 0)?;
+        let free_at = self.places.free_at(self.in_flight.values().map(|attempt| attempt.place), 0)?;
         Some(ready_at.max(free_at).max(self.pace.next_start()))
     }
 
@@ -290,7 +293,7 @@ impl Lanes {
             return None;
         }
         let repeats = self.in_flight.values().filter(|attempt| attempt.is_repeat);
-        self.places.free_at(repeats.map(|attempt| attempt.began), 1)
+        self.places.free_at(repeats.map(|attempt| attempt.place), 1)
     }
 
     /// Puts a lane back at the end of the ready queue that it came from.
@@ -326,6 +329,17 @@ impl Lanes {
             _ => false,
         };
         if is_final { Disposition::Dead(1, failure) } else { Disposition::Wait(failure) }
+    }
+
+    /// Notes that the server has responded to a request, with any status.
+    pub(super) fn on_response(&mut self, now: Instant, request: u64) {
+        let Some(answered) = self.in_flight.get(&request).map(|attempt| attempt.place) else { return };
+        self.renewals.on_answer(now, answered, self.in_flight.values_mut().map(|attempt| &mut attempt.place));
+    }
+
+    /// When the oldest request in flight began.
+    pub(super) fn oldest_start(&self) -> Option<Instant> {
+        self.in_flight.values().next().map(|attempt| attempt.place.began)
     }
 
     /// Ends a request. Returns the records that it has finished.
@@ -462,7 +476,7 @@ impl Lanes {
         let streak = lane.streak.get_or_insert_with(|| {
             self.failing += 1;
             Box::new(FailureStreak {
-                since: attempt.began,
+                since: attempt.place.began,
                 last: failure.clone(),
                 failures: 0,
                 conflicts: 0,
@@ -476,7 +490,7 @@ impl Lanes {
         streak.is_in_doubt |= matches!(failure.cause, Cause::Unanswered | Cause::Failing);
         let mut rest = REST.nth(streak.failures);
         if let Some(deadline) = attempt.deadline
-            && let wait_max = deadline.wait_max(now, now - attempt.began)
+            && let wait_max = deadline.wait_max(now, now - attempt.place.began)
             && wait_max < rest
             && !streak.has_hurried
         {

@@ -15,6 +15,7 @@
 //! | `stamp` | what makes a key unique, and when a result was sent |
 //! | `questions`, `reply` | which answer a function gets for a record that is a question |
 //! | `answer_times` | which question has waited too long to be answered in time |
+//! | `silence` | whether a server that answers no question hangs, or holds long polls |
 //! | `request`, `template`, `form` | the URL, the headers and the body of a request, and its redirects |
 //! | `outcome`, `meaning`, `mask` | what an answer means, and which of its words may be shown |
 //!
@@ -45,6 +46,7 @@ mod record;
 mod reply;
 mod request;
 mod search;
+mod silence;
 mod stamp;
 mod tally;
 mod template;

@@ -1,14 +1,19 @@
 //! Limits the requests that an egress has in flight, each on a separate connection.
 //!
 //! A server may never respond to a request, and a question waits for its answer until its timeout. So by
-//! default an old request no longer counts towards the limit. It stays open, because its answer may only be
-//! slow.
+//! default a request gives up its *place* after 30 s. It stays open, because its answer may only be slow.
+//!
+//! But an old request may also stand in the server's queue, which more requests would only lengthen. So an
+//! answer to a request that still has its place renews the places of those that have waited with it. Long
+//! polls and slow parallel requests renew nothing, because they have lost their places when they end.
+//!
+//! `src/worker/tests/http_egress/servers.rs` has the table of servers that this rule must serve.
 
 use embassy_time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Places {
-    /// Allows [`REQUESTS_MAX`] requests in flight, not counting those that are older than `COUNTED_FOR`.
+    /// Allows [`REQUESTS_MAX`] requests in flight, not counting those that have given up their places.
     Default,
     /// The module's `requestsMax`. Every request counts.
     Strict(usize),
@@ -29,27 +34,91 @@ impl Places {
         }
     }
 
-    /// When another request may start. `began` has the start times of the requests in flight, in ascending
-    /// order. The new request must leave `spared` connection slots free, but at least one slot is always
-    /// usable. Returns `None` if a request must end first.
+    /// When another request may start beside those `in_flight`. The new request must leave `spared`
+    /// connection slots free, but at least one slot is always usable. Returns `None` if a request must end
+    /// first.
     pub(super) fn free_at(
         self,
-        began: impl DoubleEndedIterator<Item = Instant> + Clone,
+        in_flight: impl Iterator<Item = Place> + Clone,
         spared: usize,
     ) -> Option<Instant> {
-        if began.clone().count() >= (self.connections_max() - spared).max(1) {
+        let count = in_flight.clone().count();
+        if count >= (self.connections_max() - spared).max(1) {
             return None;
         }
         let places = (self.count() - spared).max(1);
-        Some(began.rev().nth(places - 1).map_or(Instant::MIN, |began| began + COUNTED_FOR))
+        let Some(excess) = count.checked_sub(places) else { return Some(Instant::MIN) };
+        let mut ends: Vec<_> = in_flight.map(|place| place.until).collect();
+        ends.sort_unstable();
+        Some(ends[excess])
+    }
+}
+
+/// The time in which a request in flight counts towards the default limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    pub(super) began: Instant,
+    until: Instant,
+}
+
+impl Place {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { began: now, until: now + COUNTED_FOR }
+    }
+}
+
+/// Renews places while the server works through a queue.
+#[derive(Debug, Default)]
+pub(super) struct Renewals {
+    server: Server,
+    /// The latest start of a request that has been answered.
+    newest_start: Option<Instant>,
+}
+
+/// What the answers have shown about the server.
+#[derive(Clone, Copy, Debug, Default)]
+enum Server {
+    #[default]
+    Unknown,
+    /// A request has kept its place until its answer only through renewals. Any answer now renews places, so
+    /// that one pause of the server does not lift the limit for good.
+    HasLongQueue,
+    /// The server has answered far out of order, so no answer renews places for a while.
+    Parallel { until: Instant },
+}
+
+impl Renewals {
+    pub(super) fn on_answer<'a>(
+        &mut self,
+        now: Instant,
+        answered: Place,
+        in_flight: impl Iterator<Item = &'a mut Place>,
+    ) {
+        let took = now - answered.began;
+        self.newest_start = self.newest_start.max(Some(answered.began));
+        if self.newest_start.is_some_and(|newest| newest >= answered.began + COUNTED_FOR) {
+            self.server = Server::Parallel { until: now + took * 2 };
+        }
+        let has_place = now < answered.until;
+        match self.server {
+            Server::Parallel { until } if now < until => return,
+            _ if has_place && took > COUNTED_FOR => self.server = Server::HasLongQueue,
+            _ if has_place => self.server = Server::Unknown,
+            Server::HasLongQueue => {}
+            Server::Unknown | Server::Parallel { .. } => return,
+        }
+        // A request that has waited twice as long was overtaken, so it does not stand in the same queue.
+        for place in in_flight.filter(|place| now - place.began < took * 2) {
+            place.until = now + COUNTED_FOR;
+        }
     }
 }
 
 /// The default of `requestsMax`. Chosen: browsers open six connections, so small servers cope with about that
 /// many.
 pub const REQUESTS_MAX: usize = 8;
-/// The limit on requests in flight, including those older than `COUNTED_FOR`. Chosen: if no request gets a
+/// The limit on requests in flight, including those without a place. Chosen: if no request gets a
 /// response, it is reached after four minutes.
 const CONNECTIONS_MAX: usize = 64;
-/// The age at which a request stops counting towards the limit. Chosen: the default `timeout` of a result.
+/// How long a request keeps its place without a renewal. Chosen: the default `timeout` of a result.
 const COUNTED_FOR: Duration = Duration::from_secs(30);

@@ -24,6 +24,7 @@ mod overload;
 mod parameters;
 mod points;
 mod questions;
+mod servers;
 pub(super) mod symptoms;
 mod told;
 

@@ -26,6 +26,7 @@ fn asking() -> Module {
             "broker" => context.ask(&OUT, text.clone(), &text, Duration::from_secs(1)),
             "hasty" => context.ask(&WEB, text.clone(), &text, Duration::from_secs(4)),
             "patient" => context.ask(&WEB, text.clone(), &text, Duration::from_secs(600)),
+            "slow" | "poll" => context.ask(&WEB, text.clone(), &text, Duration::from_secs(150)),
             "token" => context.ask(&WEB, with_token(), &text, Duration::from_millis(TIMEOUT_MS)),
             "plain token" => context.egress(&WEB, with_token()),
             "broker token" => context.egress(&OUT, with_token()),
@@ -35,6 +36,9 @@ fn asking() -> Module {
     }
     fn note(context: &mut Context<'_>, message: &TypedValue) -> Result<(), FunctionError> {
         let Answer { ticket, result, .. } = Answer::<String>::of(message).ok_or("no answer")?;
+        if ticket == "poll" {
+            return ask(context, "poll".to_owned());
+        }
         let result = result.unwrap_or_else(|failed| {
             format!("{}: {failed}", if failed.is_rejected { "rejected" } else { "unknown" })
         });
