@@ -372,7 +372,9 @@ explain! {
     "Compare the broker's settings with those for [Mosquitto](mosquitto.md), or see what [other \
      brokers](brokers.md) support." {
         SessionLost =>
-            "The broker has forgotten the session. Its queued records are lost, and others may repeat.";
+            "The broker has forgotten the session. Its queued records are lost, and others may repeat. For \
+             an ingress with QoS 1 or 2, `status` shows the affected period for an hour, or until a restart \
+             or takeover. It does not under `fogfun dev`.";
         SessionExpiryLowered =>
             "The broker keeps the node's session for less than `sessionExpiry`, so a long outage can lose \
              records.";

@@ -193,6 +193,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         problems.extend(progress::of_progress(status, &clock, &problems));
         problems.extend(declared_sessions::of_sites(status));
         problems.extend(symptoms::of_symptoms(status, &clock, &problems));
+        problems.extend(brokers::of_lost_sessions(status, &clock));
     }
     listener::mention_qos_0(status, &mut problems);
     let (mut problems, others): (Vec<_>, Vec<_>) = problems.into_iter().partition(|problem| problem.halts);
@@ -601,6 +602,25 @@ mod tests {
             ["There is no connection to the broker attic:1883: Connection refused"]
         );
         assert_eq!(judgement.problems[0].since_ms, Some(WALL_MS - 60_000));
+    }
+
+    #[test]
+    fn a_lost_session_is_reported_with_its_period_for_an_hour_and_is_not_a_stall() {
+        let at = |runtime_ms: u64, from_ms: Option<u64>| {
+            let sessions = [40_000, 50_000].map(|until_ms| {
+                let lost = json!({ "from_ms": from_ms, "until_ms": until_ms });
+                json!({ "broker": "attic:1883", "connection": "connected", "lost_session": lost })
+            });
+            let node = json!({ "serving": true, "runtime_ms": runtime_ms, "uptime_ms": runtime_ms });
+            judge(&json!({ "node": node, "workers": [{ "sessions": sessions }] }).into(), WALL_MS)
+        };
+        let judgement = at(60_000, Some(5_000));
+        assert_eq!(judgement.headline, "Running, but 1 problem needs attention");
+        assert!(texts(&judgement)[0].ends_with("missing for a period of 45 seconds"), "{judgement:?}");
+        assert_eq!(judgement.problems[0].since_ms, Some(WALL_MS - 55_000));
+        assert!(texts(&at(60_000, None))[0].ends_with("downtime, and until 10 seconds ago"));
+        assert_eq!(at(3_649_999, None).problems[0].kind, "session-lost");
+        assert_eq!(at(3_650_000, None).headline, "All is well");
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use fogfun_core::admin::sentences::connection_cause;
-use fogfun_core::admin::wording::without_error_number;
-use fogfun_core::admin::{ConnectionStatus, ConnectorStatus};
+use fogfun_core::admin::wording::{duration, without_error_number};
+use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, LostSession};
 
 use super::{AlarmKind, Clock, GRACE_MS, HANGS_AFTER_MS, Problem, Status, because, earlier};
 
@@ -50,18 +50,19 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
                  different user. Otherwise choose a `clientId` that the broker accepts. The node \
                  reconnects automatically."
             } else if connector.is_refused {
-                "Check the user name and password. The node reconnects automatically, and nothing with QoS 1 \
-                 or 2 is lost."
+                "Check the user name and password. The node reconnects automatically. Messages with QoS 1 or \
+                 2 wait only while the broker keeps the node's session."
             } else if connector.has_tls_failed {
                 "Correct the certificate, or the TLS files listed in module.yaml. The node reconnects \
-                 automatically, and nothing with QoS 1 or 2 is lost."
+                 automatically. Messages with QoS 1 or 2 wait only while the broker keeps the node's session."
             } else if place.starts_with("localhost:") {
-                "Check that the broker is running. The node reconnects automatically, and nothing with QoS 1 \
-                 or 2 is lost. To use the built-in broker instead, write `address: listener` in each ingress \
-                 and egress. For Python classes and Rust objects, add a listener to module.yaml."
+                "Check that the broker is running. The node reconnects automatically. Messages with QoS 1 or \
+                 2 wait only while the broker keeps the node's session. To use the built-in broker instead, \
+                 write `address: listener` in each ingress and egress. For Python classes and Rust objects, \
+                 add a listener to module.yaml."
             } else {
                 "Check that the broker is running and listens for other machines. The node reconnects \
-                 automatically, and nothing with QoS 1 or 2 is lost."
+                 automatically. Messages with QoS 1 or 2 wait only while the broker keeps the node's session."
             };
             Problem::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
         };
@@ -75,12 +76,41 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
         };
         let place = place_of(connector);
         let text = format!("The broker {place} is connected, but does not answer");
-        let advice = "Check the broker and the network. Results wait, and nothing with QoS 1 or 2 is lost.";
+        let advice = "Check the broker and the network. Results wait in the node. Messages with QoS 1 or 2 \
+            wait only while the broker keeps the node's session.";
         let problem = Problem::new(AlarmKind::BrokerSilent, text, advice).with_command("fogfun doctor");
         let merged = problems.entry(format!("disconnected {place}")).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, clock.wall(since));
     }
     problems.into_values().collect()
+}
+
+/// Returns one problem per broker that has lost the session of an ingress in the last hour.
+pub(super) fn of_lost_sessions(status: &Status, clock: &Clock) -> Vec<Problem> {
+    let mut by_broker = BTreeMap::new();
+    for connector in status.connectors() {
+        if let Some(lost) = connector.lost_session.filter(|lost| lost.is_recent(clock.runtime_ms)) {
+            let merged = by_broker.entry(place_of(connector)).or_insert(lost);
+            merged.from_ms = merged.from_ms.zip(lost.from_ms).map(|(one, other)| one.min(other));
+            merged.until_ms = merged.until_ms.max(lost.until_ms);
+        }
+    }
+    by_broker.into_iter().map(|(place, lost)| of_lost_session(place, lost, clock)).collect()
+}
+
+fn of_lost_session(place: &str, LostSession { from_ms, until_ms }: LostSession, clock: &Clock) -> Problem {
+    let period = match from_ms {
+        Some(from_ms) => {
+            format!("a period of {}", duration(until_ms.saturating_sub(from_ms).max(1_000)))
+        }
+        None => format!("the node's downtime, and until {} ago", duration(clock.age_ms(until_ms))),
+    };
+    let text = format!("The broker {place} lost the node's session, so messages may be missing for {period}");
+    let advice = "Older messages that were still queued at the broker are lost too. Send them again if you \
+        can, and check the broker's persistence and `sessionExpiry`. This notice clears after an hour, or \
+        with a restart.";
+    let since_ms = from_ms.and_then(|from_ms| clock.wall(from_ms));
+    Problem { since_ms, ..Problem::new(AlarmKind::SessionLost, text, advice) }
 }
 
 /// Returns the address of a connector's server or broker. Falls back to the connector's name, because the

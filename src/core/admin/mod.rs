@@ -644,6 +644,9 @@ pub struct ConnectorStatus {
     /// Since when a connected broker has left a packet unanswered, with no bytes transferred.
     pub silent_since_ms: Option<u64>,
     pub incarnation: u64,
+    /// Set if the broker has lost a session in which it queued records for this ingress.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_session: Option<LostSession>,
     pub intake_open: bool,
     pub accepted_unfinished: u64,
     pub outbox_entries: u64,
@@ -712,6 +715,22 @@ pub struct ConnectorProblem {
     pub text: String,
     /// When the problem began, in milliseconds of runtime time.
     pub since_ms: u64,
+}
+
+/// The period whose records may be missing because a broker lost a session, in milliseconds of runtime time.
+#[derive(Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct LostSession {
+    /// When the node last heard from the broker in the old session. `None` if that was before its start.
+    pub from_ms: Option<u64>,
+    pub until_ms: u64,
+}
+
+impl LostSession {
+    /// Whether `status` still reports the loss, which it does for an hour.
+    pub fn is_recent(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.until_ms) < 3_600_000
+    }
 }
 
 /// The listener's name in `status` and in the log.

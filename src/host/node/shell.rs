@@ -59,6 +59,7 @@ use crate::connections::reactor::Reactor;
 use crate::connections::session_cleanup::SessionCleanup;
 use crate::connections::timeout::KeptTimer;
 use crate::connections::tls::expiry::CertificateWatch;
+use crate::dev::DevUse;
 use crate::drivers::DRIVERS;
 use crate::event::{Event, Paths};
 use crate::node::wall_clock::WallClockReader;
@@ -91,6 +92,7 @@ pub struct ShellConfig {
     /// The constant fields of `status`: version, identity, and the result of recovery.
     pub about: HostStatus,
     pub certificates: CertificateWatch,
+    pub(crate) dev_use: DevUse,
     pub supervisor: Supervisor,
     /// Whether the node runs inside another program, which handles the signals.
     pub is_embedded: bool,

@@ -57,7 +57,7 @@ use crate::cluster::{copy, outside};
 use crate::compute::{self, Compute, Report};
 use crate::connections::listener::Ports;
 use crate::connections::tls::expiry::CertificateWatch;
-use crate::dev::is_under_dev;
+use crate::dev::{DevUse, is_under_dev};
 use crate::event::{Event, Paths};
 use crate::notes::NotesFile;
 use crate::operator::admin;
@@ -267,6 +267,7 @@ fn warn_of_old_copy() {
 pub(crate) struct Services {
     start: Start,
     is_served: bool,
+    dev_use: DevUse,
     pub(crate) supervisor: Supervisor,
     pub(crate) journal: Journal,
     pub(crate) notes: Arc<NotesFile>,
@@ -279,6 +280,7 @@ pub(crate) struct Services {
 
 impl Services {
     pub(crate) fn new(start: Start, is_served: bool, supervisor: Supervisor) -> Result<Self, RunError> {
+        let dev_use = DevUse::of(&start.data);
         if is_served && !is_under_dev() {
             dev_mark::remove(&start.data).map_err(PathError::at(&start.data))?;
         }
@@ -315,6 +317,7 @@ impl Services {
             ),
             start,
             is_served,
+            dev_use,
             supervisor,
             notes,
             paths,
@@ -349,8 +352,19 @@ impl Services {
         store: StorePath,
         member: Option<FollowerHandover>,
     ) -> Result<Shell, RunError> {
-        let Self { start, is_served, supervisor, journal, notes, paths, watchdog, compute, ports, metrics } =
-            self;
+        let Self {
+            start,
+            is_served,
+            dev_use,
+            supervisor,
+            journal,
+            notes,
+            paths,
+            watchdog,
+            compute,
+            ports,
+            metrics,
+        } = self;
         let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
             start;
         reader.distrust();
@@ -379,6 +393,7 @@ impl Services {
             data: is_served.then_some(data),
             about: about(recovered, &board),
             certificates: CertificateWatch::start(application.certificate_files()),
+            dev_use,
             supervisor,
             is_embedded: embedded.is_some(),
             reload,

@@ -69,6 +69,7 @@ use identity::Identity;
 use liveness::{Liveness, MissingAnswer, Socket};
 use overflow::Overflow;
 use reader::Reader;
+use renewal::Losses;
 use stale_ids::StaleIds;
 
 /// One MQTT session.
@@ -117,6 +118,7 @@ pub struct Session {
     /// Set while the broker may hold packet ids of records that the store has lost.
     stale_ids: Option<StaleIds>,
     liveness: Liveness,
+    losses: Losses,
     catch_up: CatchUp,
     reports: Reports,
     run_id: Option<String>,
@@ -190,6 +192,7 @@ impl Session {
             held: HeldPublishes::new(&config),
             overflow: Overflow::None,
             liveness: Liveness::new(ticks(config.keep_alive)),
+            losses: Losses::default(),
             catch_up: CatchUp::default(),
             reports: Reports::default(),
             run_id: config.is_at_hub.then(|| run_id_of(seed)),
@@ -221,6 +224,9 @@ impl Session {
                     self.liveness.on_bytes_moved(now);
                     self.reader.push(&bytes);
                     self.read_packets(now);
+                    if self.wire.connection.is_some() && !self.listens_first {
+                        self.losses.on_heard(now);
+                    }
                     // A partly received large record may delay the broker's acknowledgements, so count it as
                     // progress.
                     if self.reader.has_bytes() {
@@ -473,6 +479,7 @@ impl Session {
             silent_since_ms: silent_since.map(|since| since.as_millis()),
             unmoved_since_ms: unmoved_since.map(|at| at.as_millis()),
             incarnation: self.identity.incarnation(),
+            lost_session: self.losses.last(),
             intake_open: self.intake != Intake::Closed,
             accepted_unfinished: self.inbound.unfinished() as u64,
             outbox_entries: self.outbound.entries() as u64,

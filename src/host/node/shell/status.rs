@@ -129,6 +129,7 @@ impl Shell {
             });
         }
         status.share_connections();
+        self.config.dev_use.hide_lost_sessions(&mut status);
         status.node.degraded = status.node.degraded.take().or_else(|| status.gap().cloned());
         // The client may have disconnected.
         let _gone = answer.try_send(AdminAnswer::Status(Box::new(status)));

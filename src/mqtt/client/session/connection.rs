@@ -134,7 +134,7 @@ impl Session {
         self.inbound.start_over(old);
         let again = self.outbound.start_over(old);
         if old > 0 {
-            self.log_renewal(cause, again);
+            self.report_renewal(now, cause, again);
         }
         self.subscriptions.start_over(session_present);
         let id = self.config.name.as_str();

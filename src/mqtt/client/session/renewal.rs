@@ -3,15 +3,57 @@
 //! `session-lost` means that the broker lost the session, and that records may be lost or repeated because of
 //! it. Every other new incarnation is logged as `session-renewed`.
 
-use fogfun_core::admin::AlarmKind;
+use fogfun_core::admin::{AlarmKind, LostSession};
 
 use super::identity::Cause;
 use super::*;
+use crate::config::{Format, Retained, Subscription};
+
+/// Tracks the period in which records may be missing because the broker lost the session.
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    /// When the broker last sent anything within the session.
+    heard_at: Option<Instant>,
+    last: Option<LostSession>,
+}
+
+impl Losses {
+    pub(super) fn on_heard(&mut self, now: Instant) {
+        self.heard_at = Some(now);
+    }
+
+    pub(super) fn last(&self) -> Option<LostSession> {
+        self.last
+    }
+
+    /// Begins a period of loss, or extends the one that `status` still reports.
+    fn on_lost(&mut self, now: Instant) {
+        let until_ms = now.as_millis();
+        let from_ms = match self.last {
+            Some(last) if last.is_recent(until_ms) => last.from_ms,
+            _ => self.heard_at.map(|at| at.as_millis()),
+        };
+        self.last = Some(LostSession { from_ms, until_ms });
+    }
+}
+
+/// Whether functions rely on the broker to queue the records of this subscription. A shared session also
+/// subscribes to Home Assistant's status, which reaches no function.
+fn relies_on_queue(subscription: &Subscription) -> bool {
+    let Subscription { pattern, qos, retained, format, targets, .. } = subscription;
+    let is_of_home_assistant = targets.is_empty()
+        && matches!((retained, format), (Retained::Ignored, Format::Raw))
+        && pattern.text.ends_with("/status");
+    *qos > Qos::AtMostOnce && !is_of_home_assistant
+}
 
 impl Session {
-    /// Logs why a new broker session began, and what may be lost or repeated. `unfinished` is the number of
-    /// outgoing records that are sent a second time.
-    pub(super) fn log_renewal(&mut self, cause: Cause, unfinished: usize) {
+    /// Reports why a new broker session began, and what may be lost or repeated. `unfinished` is the number
+    /// of outgoing records that are sent a second time.
+    pub(super) fn report_renewal(&mut self, now: Instant, cause: Cause, unfinished: usize) {
+        if matches!(cause, Cause::Forgotten) && self.config.subscriptions().iter().any(relies_on_queue) {
+            self.losses.on_lost(now);
+        }
         let is_ingress = !self.config.subscriptions().is_empty();
         let what = match cause {
             Cause::Forgotten => "the broker no longer has the session",

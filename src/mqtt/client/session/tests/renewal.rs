@@ -108,3 +108,24 @@ fn dropped_records_leave_no_packet_id_at_the_broker() {
         assert_eq!(publishes(&bench.said()), [(false, 1, "new".to_owned())]);
     }
 }
+
+#[test]
+fn status_has_the_period_of_a_lost_session_only_for_an_ingress_with_qos_1_or_2() {
+    let with_qos_0 = ingress(Protocol::V5, Qos::AtMostOnce, &["in/+"]);
+    for (config, is_reported) in [(listening(), true), (with_qos_0, false), (speaking(), false)] {
+        let mut bench = Bench::new(config);
+        bench.connack(false);
+        bench.sync();
+        bench.lose_connection();
+        bench.connack(true);
+        assert_eq!(bench.session.status().lost_session, None);
+        let heard_ms = bench.now.as_millis();
+        for _ in 0..2 {
+            bench.now += Duration::from_secs(20);
+            bench.connect_in_vain();
+            bench.connack(false);
+            let period = bench.session.status().lost_session.map(|lost| (lost.from_ms, lost.until_ms));
+            assert_eq!(period, is_reported.then_some((Some(heard_ms), bench.now.as_millis())));
+        }
+    }
+}
