@@ -41,6 +41,15 @@ pub struct RefusalStatus {
     pub reason: String,
 }
 
+impl RefusalStatus {
+    pub fn is_mostly_refused(&self) -> bool {
+        self.refused >= REFUSALS_MIN && self.refused > self.all / 2
+    }
+}
+
+/// The fewest refused messages that are reported. With fewer, their percentage means little.
+const REFUSALS_MIN: u64 = 10;
+
 impl QueueStatus {
     /// Names the items of the queue, as in "the results for example/out".
     pub fn items(&self) -> String {

@@ -8,6 +8,8 @@
 //!
 //! docs/internals/protocols/questions.md has the schedules.
 
+use std::collections::BTreeMap;
+
 use embassy_time::Instant;
 use fogfun_core::admin::questions::{QuestionEnd, QuestionFailure, TOKEN_PREFIX};
 use fogfun_core::admin::{AlarmKind, Counter, EventText, FailedQuestions};
@@ -20,25 +22,30 @@ use fogfun_core::value::Address;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::message::{Headers, Message};
 use fogfun_core::value::question::{ANSWER_TYPENAME, Question, RawAnswer};
+use fogfun_core::watch::Outcomes;
 
 use crate::channels::credit_of;
 use crate::instances::InstanceIndex;
 use crate::io::ConnectorIndex;
 use crate::{Notes, SESSION_TYPE, Worker};
 
-/// The recent failures of questions (requests whose answer a function awaits), for `status`. There is one
-/// entry per asked egress or function and cause, oldest first.
+/// The recent failures of questions (requests whose answer a function awaits), for `status`.
 #[derive(Default)]
-pub(super) struct Failures(Vec<FailedQuestions>);
+pub(super) struct Failures {
+    /// One entry per asked egress or function and cause, oldest first.
+    recent: Vec<FailedQuestions>,
+    /// For each egress, the asker of its last unanswered question, until that asker gets an answer.
+    unanswered_askers: BTreeMap<String, Address>,
+}
 
 impl Failures {
     /// Counts a failed question, in the entry with the same `asked` and `cause` if there is one.
     fn add(&mut self, now: Instant, asked: &str, cause: QuestionFailure, reason: &str, is_crowded: bool) {
-        let earlier = self.0.extract_if(.., |it| it.asked == asked && it.cause == cause).next();
-        if self.0.len() == FAILURES_MAX {
-            self.0.remove(0);
+        let earlier = self.recent.extract_if(.., |it| it.asked == asked && it.cause == cause).next();
+        if self.recent.len() == FAILURES_MAX {
+            self.recent.remove(0);
         }
-        self.0.push(FailedQuestions {
+        self.recent.push(FailedQuestions {
             asked: asked.to_owned(),
             count: earlier.map_or(1, |earlier| earlier.count + 1),
             reason: reason.to_owned(),
@@ -52,7 +59,7 @@ impl Failures {
     /// kept: one answer does not prove that an overload is over, or that the asking function can read
     /// answers.
     fn on_service_works(&mut self, asked: &str) {
-        self.0.retain(|it| it.asked != asked || it.cause != QuestionFailure::Unanswered);
+        self.recent.retain(|it| it.asked != asked || it.cause != QuestionFailure::Unanswered);
     }
 }
 
@@ -61,11 +68,27 @@ impl super::Connectors {
     pub(crate) fn note_unanswered(&mut self, now: Instant, asked: &str, reason: &str) {
         self.failures.add(now, asked, QuestionFailure::Unanswered, reason, false);
     }
+
+    /// Forgets an egress's refusals when an outage ends, which an answer to its last unanswered asker shows.
+    /// An answer to another id shows nothing, because each id may ask a different device.
+    fn watch_outage(&mut self, now: Instant, egress: &str, asker: &Address, end: QuestionEnd) {
+        let askers = &mut self.failures.unanswered_askers;
+        if matches!(end, QuestionEnd::Unanswered | QuestionEnd::Crowded) {
+            askers.insert(egress.to_owned(), asker.clone());
+        } else if end == QuestionEnd::Ordinary && askers.get(egress) == Some(asker) {
+            askers.remove(egress);
+            if let Some(index) = self.find(egress)
+                && self.slots[index].outcomes.status(now, egress).is_mostly_refused()
+            {
+                self.slots[index].outcomes = Outcomes::default();
+            }
+        }
+    }
 }
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(crate) fn failed_questions(&self) -> Vec<FailedQuestions> {
-        self.connectors.failures.0.clone()
+        self.connectors.failures.recent.clone()
     }
 
     /// Checks that a function may send an `HttpRequest` to this egress: the egress must support it, and so
@@ -154,6 +177,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let is_egress = *asked.function_type() == SESSION_TYPE;
         let name = if is_egress { asked.id() } else { asked.function_type().as_str() };
+        if is_egress {
+            self.connectors.watch_outage(now, name, &asker, end);
+        }
         let cause = match end {
             QuestionEnd::Ordinary | QuestionEnd::Refused => None,
             QuestionEnd::Unanswered | QuestionEnd::Crowded => Some(QuestionFailure::Unanswered),
