@@ -184,7 +184,7 @@ explain! {
             "A call has been unanswered for 10 s. If several ids wait and a program has answered none for \
              30 s, the node is [stalled](remote-functions.md#programs).";
         FunctionBehind =>
-            "A function's messages, timers or asynchronous operations are [a minute \
+            "A function's messages, timers, asynchronous operations or records in Kafka are [a minute \
              late](#late-or-refused-work), and not catching up.";
         ProgramEnded, ProgramKeepsEnding =>
             "A [program](remote-functions.md#programs) exited, once or repeatedly, and the node restarts it.";

@@ -5,14 +5,15 @@
 //! start position or stored offset ─▶ fetch ─▶ queue ─ a slice per turn ─▶ worker ─▶ frame ─▶ group's offset
 //! ```
 //! Invariants:
-//! - A partition has at most one request in flight, or one answer in the queue.
+//! - A partition has at most one request in flight, or one answer in the queue, apart from a query that
+//!   only measures its lag.
 //! - `next` moves past a record in the epoch that accepts it.
 //! - I6: the queue is emptied when the worker stops accepting records, and fetched again later.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use embassy_time::{Duration, Instant};
-use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus};
+use fogfun_core::admin::{AlarmKind, ConnectorProblem, ConnectorStatus, WorkerStatus};
 use fogfun_core::connector::io::{ConnectorInput, Intake, Notice};
 use fogfun_core::connector::{Condition, Connector, MemoryUse, StoredEntries, WorkerApi};
 use fogfun_core::state::epoch::Epoch;
@@ -29,6 +30,7 @@ use super::values::{Witness, partition_key, position_of, topic_number};
 use super::wire::{Action, Part, TopicPartition, code};
 
 mod identity;
+mod lag;
 mod pace;
 mod partition;
 mod records;
@@ -38,8 +40,9 @@ mod skip;
 mod tests;
 
 use identity::Identity;
+use lag::{Backlog, MEASURE_EVERY};
 use pace::{Pace, Turns};
-use partition::{Partition, Seek};
+use partition::{End, Partition, Seek};
 
 /// Where and how a record was read.
 #[derive(Clone, Copy)]
@@ -78,9 +81,9 @@ pub(super) struct Consumer {
     /// When to commit the offsets to the consumer group again although they have not changed. An operator may
     /// have reset them, and Kafka drops them after a week.
     repeat_at: Option<Instant>,
-    /// While the worker accepts no records: the earliest time at which to query the partitions' end offsets
-    /// again, to measure the lag.
+    /// The earliest time at which to query the partitions' end offsets again, to measure the lag.
     measure_at: Option<Instant>,
+    backlog: Backlog,
     /// Randomly chooses the partition that comes first in a fetch.
     random: fastrand::Rng,
     stop_deadline: Option<Instant>,
@@ -138,6 +141,7 @@ impl Consumer {
             report_at: None,
             repeat_at: None,
             measure_at: None,
+            backlog: Backlog::default(),
             random,
             stop_deadline: None,
             gap,
@@ -155,10 +159,13 @@ impl Consumer {
                 Answer::ProducerId(..) | Answer::GroupRights(_) | Answer::Topic(..) => {}
             }
         }
+        self.observe_backlog();
         self.accept_slice(worker, take);
+        self.observe_backlog();
         self.brokers.advance(now);
         self.ask_coordinator();
         if self.stop_deadline.is_none() {
+            self.ask_for_ends();
             self.ask_leaders();
         }
         self.brokers.flush(worker);
@@ -275,6 +282,11 @@ impl Consumer {
             partition.reported = (error == 0).then_some(asked);
             return self.brokers.note_group(now, error);
         }
+        if let Action::ListOffsets { .. } = action
+            && let Some(end) = partition.asked_end.take()
+        {
+            return self.on_end(end, &part);
+        }
         partition.is_busy = false;
         match &mut self.brokers.quota {
             Some(quota) if part.error == code::THROTTLED => quota.on_fetch_refused(now),
@@ -293,7 +305,6 @@ impl Consumer {
                     _ => {}
                 }
             }
-            (Action::ListOffsets { .. }, 0, None) if asked == LATEST => partition.end = Some(part.offset),
             (Action::ListOffsets { .. }, 0, Some(Seek::Time(time))) if time == asked => match part.offset {
                 // The offset `next` was out of range, but not below the partition's start. So the partition
                 // may have shrunk: look up its end.
@@ -326,6 +337,8 @@ impl Consumer {
             }
             (Action::Fetch { .. }, 0, _) => {
                 partition.end = Some(part.high_watermark);
+                partition.set_readable_end(part.offset);
+                partition.wanted_end = None;
                 partition.is_suspect = false;
                 partition.end_at_start = Some(partition.end_at_start.unwrap_or(part.offset).min(part.offset));
                 let since = partition.held_up.filter(|it| it.0 == part.offset).map_or(now, |it| it.1);
@@ -365,6 +378,38 @@ impl Consumer {
                 }
                 self.brokers.retry(now, &part);
             }
+        }
+    }
+
+    /// Handles the answer to a query that measures the lag.
+    fn on_end(&mut self, end: End, part: &Part) {
+        // The interval counts from the answer, so that a slow broker has time for fetches too.
+        self.measure_at = Some(self.now + MEASURE_EVERY);
+        let Some(partition) = self.partitions.get_mut(&part.of) else { return };
+        if part.error != 0 {
+            // Only a fetch reports a partition's error, because only a fetch clears the report.
+            partition.identity.doubt();
+            return match part.error {
+                code::NETWORK | code::THROTTLED => self.brokers.retry(self.now, part),
+                _ => self.brokers.forget_leader(&part.of),
+            };
+        }
+        if end == End::HighWatermark {
+            partition.end = Some(part.offset);
+        }
+        if end == End::HighWatermark && self.config.is_read_committed {
+            partition.wanted_end.get_or_insert(End::LastStable);
+        } else {
+            partition.set_readable_end(part.offset);
+        }
+    }
+
+    /// Updates the backlog. It begins anew after an outage of Kafka, which has its own alarm.
+    fn observe_backlog(&mut self) {
+        if self.brokers.failure().is_some() {
+            self.backlog = Backlog::default();
+        } else {
+            self.backlog.observe(self.now, self.partitions.values());
         }
     }
 
@@ -638,6 +683,10 @@ impl Connector for Consumer {
 
     fn awaited(&self) -> Option<&'static str> {
         (!self.has_caught_up()).then_some("the records in Kafka")
+    }
+
+    fn add_progress(&self, now: Instant, status: &mut WorkerStatus) {
+        status.queues.push(self.backlog.status(now, self.brokers.sockets.config.name.as_str()));
     }
 
     fn status(&self, general: ConnectorStatus) -> Option<ConnectorStatus> {

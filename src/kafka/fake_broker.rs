@@ -230,13 +230,15 @@ impl Kafka {
     }
 
     fn list_offsets(&mut self, caller: Caller, request: &mut Bytes, out: &mut Vec<u8>) {
-        request.advance(5);
+        request.advance(4);
+        let is_committed = request.get_u8() == 1;
+        let end_of = |log: &Log| if is_committed { log.open_from.unwrap_or(log.end) } else { log.end };
         out.put_i32(0);
         let starts_late = self.mistake == Some(Mistake::StartsLate);
         each_partition(request, out, &mut |topic, index, request, out| {
             let is_earliest = request.get_i64() == -2 && !starts_late;
             let found =
-                self.led(caller, topic, index).map(|log| if is_earliest { log.start } else { log.end });
+                self.led(caller, topic, index).map(|log| if is_earliest { log.start } else { end_of(log) });
             out.put_i16(found.err().unwrap_or(0));
             out.put_i64(-1);
             out.put_i64(found.unwrap_or(-1));

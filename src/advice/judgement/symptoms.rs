@@ -23,16 +23,12 @@ pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Problem]) 
     let causes = Causes { status, clock, reported };
     let mut late = status.queues();
     late.retain(|queue| queue.is_behind && !causes.explain_lateness(queue));
-    // Backlogged mailboxes also delay timers, which wait for room in them, so the timers are not reported.
+    // Backlogged mailboxes also delay timers and Kafka's records, so those are not reported.
     if late.iter().any(|queue| queue.kind == QueueKind::Mailboxes) {
-        late.retain(|queue| queue.kind != QueueKind::Timers);
+        late.retain(|queue| !matches!(queue.kind, QueueKind::Timers | QueueKind::Kafka));
     }
-    let refused = status.refusals().filter(|it| is_mostly_refused(it) && !causes.explain_refusals(&it.name));
+    let refused = status.refusals().filter(|it| it.is_mostly_refused() && !causes.explain_refusals(&it.name));
     late.iter().map(of_late).chain(refused.map(of_refused)).collect()
-}
-
-fn is_mostly_refused(outcomes: &RefusalStatus) -> bool {
-    outcomes.refused >= REFUSALS_MIN && outcomes.refused > outcomes.all / 2
 }
 
 fn of_late(queue: &QueueStatus) -> Problem {
@@ -41,6 +37,11 @@ fn of_late(queue: &QueueStatus) -> Problem {
             AlarmKind::FunctionBehind,
             "Nothing is lost, but results and timers are late. Make the function faster, send it fewer \
              messages, or give its program more `processes`.",
+        ),
+        QueueKind::Kafka => (
+            AlarmKind::FunctionBehind,
+            "Kafka deletes unread records at the end of the topic's retention. Make the functions faster, or \
+             give their program more `processes` or replicas.",
         ),
         QueueKind::Operations => (
             AlarmKind::FunctionBehind,
@@ -101,10 +102,13 @@ impl Causes<'_> {
                     AlarmKind::MessagesUnbound | AlarmKind::ValueTooLarge | AlarmKind::KeyGroupsStopped
                 )
         };
+        let are_messages_held = self.status.migration().is_some()
+            || self.reported.iter().any(|problem| holds_messages(problem.kind));
         match queue.kind {
-            QueueKind::Mailboxes | QueueKind::Timers => {
-                self.status.migration().is_some()
-                    || self.reported.iter().any(|problem| holds_messages(problem.kind))
+            QueueKind::Mailboxes | QueueKind::Timers => are_messages_held,
+            QueueKind::Kafka => {
+                let is_moving = self.status.flink().is_some_and(|it| !it.is_here() && !it.has_moved());
+                are_messages_held || is_moving || self.concern_connector(&queue.name)
             }
             QueueKind::Results | QueueKind::Questions => self.concern_connector(&queue.name),
             QueueKind::Operations | QueueKind::Subscriber => false,
@@ -131,6 +135,3 @@ impl Causes<'_> {
         self.status.connectors().any(|it| it.name == name && has_need_of_its_own(it, self.clock))
     }
 }
-
-/// The fewest refused messages that are reported. With fewer, their percentage means little.
-const REFUSALS_MIN: u64 = 10;

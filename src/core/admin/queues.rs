@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct QueueStatus {
     pub kind: QueueKind,
-    /// The function type, the egress or the quoted client id. Empty for timers.
+    /// The function type, the ingress, the egress or the quoted client id. Empty for timers.
     pub name: String,
     /// The items that wait. For timers it includes those that are not due yet.
     pub length: u64,
     /// How long the oldest item has waited, or for how long a timer has been due.
     pub age_ms: u64,
-    /// Whether the oldest item has waited for a minute or more, and the queue is not getting shorter.
+    /// Whether the oldest item has waited for a minute or more, and the queue is not catching up.
     pub is_behind: bool,
 }
 
@@ -27,6 +27,8 @@ pub enum QueueKind {
     Results,
     Questions,
     Subscriber,
+    /// The records that an ingress may read from Kafka.
+    Kafka,
 }
 
 /// How many items an ingress, an egress or the listener has handled in the last minutes, and how many it
@@ -61,6 +63,7 @@ impl QueueStatus {
             QueueKind::Results => format!("the results for {name}"),
             QueueKind::Questions => format!("the questions to {name}"),
             QueueKind::Subscriber => format!("the messages for the client {name}"),
+            QueueKind::Kafka => format!("the records in Kafka for {name}"),
         }
     }
 }
@@ -74,6 +77,7 @@ impl QueueKind {
             Self::Results => "results",
             Self::Questions => "questions",
             Self::Subscriber => "subscriber",
+            Self::Kafka => "kafka",
         }
     }
 }

@@ -38,6 +38,14 @@ pub(super) struct Partition {
     pub(super) stopped_until: Option<Instant>,
     /// The partition's end offset as the broker last reported it, including open transactions.
     pub(super) end: Option<i64>,
+    /// The end of the records that the ingress may read, and how many of them were unread when the broker
+    /// reported it.
+    pub(super) readable_end: i64,
+    pub(super) unread_when_measured: u64,
+    /// The end to query next to measure the lag, and the one whose query is in flight. Such a query does not
+    /// change `is_busy`.
+    pub(super) wanted_end: Option<End>,
+    pub(super) asked_end: Option<End>,
     /// The readable end offset at the first fetch after the node's start. Timers do not fire until the
     /// records before it have been read.
     pub(super) end_at_start: Option<i64>,
@@ -53,6 +61,14 @@ pub(super) enum Seek {
     Time(i64),
     /// Look up the partition's end offset, and move `next` back to it if the partition has shrunk.
     Back,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// The end of all records, including open transactions.
+    HighWatermark,
+    /// The beginning of the first open transaction, if there is one.
+    LastStable,
 }
 
 impl Partition {
@@ -87,6 +103,16 @@ impl Partition {
         self.is_dirty |= self.missed.is_some() || self.has_shrunk;
         self.missed = None;
         self.has_shrunk = false;
+    }
+
+    pub(super) fn set_readable_end(&mut self, offset: i64) {
+        self.readable_end = offset;
+        self.unread_when_measured = self.unread();
+    }
+
+    /// The number of offsets that the ingress may read now.
+    pub(super) fn unread(&self) -> u64 {
+        self.readable_end.saturating_sub(self.next).try_into().unwrap_or(0)
     }
 
     pub(super) fn has_caught_up(&self) -> bool {

@@ -6,7 +6,8 @@ use embassy_time::Duration;
 use fogfun_core::connector::io::Intake;
 
 use super::Consumer;
-use super::partition::{Partition, Seek};
+use super::lag::MEASURE_EVERY;
+use super::partition::{End, Partition, Seek};
 use crate::config::LATEST;
 use crate::wire::{Action, Part, TopicPartition};
 
@@ -40,18 +41,48 @@ impl Consumer {
         }
     }
 
+    /// Queries the partitions' ends at intervals, while the worker does not keep up with the fetches.
+    pub(super) fn ask_for_ends(&mut self) {
+        let is_closed = self.intake == Intake::Closed;
+        let is_due = self.measure_at.is_none() && self.partitions.values().all(|it| it.asked_end.is_none());
+        if is_due && (is_closed || !self.queue.is_empty()) {
+            self.measure_at = Some(self.now + MEASURE_EVERY);
+            for partition in self.partitions.values_mut() {
+                partition.wanted_end = Some(End::HighWatermark);
+            }
+        }
+        for end in [End::LastStable, End::HighWatermark] {
+            let mut led = BTreeMap::<i32, Vec<Part>>::new();
+            for (of, partition) in &mut self.partitions {
+                if partition.wanted_end == Some(end)
+                    && partition.asked_end.is_none()
+                    && partition.seek.is_none()
+                    && let Some(id) = self.brokers.idle_leader(of)
+                {
+                    partition.asked_end = partition.wanted_end.take();
+                    led.entry(id).or_default().push(Part::at(of, LATEST));
+                }
+            }
+            for (id, parts) in led {
+                let action = Action::ListOffsets { is_read_committed: end == End::LastStable };
+                self.brokers.ask_about(self.now, id, action, parts);
+            }
+        }
+    }
+
     /// Sends each idle partition leader one request: for offsets if any are missing, else for records. It
     /// fetches only once the leader's last records have been passed to the worker, except that a paused
     /// ingress still fetches the topics that have none queued.
     pub(super) fn ask_leaders(&mut self) {
         let mut led = BTreeMap::<i32, Vec<(&TopicPartition, &mut Partition)>>::new();
         for (of, partition) in &mut self.partitions {
-            if let Some(id) = self.brokers.idle_leader(of) {
+            if partition.asked_end.is_none()
+                && let Some(id) = self.brokers.idle_leader(of)
+            {
                 led.entry(id).or_default().push((of, partition));
             }
         }
         let is_read_committed = self.config.is_read_committed;
-        let measures = self.intake == Intake::Closed && self.measure_at.is_none();
         // All leaders together are asked for at most a quarter of `answer_bytes_max`. Only a single oversized
         // batch can make a response larger.
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(FETCH_BYTES_MAX)
@@ -63,16 +94,12 @@ impl Consumer {
                 _ if partition.is_busy => None,
                 Some(Seek::Time(time)) => Some(time),
                 Some(Seek::Back) => Some(LATEST),
-                seek => (measures && seek.is_none()).then_some(LATEST),
+                Some(Seek::Group) | None => None,
             };
             let is_partial = partitions.iter().any(|(_, partition)| partition.is_busy);
             let action = if partitions.iter().any(|(_, partition)| time_of(partition).is_some()) {
                 partitions.retain(|(_, partition)| time_of(partition).is_some());
-                self.measure_at = Some(self.now + REPORT_EVERY);
-                // A query that only measures the lag counts open transactions too. A search for a read
-                // position follows the isolation level.
-                let seeks = partitions.iter().any(|(_, partition)| partition.seek.is_some());
-                Action::ListOffsets { is_read_committed: is_read_committed && seeks }
+                Action::ListOffsets { is_read_committed }
             } else if self.intake != Intake::Closed
                 && has_room
                 && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
@@ -133,8 +160,7 @@ const FETCH_WAIT_MS: i32 = 500;
 /// The shorter wait of a fetch for only some topics. It must free the connection for the other topics before
 /// the functions run out of messages.
 const PARTIAL_FETCH_WAIT_MS: i32 = 100;
-/// How often offsets are committed to the consumer group, and how often the lag is measured while the worker
-/// accepts no records.
+/// How often offsets are committed to the consumer group.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// How often unchanged offsets are committed to the consumer group again (chosen).
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
