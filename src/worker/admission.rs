@@ -6,6 +6,7 @@
 //! | source | waits |
 //! |---|---|
 //! | timers, `dlq retry` | above [`Share::WaitingIds`]. One still passes for every two consumed messages |
+//! | timers that [overtake](super::overtaking) | above their function's part of [`Share::OvertakingIds`] |
 //! | a function's messages, other workers | above [`Share::WaitingIdsMax`] |
 //! | records | while the intake is closed |
 //! | ticks for all ids | until the functions have taken [the last page](super::connectors) |

@@ -28,6 +28,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     /// Fires due timers while memory and the epoch have room. [`settle`](Self::settle) fires the rest later.
     /// Once the functions have moved to Flink, all timers are passed to the Flink gateway, due or not.
     pub(crate) fn fire_timers(&mut self, now: Instant) {
+        self.overtaking.cancel_timeout();
         if !self.timers.resume(now) || self.holds_timers() {
             return;
         }
@@ -36,7 +37,11 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let until_ms = if has_left { Some(u64::MAX) } else { self.timers.released_until_ms(now) };
         let Some(until_ms) = until_ms else { return };
         while self.timers.first_due_ms().is_some_and(|due_ms| due_ms <= until_ms) {
-            if self.epochs.is_full() || !self.has_room_to_fire() || !self.admit_stored_message() {
+            if self.epochs.is_full() || !self.has_room_to_fire() {
+                return self.timers.postpone(Instant::MAX);
+            }
+            if !self.admit_stored_message() {
+                self.overtake_timers(now, until_ms);
                 return self.timers.postpone(Instant::MAX);
             }
             match self.timers.pop_due(self.storage.base(), until_ms, page_bytes) {
@@ -52,6 +57,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 }
             }
         }
+        self.overtaking.reset();
     }
 
     pub(super) fn fire(&mut self, now: Instant, timer: &TimerKey, mut delayed: DelayedMessage) {
@@ -166,9 +172,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             if !self.admit_stored_message() {
                 return;
             }
-            // This deletes the stored copy.
-            self.timers.take_shown(&timer, &delayed, &mut self.epochs);
-            self.fire(now, &timer, DelayedMessage { persisted: Epoch(0), ..delayed });
+            self.fire_out_of_turn(now, &timer, delayed);
         }
     }
 

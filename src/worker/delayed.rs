@@ -13,6 +13,7 @@
 //!   tokens. A function that uses its own token again replaces the message.
 //! - A message that fires into its sender's own mailbox takes a [`TimerMark`] along, and stays cancellable.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
@@ -310,6 +311,19 @@ impl Timers {
         Ok(())
     }
 
+    /// Like [`visit`](Self::visit), but includes the message at `first`.
+    pub(crate) fn visit_from<B: BaseRead>(
+        &self,
+        base: &B,
+        first: &TimerKey,
+        visit: &mut dyn FnMut(&TimerKey, &DelayedMessage) -> ControlFlow<()>,
+    ) -> Result<(), BaseError> {
+        let prefix = TimerKey(first.0[..first.0.len().saturating_sub(1)].into());
+        self.visit(base, &prefix, &mut |timer, delayed| {
+            if timer < first { ControlFlow::Continue(()) } else { visit(timer, delayed) }
+        })
+    }
+
     /// Visits the delayed messages of one sender, and may miss some because the search stops at
     /// `SEARCH_COST_MAX`. Returns the search's cost, in the units of that limit.
     pub(crate) fn visit_sent_by<B: BaseRead>(
@@ -595,9 +609,13 @@ impl TimerKey {
     /// The key from which to seek in the key group of `other`, to find the timers that may fire after this
     /// one.
     fn in_group_of(&self, other: &Self) -> Self {
-        let due_ms = self.0.get(..8).unwrap_or_default();
-        let group = if due_ms.is_empty() { &[] } else { &other.0[8..HEAD_BYTES] };
-        Self([due_ms, group].concat().into())
+        let group = &other.0[8..HEAD_BYTES];
+        let due_ms = match self.0.get(8..HEAD_BYTES).map(|own| group.cmp(own)) {
+            Some(Ordering::Equal) => return self.clone(),
+            Some(Ordering::Less) => self.due_ms().saturating_add(1),
+            Some(Ordering::Greater) | None => self.due_ms(),
+        };
+        Self([&due_ms.to_be_bytes(), group].concat().into())
     }
 }
 

@@ -9,6 +9,7 @@
 //! [`held`](Instances::held) returns their total size in constant time. A running sum covers all instances
 //! except the one borrowed last, which is the only one that can have changed.
 
+mod loads;
 pub(super) mod pause;
 mod timers;
 
@@ -22,7 +23,9 @@ use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
 use fogfun_core::value::key_group::KeyGroup;
 use fogfun_core::value::{Address, TypeName};
+use fogfun_core::watch::Trend;
 use foldhash::fast::FixedState;
+use loads::{LoadIndex, Loads};
 use pause::{Detours, Pause};
 pub(crate) use timers::is_forget;
 
@@ -39,6 +42,7 @@ pub(crate) struct Instance {
     pub(crate) group: KeyGroup,
     /// The index of the instance's function, cached on first use.
     pub(crate) function: Option<FunctionIndex>,
+    load: LoadIndex,
     pub(crate) mailbox: Mailbox,
     pub(crate) states: States,
     status: Status,
@@ -167,6 +171,9 @@ pub(crate) struct Instances {
     lent: Option<InstanceIndex>,
     /// The total of all instances except `lent`.
     held_by_others: Holdings,
+    loads: Loads,
+    /// The number of messages with which `loads` counts the instance `lent`.
+    lent_messages: u64,
     run_queue: VecDeque<InstanceIndex>,
     retries: BTreeSet<(Instant, InstanceIndex)>,
     /// Instances whose effects did not fit in memory, with the bytes that each needs.
@@ -191,6 +198,8 @@ impl Instances {
             hand: 0,
             lent: None,
             held_by_others: Holdings::default(),
+            loads: Loads::default(),
+            lent_messages: 0,
             run_queue: VecDeque::new(),
             retries: BTreeSet::default(),
             memory_waiters: VecDeque::new(),
@@ -214,6 +223,7 @@ impl Instances {
             ),
             group: address.key_group(),
             function: None,
+            load: self.loads.index_of(address.function_type()),
             mailbox: Mailbox::default(),
             states: States::default(),
             status: Status::Idle,
@@ -260,8 +270,42 @@ impl Instances {
     /// it. It is not inlined, because [`at`](Self::at) is inlined everywhere and rarely needs it.
     #[inline(never)]
     fn lend(&mut self, index: InstanceIndex) {
-        self.held_by_others = self.held().minus(self.held_at(index));
+        self.update_load();
+        let of_lent = self.held_at(index);
+        self.held_by_others = self.held().minus(of_lent);
         self.lent = Some(index);
+        self.lent_messages = of_lent.envelopes;
+    }
+
+    /// Adds the changes of the borrowed instance to the load of its function.
+    #[inline]
+    fn update_load(&mut self) {
+        let Some(instance) = self.lent.and_then(|lent| self.slots[lent.0].as_ref()) else { return };
+        let messages = instance.mailbox.count();
+        if messages != self.lent_messages {
+            self.loads.on_change(instance.load, self.lent_messages, messages);
+            self.lent_messages = messages;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn observe_trends(&mut self, now: Instant) {
+        self.update_load();
+        self.loads.observe(now);
+    }
+
+    /// The trend of a function's waiting messages.
+    pub(crate) fn trend_of(&self, function_type: &TypeName) -> Option<&Trend> {
+        self.loads.of(function_type).map(|load| &load.trend)
+    }
+
+    /// Whether a function's ids with waiting messages use at most its part of `bytes`, which all functions
+    /// share equally.
+    pub(crate) fn is_within_part(&mut self, function_type: &TypeName, bytes: usize) -> bool {
+        self.update_load();
+        self.loads
+            .of(function_type)
+            .is_none_or(|it| it.ids * INSTANCE_BYTES <= bytes / self.loads.type_count())
     }
 
     pub(crate) fn get(&self, address: &Address) -> Option<&Instance> {
@@ -306,6 +350,7 @@ impl Instances {
     /// Drops an instance, which must be idle and in no list.
     fn remove(&mut self, index: InstanceIndex) {
         let address = self.at(index).address.clone();
+        self.update_load();
         self.slots[index.0] = None;
         self.lent = None;
         self.by_address.remove(&address);

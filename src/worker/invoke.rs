@@ -395,6 +395,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                 if !is_deferrable {
                     self.epochs.mark_dirty(now);
                 }
+                self.overtaking.on_timer(&key);
                 self.timers.insert(key, DelayedMessage { target, envelope, token, persisted: Epoch(0) });
             }
             DelayedEffect::Cancel { token } => {

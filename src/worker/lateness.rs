@@ -1,20 +1,20 @@
 //! Measures how late a worker's mailboxes, timers and operations are.
 //! `connectors::outflow` measures the same for results.
 //!
-//! Each kind has one trend for the whole worker, because a count for each function would slow every message.
+//! The mailboxes have a trend for each function. Timers and operations each have one for the whole worker.
 
 use std::collections::BTreeMap;
 
 use embassy_time::Instant;
 use fogfun_core::admin::{QueueKind, QueueStatus};
 use fogfun_core::state::base::BaseRead;
+use fogfun_core::value::TypeName;
 use fogfun_core::watch::Trend;
 
 use super::{Notes, Worker};
 
 #[derive(Default)]
 pub(super) struct Lateness {
-    messages: Trend,
     operations: Trend,
     /// Two trends show whether late timers are catching up: their number, which falls after a burst, and
     /// their delay, which falls for periodic timers.
@@ -24,12 +24,12 @@ pub(super) struct Lateness {
 
 /// The length of each function's queue, and since when its oldest item waits.
 #[derive(Default)]
-struct ByFunction<'a>(BTreeMap<&'a str, (u64, Option<Instant>)>);
+struct ByFunction<'a>(BTreeMap<&'a TypeName, (u64, Instant)>);
 
 impl<B: BaseRead, N: Notes> Worker<B, N> {
     #[inline]
     pub(super) fn observe_lateness(&mut self, now: Instant) {
-        self.lateness.messages.observe(now, self.instances.held().envelopes);
+        self.instances.observe_trends(now);
         self.lateness.operations.observe(now, self.operations.waiting_count() as u64);
         let due = self.overdue_since(now);
         self.lateness.timer_count.observe(now, due.map_or(0, |_| self.timers.count() as u64));
@@ -43,27 +43,46 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         functions: impl Iterator<Item = &'a str>,
     ) -> Vec<QueueStatus> {
-        let Lateness { messages, operations, timer_count, timer_delay } = &self.lateness;
-        let mut mailboxes = ByFunction(functions.map(|name| (name, (0, None))).collect());
-        for (_, instance) in self.instances.iter() {
-            if let Some(since) = instance.mailbox.oldest_since() {
-                // Messages from before a restart count as waiting since this start.
-                let since = since.max(messages.began().unwrap_or(now));
-                mailboxes.add(instance.address.function_type().as_str(), instance.mailbox.count(), since);
-            }
-        }
-        let mut ready = ByFunction::default();
-        for (address, count, since) in self.operations.ready() {
-            ready.add(address.function_type().as_str(), count, since);
-        }
+        let Lateness { operations, timer_count, timer_delay } = &self.lateness;
         let due = self.overdue_since(now);
         let mut timers = timer_count.status(now, (QueueKind::Timers, ""), self.timers.count() as u64, due);
         timers.is_behind &= due.is_some_and(|due| timer_delay.is_behind(now, due));
 
-        let mut queues = mailboxes.status(now, QueueKind::Mailboxes, messages);
-        queues.push(timers);
-        queues.extend(ready.status(now, QueueKind::Operations, operations));
+        let empty = |name: &'a str| (name, QueueStatus { name: name.to_owned(), ..QueueStatus::default() });
+        let mut mailboxes: BTreeMap<_, _> = functions.map(empty).collect();
+        for (function_type, mut queue) in self.mailbox_status(now) {
+            // Due timers refill these mailboxes, so only the timers show whether the function catches up.
+            if self.overtaking.has_lane(function_type) {
+                queue.is_behind &= timers.is_behind;
+            }
+            mailboxes.insert(function_type.as_str(), queue);
+        }
+        let mut queues: Vec<_> = mailboxes.into_values().chain([timers]).collect();
+
+        let mut ready = ByFunction::default();
+        for (address, count, since) in self.operations.ready() {
+            ready.add(address.function_type(), count, since);
+        }
+        for (name, (length, oldest)) in ready.0 {
+            queues.push(operations.status(now, (QueueKind::Operations, name.as_str()), length, Some(oldest)));
+        }
         queues
+    }
+
+    /// Describes the mailboxes of each function that has messages.
+    fn mailbox_status(&self, now: Instant) -> impl Iterator<Item = (&TypeName, QueueStatus)> {
+        let mut mailboxes = ByFunction::default();
+        for (_, instance) in self.instances.iter() {
+            if let Some(since) = instance.mailbox.oldest_since() {
+                mailboxes.add(instance.address.function_type(), instance.mailbox.count(), since);
+            }
+        }
+        mailboxes.0.into_iter().filter_map(move |(name, (length, oldest))| {
+            let trend = self.instances.trend_of(name)?;
+            // Messages from before a restart count as waiting since this start.
+            let oldest = oldest.max(trend.began().unwrap_or(now));
+            Some((name, trend.status(now, (QueueKind::Mailboxes, name.as_str()), length, Some(oldest))))
+        })
     }
 
     /// When the first timer was due, if it should have fired. A catch-up after a downtime and a move to Flink
@@ -77,14 +96,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 }
 
 impl<'a> ByFunction<'a> {
-    fn add(&mut self, function_type: &'a str, count: u64, since: Instant) {
-        let (length, oldest) = self.0.entry(function_type).or_default();
+    fn add(&mut self, function_type: &'a TypeName, count: u64, since: Instant) {
+        let (length, oldest) = self.0.entry(function_type).or_insert((0, since));
         *length += count;
-        *oldest = Some(oldest.map_or(since, |oldest| oldest.min(since)));
-    }
-
-    fn status(self, now: Instant, kind: QueueKind, trend: &Trend) -> Vec<QueueStatus> {
-        let status = |(name, (length, oldest))| trend.status(now, (kind, name), length, oldest);
-        self.0.into_iter().map(status).collect()
+        *oldest = since.min(*oldest);
     }
 }

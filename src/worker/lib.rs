@@ -66,6 +66,7 @@ mod offload;
 mod operations;
 mod outputs;
 mod overlay;
+mod overtaking;
 mod permits;
 mod quarantine;
 mod recording;
@@ -122,6 +123,7 @@ use objects::OpenRequests;
 use offload::Offload;
 use operations::{Operation, OperationKey, Operations};
 use outputs::Outputs;
+use overtaking::Overtaking;
 use recovery::Recovery;
 use remote::Remote;
 use serde::{Deserialize, Serialize};
@@ -243,6 +245,7 @@ pub struct Worker<B, N> {
     account: Account,
     admission: Admission,
     lateness: Lateness,
+    overtaking: Overtaking,
     instances: Instances,
     functions: Functions,
     channels: Channels,
@@ -310,6 +313,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             account: Account::new(config.limits.memory_bytes),
             admission: Admission::default(),
             lateness: Lateness::default(),
+            overtaking: Overtaking::default(),
             instances: Instances::new(config.seed),
             functions: Functions::default(),
             channels: Channels::new(&config),
@@ -480,6 +484,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let timeouts = [
             if self.holds_timers() { None } else { self.timers.poll_timeout() },
+            self.overtaking.poll_timeout(),
             self.instances.poll_timeout(),
             self.connectors.poll_timeout(),
             self.remote.poll_timeout(),
@@ -500,6 +505,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         self.withdraw_late_requests(now);
         if self.poll_downtime_timeout().is_some_and(|due| due <= now) {
             self.subtract_downtime(now);
+            self.overtaking.reset();
             self.journal.outdate_baselines();
         }
         self.remote.handle_timeout(now, &mut self.instances);
@@ -508,6 +514,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         if self.poll_migration_timeout().is_some_and(|due| due <= now) {
             self.with_migrator(now, |migrator, parts| migrator.step(parts));
+            self.overtaking.reset();
             self.journal.outdate_baselines();
         }
         self.handle_connector_timeouts(now);

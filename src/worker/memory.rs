@@ -45,6 +45,8 @@ pub(super) enum Stage {
 /// The most that one use of memory may take, in percent of the worker's memory limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Share {
+    /// The functions share this equally for the ids whose timers [overtake](super::overtaking) a burst.
+    OvertakingIds = 4,
     /// Reserved for messages that are read back from the base.
     Page = 5,
     /// Reserved so that one remote call can always be made, because only its reply lets the worker consume

@@ -87,6 +87,86 @@ fn timers_that_are_due_together_fire_as_their_ids_finish_and_leave_the_intake_op
     assert_eq!(bench.counter(0, "intake-closed"), 0, "{percent} %");
 }
 
+/// 2,000 timers of a remote function are due, and its calls stay open. The message `open` sets the timers
+/// `1` and `2`, which the ear hears.
+fn in_burst_of_timers(workers: usize, ear: &Ear) -> Bench {
+    let mut bench = bench(workers, MEMORY_BYTES);
+    let ear = ear.clone();
+    let function = module(move |context, text| {
+        let own = context.self_address().clone();
+        match text {
+            "open" => ["1", "2"].into_iter().try_for_each(|it| context.send_after(DELAY, own.clone(), it))?,
+            "1" | "2" => ear.hear(context, text),
+            _ => wake(context, text)?,
+        }
+        Ok(())
+    });
+    bench.restart_with(workers, function);
+    for id in 0..20 {
+        bench.send(&address("test/a", &id.to_string()), "timers");
+        bench.live();
+    }
+    bench.fold();
+    follow_timeouts(&mut bench, 2 * DELAY);
+    bench
+}
+
+/// Lets time pass, and wakes the workers only when one has asked for it.
+fn follow_timeouts(bench: &mut Bench, time: Duration) {
+    for _ in 0..time.as_millis() / 10 {
+        bench.now += embassy_time::Duration::from_millis(10);
+        if bench.is_timeout_due() {
+            bench.pass_time(Duration::ZERO);
+            bench.live();
+        }
+    }
+}
+
+#[test]
+fn a_burst_of_timers_for_a_slow_function_delays_no_timer_of_another() {
+    for workers in [1, 2] {
+        let ear = Ear::default();
+        let mut bench = in_burst_of_timers(workers, &ear);
+        bench.send(&address("test/a", "valve"), "open");
+        bench.live();
+        follow_timeouts(&mut bench, DELAY - Duration::from_millis(10));
+        assert!(ear.take().is_empty());
+        follow_timeouts(&mut bench, Duration::from_millis(10));
+        assert_eq!(ear.take(), ["valve 1", "valve 2"], "{workers}");
+        assert!(bench.status(0).messages_delayed > 100);
+    }
+}
+
+#[test]
+fn a_second_burst_overtakes_in_order_and_once_through_a_restart() {
+    let ear = Ear::default();
+    let mut bench = in_burst_of_timers(1, &ear);
+    send_to_ids(&mut bench, "test/a", 60, "open");
+    bench.live();
+    bench.fold();
+    follow_timeouts(&mut bench, DELAY + Duration::from_millis(10));
+    bench.restart(1);
+    follow_timeouts(&mut bench, DELAY);
+    let heard = ear.take();
+    for id in 0..60 {
+        let of_id: Vec<_> = heard.iter().filter_map(|it| it.strip_prefix(&format!("{id} "))).collect();
+        assert_eq!(of_id, ["1", "2"], "{id}");
+    }
+    let status = bench.status(0);
+    assert_eq!(status.messages_waiting + status.messages_delayed, 2_000);
+}
+
+#[test]
+fn a_slow_function_that_works_off_a_burst_of_timers_is_not_behind() {
+    let mut bench = in_burst_of_timers(1, &Ear::default());
+    let mut endpoint = endpoint();
+    for _ in 0..100 {
+        step(&mut bench, &mut endpoint);
+        bench.pass_time(2 * DELAY);
+        assert!(bench.status(0).queues.iter().all(|queue| !queue.is_behind));
+    }
+}
+
 #[test]
 fn messages_for_more_ids_than_fit_are_all_handled_within_the_account() {
     for (workers, sender) in [(1, "test/a"), (1, "remote/a"), (2, "test/a")] {
