@@ -18,6 +18,7 @@ mod http;
 mod http_egress;
 mod idle;
 mod journal;
+mod kafka;
 mod kinds;
 mod linked;
 mod listener;

@@ -17,7 +17,7 @@ pub(super) type Queue = Box<dyn FnMut(usize, usize) -> Status>;
 pub(super) type Gate = Box<dyn FnMut(usize, usize) -> Status>;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
-const NONE: [&str; 0] = [];
+pub(super) const NONE: [&str; 0] = [];
 
 pub(super) fn status_of(bench: &mut Bench) -> Status {
     let node = json!({ "serving": true, "runtime_ms": bench.now.as_millis() });
@@ -27,11 +27,11 @@ pub(super) fn status_of(bench: &mut Bench) -> Status {
     Status::from(json!({ "node": node, "workers": [worker] }))
 }
 
-fn alarms(status: &Status) -> Vec<String> {
+pub(super) fn alarms(status: &Status) -> Vec<String> {
     judge(status, 0).problems.iter().map(|problem| problem.kind.to_string()).collect()
 }
 
-fn after(seconds: usize, mut second: impl FnMut() -> Status) -> Status {
+pub(super) fn after(seconds: usize, mut second: impl FnMut() -> Status) -> Status {
     (0..seconds).map(|_| second()).reduce(|_, last| last).unwrap()
 }
 
@@ -46,6 +46,19 @@ fn mailboxes() -> Queue {
     Box::new(move |arriving, leaving| {
         (0..arriving).for_each(|_| bench.send(&address("test/a", "x"), "work"));
         bench.run(0, leaving);
+        bench.commit();
+        bench.pass_time(SECOND);
+        status_of(&mut bench)
+    })
+}
+
+/// The mailboxes of a function, while another function works off a backlog faster than they grow.
+fn mailboxes_beside_a_backlog() -> Queue {
+    let mut bench = Bench::new(1, limits(), module(|_, _| Ok(())));
+    (0..800).for_each(|number| bench.send(&address("test/b", &(number % 4).to_string()), "work"));
+    Box::new(move |arriving, leaving| {
+        (0..arriving).for_each(|_| bench.send(&address("test/a", "x"), "work"));
+        (0..5 * leaving).for_each(|_| _ = bench.run(0, 1));
         bench.commit();
         bench.pass_time(SECOND);
         status_of(&mut bench)
@@ -96,9 +109,68 @@ fn each_queue_is_reported_while_it_falls_behind_and_not_while_it_drains() {
     }
 }
 
+/// One in every `period`th second, and zero in the others.
+fn every(period: usize, second: usize) -> usize {
+    usize::from(second.is_multiple_of(period))
+}
+
+#[test]
+fn each_situation_is_reported_for_as_long_as_its_work_falls_behind() {
+    /// The items that arrive and that may leave in a second.
+    type Load = fn(usize) -> [usize; 2];
+    let bursts: Load = |second| [40 * every(200, second), every(8, second)];
+    let one_burst: Load = |second| [40 * every(999, second), every(8, second)];
+    let slow_rate = || http::results_at("1/5min");
+    // The last columns are the seconds of the run, and the second from which it is reported without a break.
+    let rows: [(&str, Queue, Load, usize, Option<usize>); _] = [
+        ("bursts of messages", mailboxes(), bursts, 450, Some(200)),
+        ("bursts of results", http::results(), bursts, 450, Some(200)),
+        ("a single backlog", http::results(), one_burst, 330, None),
+        ("a function beside one that catches up", mailboxes_beside_a_backlog(), |_| [3, 1], 150, Some(88)),
+        ("a hung service", http::questions_of_many_ids(), |it| [every(5, it), 0], 200, Some(60)),
+        (
+            "a hung service, asked rarely",
+            http::questions_of_many_ids(),
+            |it| [every(65, it), 0],
+            595,
+            Some(520),
+        ),
+        ("twenty long polls", http::questions_of_many_ids(), |it| [20 * every(999, it), 0], 300, None),
+        ("two results at a rate", slow_rate(), |it| [3 * every(999, it), 1], 100, None),
+        (
+            "two results at a rate, apart",
+            slow_rate(),
+            |it| [usize::from([0, 50, 200].contains(&it)), 1],
+            320,
+            None,
+        ),
+        ("a backlog at a rate", slow_rate(), |it| [9 * every(999, it), 1], 400, None),
+        ("growth at a rate", slow_rate(), |it| [every(70, it), 1], 700, Some(210)),
+        ("a sleeping client", listener::sleeping_subscriber(), |it| [every(10, it), 0], 200, None),
+        ("a sleeping client's queue fills", listener::sleeping_subscriber(), |_| [1, 0], 150, Some(85)),
+    ];
+    let mut wrong = Vec::new();
+    for (name, mut queue, load, seconds, reported_from) in rows {
+        let is_reported = |second: &usize| {
+            let [arriving, leaving] = load(*second);
+            let alarms = alarms(&queue(arriving, leaving));
+            assert!(
+                ["", "results-late", "function-behind"].contains(&&*alarms.concat()),
+                "{name}: {alarms:?}"
+            );
+            !alarms.is_empty()
+        };
+        let reported: Vec<_> = (0..seconds).filter(is_reported).collect();
+        if reported != Vec::from_iter(reported_from.unwrap_or(seconds)..seconds) {
+            wrong.push(format!("{name}: {reported:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
 #[test]
 fn a_rate_that_is_too_low_is_no_excuse() {
-    let mut queue = http::results_at_one_a_second();
+    let mut queue = http::results_at("1/s");
     assert_eq!(alarms(&after(150, || queue(2, 2))), ["results-late"]);
 }
 

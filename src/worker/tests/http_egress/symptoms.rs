@@ -4,18 +4,31 @@ use std::collections::VecDeque;
 
 use super::questions::ASKED;
 use super::*;
-use crate::tests::symptoms::{Gate, Queue, status_of};
+use crate::tests::symptoms::{Gate, Queue, alarms, status_of};
 
 pub(in crate::tests) fn results() -> Queue {
     queue(Rig::new(PER_ID))
 }
 
-pub(in crate::tests) fn results_at_one_a_second() -> Queue {
-    queue(Rig::new(&format!("{PER_ID}, rate: 1/s")))
+pub(in crate::tests) fn results_at(rate: &str) -> Queue {
+    queue(Rig::new(&format!("{PER_ID}, rate: {rate}")))
 }
 
 pub(in crate::tests) fn questions() -> Queue {
     queue(Rig::asking(1, limits(), ASKED))
+}
+
+/// Each question comes from a new id, and the server answers none.
+pub(in crate::tests) fn questions_of_many_ids() -> Queue {
+    let mut rig = Rig::asking(1, limits(), ASKED);
+    let mut ids = 0..;
+    Box::new(move |arriving, _| {
+        for id in ids.by_ref().take(arriving) {
+            rig.commit(&[(&id.to_string(), "patient")]);
+        }
+        rig.wait(1_000);
+        status_of(&mut rig.bench)
+    })
 }
 
 fn queue(mut rig: Rig) -> Queue {
@@ -86,5 +99,22 @@ fn questions_that_time_out_while_others_are_answered_get_the_advice_to_send_fewe
             is_advised,
             "{problems:?}"
         );
+    }
+}
+
+#[test]
+fn the_failed_polls_of_a_device_are_forgotten_when_that_device_answers_again() {
+    for (answering, expected) in [("inverter", ""), ("other", "mostly-refused")] {
+        let mut rig = Rig::asking(1, limits(), ASKED);
+        for _ in 0..20 {
+            let poll = rig.commit(&[("inverter", "hasty")]);
+            rig.wait(4_000);
+            rig.end(&poll[0], failed(Cause::Unanswered));
+            rig.wait(26_000);
+        }
+        assert_eq!(alarms(&status_of(&mut rig.bench)), ["questions-failing"]);
+        let poll = rig.commit(&[(answering, "hasty")]);
+        rig.reply(&poll[0], 200, "7");
+        assert_eq!(alarms(&status_of(&mut rig.bench)).concat(), expected);
     }
 }

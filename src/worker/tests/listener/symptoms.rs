@@ -24,6 +24,16 @@ pub(in crate::tests) fn absent_subscriber() -> Queue {
     let mut rig = Rig::new();
     let client = rig.subscriber(persistent("away"), "news", 1);
     rig.hang_up(client);
+    unread(rig)
+}
+
+pub(in crate::tests) fn sleeping_subscriber() -> Queue {
+    let mut rig = Rig::with(|config| config.queue_bytes_max = 8_000);
+    rig.subscriber(Hello { keep_alive: 0, ..persistent("display") }, "news", 1);
+    unread(rig)
+}
+
+fn unread(mut rig: Rig) -> Queue {
     Box::new(move |arriving, _| {
         (0..arriving).for_each(|_| rig.publish("news", "text", 0));
         rig.wait(1_000);
