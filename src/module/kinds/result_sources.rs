@@ -1,4 +1,4 @@
-//! The keys `source` and `sourceTopic`, with which the wiring of objects tells their outputs from their fields.
+//! The keys `source` and `sourceTopic`, with which the wiring of objects tells outputs from fields.
 
 use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_mqtt::config::SessionConfig;
