@@ -219,7 +219,8 @@ class StoredField:
         elif stored and stored is before:
             return
         else:
-            if not stored and not before and self._default:
+            # The node restores only a stored default. But deleting an object's last state must still end it.
+            if not stored and self._default and (not before or _has_state(instance.context)):
                 stored = self._default
                 self._store(instance, self._state, stored)
             has_changed = _content(stored) != _content(before)
@@ -276,6 +277,10 @@ class StoredField:
         context.written[state] = stored
         if context.has_ended:
             raise lost("a write of a field", context.address.typename)
+
+
+def _has_state(context: Any) -> bool:
+    return any(_present(context.stored(name)) for name in context.state_names)
 
 
 def _present(stored: ValueParts | None) -> ValueParts | None:

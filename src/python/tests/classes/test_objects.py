@@ -69,6 +69,21 @@ class Forget(unittest.TestCase):
         self.assertEqual(home.publish("retire/m1", "").published, [("bill/m1", 5), ("water/m1/total", -1)])
 
 
+class Deleting(unittest.TestCase):
+    def test_a_published_field_stores_the_default_that_it_publishes(self) -> None:
+        home = Harness(meter("def reset(self): del self.total"))
+        home.publish("up/m1", 5)
+        self.assertEqual(home.call("home/meter", "m1", "reset").published, [("water/m1/total", 0)])
+        # A field without a state would publish its default again.
+        self.assertEqual(home.call("home/meter", "m1", "send_bill").published, [("bill/m1", 0)])
+
+    def test_an_object_ends_with_its_last_state(self) -> None:
+        home = Harness(meter("def reset(self): del self.total"))
+        home.set_state("home/meter", "m1", "total", 5.0)
+        self.assertEqual(home.call("home/meter", "m1", "reset").published, [("water/m1/total", 0)])
+        self.assertEqual(home.advance(3600, schedules=True).published, [])
+
+
 READER = """from __future__ import annotations
 from fogfun import *
 app = App("home")
