@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use embassy_time::Instant;
+use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::effects::{Change, DelayedEffect, Effects, Mutation, StateAccess};
 use fogfun_core::journal::{
@@ -202,6 +203,10 @@ impl<B: BaseRead> CallContext<'_, B> {
             all.push(Effect::Output(Output { to, value: operation.request.clone(), published: None }));
         }
         for EgressRecord { egress, value } in &effects.egress {
+            // An announcement is not a result, so `why` must not show it and a replay must not compare it.
+            if value.typename == ANNOUNCE_TYPENAME {
+                continue;
+            }
             let published = self.config.application.published(egress, address, value);
             let published = published.map(|(topic, payload)| (topic, payload.into()));
             all.push(Effect::Output(Output { to: egress.to_string(), value: value.clone(), published }));
