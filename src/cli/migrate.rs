@@ -16,7 +16,7 @@ use super::arguments::{StateDelete, StateRename};
 use super::data::with_data;
 use super::terminal::{can_draw, put, redraw};
 use super::words::count;
-use super::{Exit, Failure, ask, declarations, print, timers};
+use super::{Exit, Failure, ask, declarations, print, print_error, timers};
 
 pub(super) fn rename(arguments: StateRename) -> Result<Exit, Failure> {
     let StateRename { function_type, names, replace, data } = arguments;
@@ -97,7 +97,18 @@ fn report_deletion(data: &Path, migration: &Migration, status: &MigrationStatus)
         print("any retained topics and Home Assistant entities of these ids stay");
         print(&format!("to remove each object that has a state or a timer, with its topics: {command}"));
     }
+    if let Some(topic) = topic_of_field(data, migration) {
+        print_error(&format!(
+            "warning: the deleted values stay retained on {topic} until each object publishes the field again"
+        ));
+    }
     Ok(Exit::Done)
+}
+
+/// Returns the field's topic, if the migration is about a published field.
+fn topic_of_field(data: &Path, migration: &Migration) -> Option<String> {
+    let class = class_of(data, &migration.function_type)?;
+    class.field(migration.name.as_deref()?)?.topic.clone()
 }
 
 /// Prints what a deletion has left. `check` keeps warning of the removed type until no timers or messages are
