@@ -60,7 +60,6 @@ impl<'a> Arguments<'a> {
         if let Source::Record(.., field) = self.source { field } else { None }
     }
 
-    /// Whether the arguments are those of a message, a timer, a question or a continuation.
     /// Whether the message is an MQTT record with an empty payload, which the method takes as a text.
     pub(crate) fn is_empty_text(&self) -> bool {
         let Source::Record(payload, Some(headers), None) = &self.source else { return false };
@@ -69,6 +68,7 @@ impl<'a> Arguments<'a> {
             && self.method.payloads().any(|parameter| parameter.shape.present().kind() == "str")
     }
 
+    /// Whether the arguments are those of a message, a timer, a question or a continuation.
     pub(crate) fn is_call(&self) -> bool {
         matches!(self.source, Source::Call(..))
     }
