@@ -34,8 +34,14 @@ use crate::{Notes, SESSION_TYPE, Worker};
 pub(super) struct Failures {
     /// One entry per asked egress or function and cause, oldest first.
     recent: Vec<FailedQuestions>,
-    /// For each egress, the asker of its last unanswered question, until that asker gets an answer.
-    unanswered_askers: BTreeMap<String, Address>,
+    /// The current outage of each egress that has one.
+    outages: BTreeMap<String, Outage>,
+}
+
+/// A series of unanswered questions, which ends when its last asker gets an answer.
+struct Outage {
+    last_asker: Address,
+    questions: u64,
 }
 
 impl Failures {
@@ -72,12 +78,16 @@ impl super::Connectors {
     /// Forgets an egress's refusals when an outage ends, which an answer to its last unanswered asker shows.
     /// An answer to another id shows nothing, because each id may ask a different device.
     fn watch_outage(&mut self, now: Instant, egress: &str, asker: &Address, end: QuestionEnd) {
-        let askers = &mut self.failures.unanswered_askers;
+        let outages = &mut self.failures.outages;
         if matches!(end, QuestionEnd::Unanswered | QuestionEnd::Crowded) {
-            askers.insert(egress.to_owned(), asker.clone());
-        } else if end == QuestionEnd::Ordinary && askers.get(egress) == Some(asker) {
-            askers.remove(egress);
-            if let Some(index) = self.find(egress)
+            let questions = outages.get(egress).map_or(1, |outage| outage.questions + 1);
+            outages.insert(egress.to_owned(), Outage { last_asker: asker.clone(), questions });
+        } else if end == QuestionEnd::Ordinary
+            && outages.get(egress).is_some_and(|it| it.last_asker == *asker)
+        {
+            let was_long = outages.remove(egress).is_some_and(|it| it.questions >= OUTAGE_QUESTIONS_MIN);
+            if was_long
+                && let Some(index) = self.find(egress)
                 && self.slots[index].outcomes.status(now, egress).is_mostly_refused()
             {
                 self.slots[index].outcomes = Outcomes::default();
@@ -247,3 +257,6 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 const FAILURES_MAX: usize = 16;
 pub(crate) const OLDER_BOARD: &str = "a board of the cluster runs an older FogFun, or has not connected \
     since its upgrade: see `fogfun status`, and upgrade or remove that board";
+/// The shortest outage whose refusals are forgotten. Chosen: a shorter one cannot raise `mostly-refused` by
+/// itself, so the alarm then means that the service fails repeatedly.
+const OUTAGE_QUESTIONS_MIN: u64 = 10;

@@ -118,3 +118,19 @@ fn the_failed_polls_of_a_device_are_forgotten_when_that_device_answers_again() {
         assert_eq!(alarms(&status_of(&mut rig.bench)).concat(), expected);
     }
 }
+
+#[test]
+fn a_device_that_answers_one_poll_in_four_stays_reported() {
+    let mut rig = Rig::asking(1, limits(), ASKED);
+    for _ in 0..5 {
+        for _ in 0..3 {
+            let poll = rig.commit(&[("inverter", "hasty")]);
+            rig.wait(4_000);
+            rig.end(&poll[0], failed(Cause::Unanswered));
+            rig.wait(26_000);
+        }
+        let poll = rig.commit(&[("inverter", "hasty")]);
+        rig.reply(&poll[0], 200, "7");
+    }
+    assert_eq!(alarms(&status_of(&mut rig.bench)), ["mostly-refused"]);
+}
