@@ -137,15 +137,20 @@ def measure(peer: str, arguments: argparse.Namespace) -> Figures:
 
 def start_script(bed: Bed, port: int, database: list[str]) -> tuple[list[int], list[int]]:
     """Returns the processes of the server, and those of Python."""
+    broker = start_broker(bed, port)
+    script = bed.start("script", sys.executable, HERE / "script.py", port, *database)
+    await_line(bed, "script", "is serving")
+    return [broker], [script.pid]
+
+
+def start_broker(bed: Bed, port: int, more_settings: str = "") -> int:
     settings = f"user {getpass.getuser()}\nlistener {port} 127.0.0.1\nallow_anonymous true\n"
-    bed.write("broker.conf", settings + (ROOT / "cross/mosquitto/fogfun.conf").read_text())
+    bed.write("broker.conf", settings + (ROOT / "cross/mosquitto/fogfun.conf").read_text() + more_settings)
     broker = bed.start("broker", shutil.which("mosquitto") or "/usr/sbin/mosquitto", "-c", "broker.conf")
     until(
         "the broker listens", lambda: socket.create_connection(("127.0.0.1", port)), transient=[OSError]
     ).close()
-    script = bed.start("script", sys.executable, HERE / "script.py", port, *database)
-    await_line(bed, "script", "is serving")
-    return [broker.pid], [script.pid]
+    return int(broker.pid)
 
 
 def start_class(bed: Bed, port: int, binary: str, python_path: str) -> tuple[list[int], list[int]]:
@@ -187,9 +192,8 @@ def children(parents: list[int]) -> list[int]:
 
 
 def cpu_seconds(processes: list[int]) -> float:
-    return sum(int(ticks) for process in processes for ticks in stat(process)[11:13]) / os.sysconf(
-        "SC_CLK_TCK"
-    )
+    # Linux derives the id of a process's CPU clock from its pid, as in `clock_getcpuclockid`.
+    return sum(time.clock_gettime(~process << 3 | 2) for process in processes)
 
 
 def megabytes(processes: list[int]) -> float:

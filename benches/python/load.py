@@ -15,7 +15,8 @@ PUBLISH = 0x32
 
 
 def packet(kind: int, body: bytes) -> bytes:
-    return bytes([kind, len(body)]) + body
+    high, low = divmod(len(body), 128)
+    return bytes([kind, 128 + low, high] if high else [kind, low]) + body
 
 
 def text(content: bytes) -> bytes:
@@ -28,6 +29,8 @@ def readings(payload: bytes) -> list[bytes]:
 
 
 class Load:
+    results_per_reading = 1
+
     def __init__(self, port: int, payload: bytes = b'{"celsius": 21.5, "battery": 87}') -> None:
         self.readings = readings(payload)
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
@@ -37,7 +40,7 @@ class Load:
         self.unread = b""
         self.last_results: dict[bytes, bytes] = {}
         connect = packet(0x10, text(b"MQTT") + b"\x04\x02\0\0" + text(b"load"))
-        subscribe = packet(0x82, b"\0\x01" + text(b"out/+") + b"\x01")
+        subscribe = packet(0x82, b"\0\x01" + text(b"out/#") + b"\x01")
         for request in [connect, subscribe]:
             self.socket.sendall(request)
             self.receive()
@@ -47,7 +50,7 @@ class Load:
         before = self.results
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            self.publish(WINDOW - (self.sent - self.results))
+            self.publish(WINDOW - (self.sent - self.results // self.results_per_reading))
             self.receive()
         self.drain()
         return self.results - before
@@ -76,11 +79,11 @@ class Load:
         self.sent += count
 
     def drain(self) -> None:
-        while self.results < self.sent:
+        while self.results < self.sent * self.results_per_reading:
             self.receive()
 
     def receive(self) -> None:
-        """Every packet is shorter than 128 bytes, so its length is one byte."""
+        """Every received packet is shorter than 128 bytes, so its length is one byte."""
         received = self.socket.recv(1 << 18)
         assert received, "the broker has closed the connection"
         data = self.unread + received
