@@ -120,13 +120,9 @@ impl Causes<'_> {
             let kinds = [AlarmKind::PacketTooLarge, AlarmKind::ListenerFull, AlarmKind::ClientsShutOut];
             return self.reported.iter().any(|problem| kinds.contains(&problem.kind));
         }
-        // Ingresses and egresses that share an MQTT session store their dead letters under the name of the
-        // one that owns the session.
-        let owner = self.status.connectors().find(|it| it.name == name).and_then(|it| it.shares.as_deref());
-        let home = owner.unwrap_or(name);
         self.status
             .dead_letters()
-            .any(|group| group.of == home && !group.kind.is_empty() && group.letters > 0)
+            .any(|group| group.of == name && !group.kind.is_empty() && group.letters > 0)
             || recent_failures(self.status, self.clock).any(|failed| failed.asked == name)
             || self.concern_connector(name)
     }

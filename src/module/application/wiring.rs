@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::admin::Rename;
-use fogfun_core::admin::objects::ANNOUNCE_TYPENAME;
 use fogfun_core::compute::helper::Provider;
 use fogfun_core::connector::{ConnectorConfig, Leftover, MessageId, Retired, StoredEntries};
 use fogfun_core::function::StatefulFunction;
@@ -70,9 +69,6 @@ impl Wiring for Application {
         sender: &Address,
         value: &TypedValue,
     ) -> Option<(String, Vec<u8>)> {
-        if value.typename == ANNOUNCE_TYPENAME {
-            return None;
-        }
         let session = self.mqtt_at(self.egress(egress)?)?;
         let Role::Egress(config) = &session.role else { return None };
         let record = outbox_of(config, Some(sender), value, MessageId::NONE).ok()?;
