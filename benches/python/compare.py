@@ -84,13 +84,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
     parser.add_argument("counting", type=os.path.abspath, nargs="?", help="the example `counting`")
-    parser.add_argument(
-        "--other",
-        type=os.path.abspath,
-        nargs=2,
-        metavar=("FOGFUN", "PYTHONPATH"),
-        help="another version: its binary, and the folder that has its Python module",
-    )
+    add_other_version(parser)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=4, help="of each measurement")
     parser.add_argument("--peers", nargs="+", choices=PEERS, default=list(PEERS))
@@ -105,6 +99,16 @@ def main() -> None:
         # No peer always runs in the wake of the same other one.
         peers.reverse()
     report(rounds)
+
+
+def add_other_version(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--other",
+        type=os.path.abspath,
+        nargs=2,
+        metavar=("FOGFUN", "PYTHONPATH"),
+        help="another version: its binary, and the folder that has its Python module",
+    )
 
 
 def measure(peer: str, arguments: argparse.Namespace) -> Figures:

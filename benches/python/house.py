@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Dict, List
 
-from compare import HERE, ROOT, await_line, children, cpu_seconds, megabytes, start_broker
+from compare import HERE, ROOT, add_other_version, await_line, children, cpu_seconds, megabytes, start_broker
 from house_script import FIELDS
 from load import PACKET_IDS, PUBLISH, Load, packet, text
 from processes import Bed, until
@@ -92,13 +92,7 @@ def reading(number: int, classes: int) -> bytes:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("fogfun", type=os.path.abspath, help="the binary")
-    parser.add_argument(
-        "--other",
-        type=os.path.abspath,
-        nargs=2,
-        metavar=("FOGFUN", "PYTHONPATH"),
-        help="another version: its binary, and the folder that has its Python module",
-    )
+    add_other_version(parser)
     parser.add_argument("--classes", type=int, nargs="+", default=[1, 15, 150])
     parser.add_argument("--in-flight", type=int, default=1000, help="Mosquitto's max_inflight_messages")
     parser.add_argument("--rounds", type=int, default=3)
