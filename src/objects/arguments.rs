@@ -13,6 +13,7 @@ use crate::class::{Argument, Method, Parameter};
 use crate::encoding::{decode_payload, decode_text};
 use crate::questions::Answers;
 use crate::rejection::rejection;
+use crate::shape::Kind;
 
 /// What a method has returned as JSON, if a caller waits for the result and the reply is not deferred.
 pub type Called = Result<Option<Box<RawValue>>, Stop>;
@@ -65,7 +66,7 @@ impl<'a> Arguments<'a> {
         let Source::Record(payload, Some(headers), None) = &self.source else { return false };
         payload.bytes().is_empty()
             && headers.bytes("qos").is_some()
-            && self.method.payloads().any(|parameter| parameter.shape.present().kind() == "str")
+            && self.method.payloads().any(|parameter| parameter.shape.present().kind() == Kind::Text)
     }
 
     /// Whether the arguments are those of a message, a timer, a question or a continuation.
@@ -112,7 +113,7 @@ impl<'a> Arguments<'a> {
             return Ok(Some(value));
         }
         let fields: Option<Map<String, Value>> = serde_json::from_slice(body.bytes()).ok();
-        let is_whole_meant = fields.is_none() || parameter.shape.kind() == "dataclass";
+        let is_whole_meant = fields.is_none() || parameter.shape.kind() == Kind::Struct;
         match fields.and_then(|mut fields| fields.remove(parameter.name)) {
             // The fields of a form or a query string are all texts.
             Some(Value::String(text)) => decode_text(&text, &parameter.shape).map(Some),

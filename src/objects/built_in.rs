@@ -18,7 +18,7 @@ use crate::Result;
 use crate::encoding::json_value;
 use crate::fields::{State, StoredField, announce_controls};
 use crate::served_class::ServedClass;
-use crate::shape::Shape;
+use crate::shape::{Kind, Shape};
 
 struct BuiltInCall<'a, 'c> {
     context: &'a mut Context<'c>,
@@ -163,7 +163,7 @@ impl<'a> BuiltInCall<'a, '_> {
             None => slot.load(JSON_TYPENAME, b"null"),
             Some(json) if field.is_json && slot.load(JSON_TYPENAME, json.as_bytes()).is_ok() => Ok(()),
             // A float field may be infinite or NaN, and an export writes these words for it.
-            Some(text @ ("inf" | "-inf" | "NaN")) if field.shape.kind() == "float" => {
+            Some(text @ ("inf" | "-inf" | "NaN")) if field.shape.kind() == Kind::Float => {
                 slot.assign_payload(&text.parse::<f64>()?.into(), &field.shape)
             }
             Some(text) => slot.assign_payload(&text.into(), &field.shape),
@@ -188,7 +188,7 @@ impl<'a> BuiltInCall<'a, '_> {
 /// For a `Timestamp` field, reads a time without a UTC offset, as spreadsheets write it, in the application's
 /// time zone.
 fn instant_of(text: &str, field: &StoredField, context: &Context<'_>) -> Option<String> {
-    if *field.shape.present() != Shape::scalar("datetime") || text.parse::<Timestamp>().is_ok() {
+    if *field.shape.present() != Shape::Scalar(Kind::Timestamp) || text.parse::<Timestamp>().is_ok() {
         return None;
     }
     let local: DateTime = text.parse().ok()?;

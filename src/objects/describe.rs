@@ -12,7 +12,7 @@ use crate::declarations::{
 };
 use crate::fields::StoredField;
 use crate::served_class::ServedClass;
-use crate::shape::{Shape, Structs};
+use crate::shape::{Kind, Shape, Structs};
 use crate::wiring::Settings;
 
 pub(crate) fn declarations(settings: &Settings, all: &[&ServedClass], structs: Structs) -> Value {
@@ -117,16 +117,16 @@ fn field_for_operator(field: &StoredField) -> for_operator::Field {
     let shape: &Shape = field.shape.present();
     let typename = match shape.kind() {
         _ if field.is_json => JSON_TYPENAME,
-        "bool" => bool::TYPENAME,
-        "int" => i64::TYPENAME,
-        "float" => f64::TYPENAME,
+        Kind::Bool => bool::TYPENAME,
+        Kind::Int => i64::TYPENAME,
+        Kind::Float => f64::TYPENAME,
         _ => String::TYPENAME,
     };
     for_operator::Field {
         name: field.declared.name.to_owned(),
         state: field.state.to_string(),
         typename: typename.to_owned(),
-        kind: shape.kind().to_owned(),
+        kind: shape.kind().to_string(),
         default: field.default.as_ref().map(|default| BASE64_STANDARD.encode(default.bytes())),
         topic: topic_of(field),
         has_broker: field.declared.topic.as_ref().is_some_and(|(_, keys)| !keys["broker"].is_null()),

@@ -16,7 +16,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Error, Value};
 use smol_str::SmolStr;
 
-use crate::shape::{Shape, Tracer};
+use crate::shape::{Kind, Shape, Tracer};
 
 pub(crate) const BYTES_TYPENAME: &str = "fogfun.types/bytes";
 
@@ -136,16 +136,16 @@ pub(crate) fn decode_text<T: DeserializeOwned>(text: &str, shape: &Shape) -> Res
     let word = text.trim();
     let as_text = || T::deserialize(Value::from(text));
     match shape.present().kind() {
-        "str" => as_text(),
+        Kind::Text => as_text(),
         _ if shape.is_optional() && ["", "null", "None"].contains(&word) => T::deserialize(Value::Null),
-        "bool" => truth_of(word).map_or_else(as_text, |truth| T::deserialize(Value::from(truth))),
-        "int" if let Ok(number) = word.parse::<i64>() => T::deserialize(Value::from(number)),
-        "int" if let Ok(number) = word.parse::<u64>() => T::deserialize(Value::from(number)),
-        "int" | "float" => {
+        Kind::Bool => truth_of(word).map_or_else(as_text, |truth| T::deserialize(Value::from(truth))),
+        Kind::Int if let Ok(number) = word.parse::<i64>() => T::deserialize(Value::from(number)),
+        Kind::Int if let Ok(number) = word.parse::<u64>() => T::deserialize(Value::from(number)),
+        Kind::Int | Kind::Float => {
             word.parse().ok().filter(|it: &f64| it.is_finite()).map_or_else(as_text, from_number)
         }
-        "list" | "set" | "dict" | "tuple" | "dataclass" => serde_json::from_str(text),
-        "Any" | "union" => serde_json::from_str(text).or_else(|_| as_text()),
+        Kind::List | Kind::Set | Kind::Map | Kind::Tuple | Kind::Struct => serde_json::from_str(text),
+        Kind::Any | Kind::Union => serde_json::from_str(text).or_else(|_| as_text()),
         _ => as_text(),
     }
 }

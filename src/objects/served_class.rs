@@ -15,7 +15,7 @@ use crate::encoding::Slot;
 use crate::fields::{State, StoredField};
 use crate::outputs::Output;
 use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
-use crate::shape::{Shape, Tracer};
+use crate::shape::{Kind, Shape, Tracer};
 
 pub(crate) struct ServedClass {
     /// The declared class. Its egresses include those of its published fields.
@@ -99,7 +99,7 @@ impl ServedClass {
         self.class.add_egress(Output::<()>::new(topic).retain(), name, place, keys, entities.clone());
         if let Some(egress) = self.class.egresses.get_mut(index) {
             egress.takes =
-                if field.shape.present().kind() == "bool" { ValueKind::Bool } else { ValueKind::Other };
+                if field.shape.present().kind() == Kind::Bool { ValueKind::Bool } else { ValueKind::Other };
             field.egress = Some(egress.id.clone());
         }
     }
@@ -181,7 +181,7 @@ impl ServedClass {
 }
 
 fn is_scalar(shape: &Shape) -> bool {
-    matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != "None"
+    matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != Kind::Unit
 }
 
 fn prepare(method: &mut Method, tracer: &mut Tracer) {

@@ -3,11 +3,14 @@
 //! In JSON a shape is a list of its kind and its parts, such as `["list", ["int"]]`. A struct is only named,
 //! and a table of [`Structs`] has its attributes. So a struct may contain itself.
 
+#[doc(hidden)]
+mod kind;
 mod probe;
 mod tracer;
 
 use std::collections::BTreeMap;
 
+pub use kind::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub(crate) use tracer::Tracer;
@@ -17,8 +20,8 @@ pub(crate) use tracer::Tracer;
 pub enum Shape {
     /// Any value, or a type that does not tell its form.
     Any,
-    /// Python's name of the type, such as `int` or `datetime`, or else Rust's, such as `u8`.
-    Scalar(String),
+    /// A type without parts, such as a number or a time.
+    Scalar(Kind),
     Optional(Box<Shape>),
     List(Box<Shape>),
     Set(Box<Shape>),
@@ -45,10 +48,6 @@ pub(crate) struct Attribute {
 }
 
 impl Shape {
-    pub(crate) fn scalar(name: &str) -> Self {
-        Self::Scalar(name.to_owned())
-    }
-
     /// Returns the type within an `Option`, or else this one.
     pub(crate) fn present(&self) -> &Self {
         match self {
@@ -62,39 +61,27 @@ impl Shape {
     }
 
     pub(crate) fn is_bytes(&self) -> bool {
-        matches!(self, Self::List(item) if **item == Self::scalar("u8"))
+        matches!(self, Self::List(item) if **item == Self::Scalar(Kind::U8))
     }
 
-    /// The name of the kind, in which all integers are `int` and all other numbers `float`.
-    pub(crate) fn kind(&self) -> &str {
+    /// Returns the kind that Python has for this type, in which all integers are `Int`.
+    pub(crate) fn kind(&self) -> Kind {
         match self {
-            Self::Any => "Any",
-            Self::Scalar(name) if integer_range(name).is_some() => "int",
-            Self::Scalar(name) if name == "f32" => "float",
-            Self::Scalar(name) if name == "DateTime" => "datetime",
-            Self::Scalar(name) => name,
-            Self::Optional(_) => "optional",
-            Self::List(_) => "list",
-            Self::Set(_) => "set",
-            Self::Map(..) => "dict",
-            Self::Tuple(_) => "tuple",
-            Self::Union(_) => "union",
-            Self::Struct(_) => "dataclass",
-            Self::Choice(_) => "choice",
-            Self::Enum(_) => "enum",
+            Self::Any => Kind::Any,
+            Self::Scalar(kind) if kind.integer_range().is_some() => Kind::Int,
+            Self::Scalar(Kind::F32) => Kind::Float,
+            Self::Scalar(Kind::CivilDateTime) => Kind::Timestamp,
+            Self::Scalar(kind) => kind.clone(),
+            Self::Optional(_) => Kind::Optional,
+            Self::List(_) => Kind::List,
+            Self::Set(_) => Kind::Set,
+            Self::Map(..) => Kind::Map,
+            Self::Tuple(_) => Kind::Tuple,
+            Self::Union(_) => Kind::Union,
+            Self::Struct(_) => Kind::Struct,
+            Self::Choice(_) => Kind::Choice,
+            Self::Enum(_) => Kind::Enum,
         }
-    }
-}
-
-/// The lowest and the highest value of an integer type. Python stores an `int` in 64 bits.
-pub(crate) fn integer_range(name: &str) -> Option<(i128, i128)> {
-    let name = if name == "int" { "i64" } else { name };
-    let (sign, bits) = name.split_at_checked(1)?;
-    let bits: u32 = bits.parse().ok().filter(|bits| (8..=128).contains(bits))?;
-    match sign {
-        "i" => Some((i128::MIN >> (128 - bits), i128::MAX >> (128 - bits))),
-        "u" => Some((0, i128::MAX >> 127_u32.saturating_sub(bits))),
-        _ => None,
     }
 }
 
@@ -103,7 +90,7 @@ impl From<Shape> for Value {
         let mut list = vec![json!(shape.kind())];
         match shape {
             Shape::Any => {}
-            Shape::Scalar(name) => return json!([name]),
+            Shape::Scalar(kind) => return json!([kind]),
             Shape::Optional(item) | Shape::List(item) | Shape::Set(item) => list.push((*item).into()),
             Shape::Map(key, item) => list.extend([Self::from(*key), Self::from(*item)]),
             Shape::Tuple(parts) | Shape::Union(parts) => list.extend(parts.into_iter().map(Self::from)),
@@ -117,24 +104,24 @@ impl From<Shape> for Value {
 
 impl From<Value> for Shape {
     fn from(json: Value) -> Self {
-        let Some((Value::String(kind), parts)) = json.as_array().and_then(|list| list.split_first()) else {
+        let Some((kind, parts)) = json.as_array().and_then(|list| list.split_first()) else {
             return Self::Any;
         };
         let shapes = || parts.iter().cloned().map(Self::from).collect();
         let boxed = |part: &Value| Box::new(Self::from(part.clone()));
         let member = |pair: &Value| (pair[0].as_str().unwrap_or_default().to_owned(), pair[1].clone());
-        match (kind.as_str(), parts) {
-            ("Any", _) => Self::Any,
-            ("optional", [item]) => Self::Optional(boxed(item)),
-            ("list", [item]) => Self::List(boxed(item)),
-            ("set", [item]) => Self::Set(boxed(item)),
-            ("dict", [key, item]) => Self::Map(boxed(key), boxed(item)),
-            ("tuple", _) => Self::Tuple(shapes()),
-            ("union", _) => Self::Union(shapes()),
-            ("dataclass", [Value::String(name)]) => Self::Struct(name.clone()),
-            ("choice", _) => Self::Choice(parts.to_vec()),
-            ("enum", _) => Self::Enum(parts.iter().map(member).collect()),
-            _ => Self::Scalar(kind.clone()),
+        match (Kind::deserialize(kind).unwrap_or_default(), parts) {
+            (Kind::Any, _) => Self::Any,
+            (Kind::Optional, [item]) => Self::Optional(boxed(item)),
+            (Kind::List, [item]) => Self::List(boxed(item)),
+            (Kind::Set, [item]) => Self::Set(boxed(item)),
+            (Kind::Map, [key, item]) => Self::Map(boxed(key), boxed(item)),
+            (Kind::Tuple, _) => Self::Tuple(shapes()),
+            (Kind::Union, _) => Self::Union(shapes()),
+            (Kind::Struct, [Value::String(name)]) => Self::Struct(name.clone()),
+            (Kind::Choice, _) => Self::Choice(parts.to_vec()),
+            (Kind::Enum, _) => Self::Enum(parts.iter().map(member).collect()),
+            (kind, _) => Self::Scalar(kind),
         }
     }
 }

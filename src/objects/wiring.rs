@@ -15,7 +15,7 @@ use crate::encoding::BYTES_TYPENAME;
 use crate::fields::StoredField;
 use crate::outputs::To;
 use crate::served_class::ServedClass;
-use crate::shape::Shape;
+use crate::shape::{Kind, Shape};
 
 /// The limit, in both directions, announced for a settable number. Home Assistant's default range is 1 to
 /// 100, and it refuses values outside the range.
@@ -241,8 +241,8 @@ fn decoding(payload: Option<&Shape>) -> (&'static str, Option<&'static str>) {
     match payload {
         Some(shape) if !shape.is_bytes() => match shape.present() {
             // As JSON, an integer of any size stays exact.
-            _ if shape.kind() == "int" => ("number", Some(JSON_TYPENAME)),
-            _ if shape.kind() == "float" => ("number", None),
+            _ if shape.kind() == Kind::Int => ("number", Some(JSON_TYPENAME)),
+            _ if shape.kind() == Kind::Float => ("number", None),
             Shape::Scalar(_) | Shape::Choice(_) => ("text", None),
             _ => ("json", None),
         },
@@ -285,17 +285,17 @@ fn entity(egress: &Egress, keys: &Value, settable: Option<&StoredField>) -> Valu
 
 fn control(shape: &Shape, topic: &str, keys: &Value) -> Value {
     let component = keys["component"].as_str().unwrap_or(match shape.kind() {
-        "bool" => "switch",
-        "int" | "float" | "Decimal" => "number",
-        "choice" => "select",
+        Kind::Bool => "switch",
+        Kind::Int | Kind::Float | Kind::Decimal => "number",
+        Kind::Choice => "select",
         _ => "text",
     });
     let further = match (component, shape) {
         ("number", _) => {
-            json!({"min": -NUMBER_MAX, "max": NUMBER_MAX, "step": if shape.kind() == "int" { 1.0 } else { 0.01 }})
+            json!({"min": -NUMBER_MAX, "max": NUMBER_MAX, "step": if shape.kind() == Kind::Int { 1.0 } else { 0.01 }})
         }
         ("select", Shape::Choice(options)) => json!({"options": options}),
-        _ if shape.kind() == "bool" => bool_payloads(component, keys),
+        _ if shape.kind() == Kind::Bool => bool_payloads(component, keys),
         _ => Value::Null,
     };
     json!({"component": component, "discovery": merged(json!({"command_topic": format!("{topic}/set")}), further)})

@@ -1,9 +1,11 @@
 //! Tells whether the stored values of one declared type can be read as another.
 
+use std::ops::RangeInclusive;
+
 use serde_json::Value;
 
 use crate::declarations::Language;
-use crate::shape::{Attribute, Shape, Structs, integer_range};
+use crate::shape::{Attribute, Kind, Shape, Structs};
 
 pub(super) struct Comparison<'a> {
     before: &'a Structs,
@@ -53,7 +55,7 @@ impl<'a> Comparison<'a> {
             // JSON stores every map key as a string, so string keys in Rust fit any old key type. Compare
             // only the values.
             (Shape::Map(_, old), Shape::Map(key, new))
-                if key.kind() == "str" && self.language == Language::Rust =>
+                if key.kind() == Kind::Text && self.language == Language::Rust =>
             {
                 self.problems(old, new, &inner)
             }
@@ -125,40 +127,50 @@ impl<'a> Comparison<'a> {
     fn is_wider(&self, old: &Shape, new: &Shape) -> bool {
         match (choices(old), choices(new), old, new) {
             (Some(old), Some(new), ..) => old.iter().all(|value| new.contains(value)),
-            (Some(old), ..) => old.iter().all(|value| is_of_kind(value, new.kind())),
-            (.., Shape::Struct(_), Shape::Map(key, item)) => key.kind() == "str" && **item == Shape::Any,
+            (Some(old), ..) => old.iter().all(|value| is_of_kind(value, &new.kind())),
+            (.., Shape::Struct(_), Shape::Map(key, item)) => key.kind() == Kind::Text && **item == Shape::Any,
             (.., Shape::Scalar(old), Shape::Scalar(new)) => self.is_wider_scalar(old, new),
-            (.., Shape::Scalar(old), _) => old == "bytes" && new.is_bytes(),
+            (.., Shape::Scalar(old), _) => *old == Kind::Bytes && new.is_bytes(),
             _ => old == new,
         }
     }
 
-    fn is_wider_scalar(&self, old: &str, new: &str) -> bool {
-        if let Some((lowest, highest)) = integer_range(old) {
-            let has_range = integer_range(new).is_some_and(|(low, high)| low <= lowest && highest <= high);
-            return has_range || ["float", "Decimal"].contains(&new);
+    fn is_wider_scalar(&self, old: &Kind, new: &Kind) -> bool {
+        if let Some(values) = old.integer_range() {
+            let has_range =
+                |range: RangeInclusive<i128>| range.contains(values.start()) && range.contains(values.end());
+            return new.integer_range().is_some_and(has_range) || matches!(new, Kind::Float | Kind::Decimal);
         }
         match (old, new) {
-            ("f32" | "timedelta", "float") | ("f32" | "float", "Decimal") => true,
-            ("date", "datetime") => self.language == Language::Python,
-            ("date", "DateTime") => true,
+            (Kind::F32 | Kind::Timedelta, Kind::Float) | (Kind::F32 | Kind::Float, Kind::Decimal) => true,
+            (Kind::Date, Kind::Timestamp) => self.language == Language::Python,
+            (Kind::Date, Kind::CivilDateTime) => true,
             // Rust has no `Decimal` or `timedelta`, so a string or float stored by Rust may have meant one.
-            ("str", "Decimal") | ("float", "timedelta") => self.former == Language::Rust,
-            ("bool" | "f32" | "float" | "timedelta" | "bytes" | "base64" | "None", "str") => false,
-            _ => old == new || new == "str",
+            (Kind::Text, Kind::Decimal) | (Kind::Float, Kind::Timedelta) => self.former == Language::Rust,
+            (
+                Kind::Bool
+                | Kind::F32
+                | Kind::Float
+                | Kind::Timedelta
+                | Kind::Bytes
+                | Kind::Base64
+                | Kind::Unit,
+                Kind::Text,
+            ) => false,
+            _ => old == new || *new == Kind::Text,
         }
     }
 
     fn unfit(&self, old: &Shape, new: &Shape, path: &str) -> String {
         let harm = match (old.kind(), new.kind()) {
-            ("list", "set") => "would lose their order and their duplicates",
-            ("bytes", "base64") | ("base64", "bytes") => "would be misread",
-            ("int" | "float", "float") => "would lose digits",
+            (Kind::List, Kind::Set) => "would lose their order and their duplicates",
+            (Kind::Bytes, Kind::Base64) | (Kind::Base64, Kind::Bytes) => "would be misread",
+            (Kind::Int | Kind::Float, Kind::Float) => "would lose digits",
             _ => "cause dead letters unless they fit the new type",
         };
         let has_variants = |shape: &Shape| matches!(shape, Shape::Choice(_) | Shape::Union(_));
         let remedy = match self.language {
-            Language::Rust if has_variants(new) && (has_variants(old) || old.kind() == "dataclass") => {
+            Language::Rust if has_variants(new) && (has_variants(old) || old.kind() == Kind::Struct) => {
                 "If you have renamed a variant, give it its old name with `#[serde(alias = \"…\")]`"
             }
             _ => self.remedy,
@@ -183,12 +195,12 @@ fn choices(shape: &Shape) -> Option<Vec<&Value>> {
     }
 }
 
-fn is_of_kind(value: &Value, kind: &str) -> bool {
+fn is_of_kind(value: &Value, kind: &Kind) -> bool {
     match kind {
-        "str" => value.is_string(),
-        "int" => value.is_i64(),
-        "float" => value.is_number(),
-        "bool" => value.is_boolean(),
+        Kind::Text => value.is_string(),
+        Kind::Int => value.is_i64(),
+        Kind::Float => value.is_number(),
+        Kind::Bool => value.is_boolean(),
         _ => false,
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::declarations::Language::{self, Python, Rust};
-use crate::shape::Shape;
+use crate::shape::{Kind, Shape};
 
 impl Language {
     /// Returns the former name of a Python application if it was renamed. That name is the namespace of its
@@ -101,13 +101,13 @@ impl Language {
             (_, Shape::Enum(members)) => self.choices_text(members.iter().map(|(_, value)| value)),
             (_, Shape::Union(options)) => all(options, " | "),
             (Python, Shape::Any) => "Any".to_owned(),
-            (Python, Shape::Scalar(name)) => name.clone(),
+            (Python, Shape::Scalar(kind)) => kind.to_string(),
             (Python, Shape::Optional(item)) => format!("{} | None", of(item)),
             (Python, Shape::List(item) | Shape::Set(item)) => format!("{}[{}]", shape.kind(), of(item)),
             (Python, Shape::Map(key, item)) => format!("dict[{}, {}]", of(key), of(item)),
             (Python, Shape::Tuple(items)) => format!("tuple[{}]", all(items, ", ")),
             (Rust, Shape::Any) => "any value".to_owned(),
-            (Rust, Shape::Scalar(name)) => rust_name(name).to_owned(),
+            (Rust, Shape::Scalar(kind)) => rust_name(kind),
             (Rust, Shape::Optional(item)) => format!("Option<{}>", of(item)),
             (Rust, Shape::List(item)) => format!("Vec<{}>", of(item)),
             (Rust, Shape::Set(item)) => format!("Set<{}>", of(item)),
@@ -128,15 +128,16 @@ impl Language {
     }
 }
 
-fn rust_name(scalar: &str) -> &str {
-    match scalar {
-        "int" => "i64",
-        "float" => "f64",
-        "str" => "String",
-        "date" => "Date",
-        "time" => "Time",
-        "datetime" => "Timestamp",
-        "None" => "()",
-        other => other,
-    }
+fn rust_name(kind: &Kind) -> String {
+    let name = match kind {
+        Kind::Int => "i64",
+        Kind::Float => "f64",
+        Kind::Text => "String",
+        Kind::Date => "Date",
+        Kind::Time => "Time",
+        Kind::Timestamp => "Timestamp",
+        Kind::Unit => "()",
+        other => return other.to_string(),
+    };
+    name.to_owned()
 }

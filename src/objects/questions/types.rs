@@ -10,7 +10,7 @@ use crate::Result;
 use crate::call::{Call, Message};
 use crate::encoding::{BYTES_TYPENAME, decode, decode_text};
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
-use crate::shape::Tracer;
+use crate::shape::{Kind, Tracer};
 
 /// What a `#[then]` method gets: the result of a question, or why it has none.
 pub type Answer<T> = std::result::Result<T, Failed>;
@@ -172,7 +172,7 @@ fn without_json<T: DeserializeOwned>(answer: &RawAnswer) -> Option<T> {
     let shape = Tracer::default().shape_of::<T>();
     match shape.present().kind() {
         _ if shape.is_bytes() => decode(BYTES_TYPENAME, &answer.body_bytes()).ok(),
-        "bool" | "int" | "float" => {
+        Kind::Bool | Kind::Int | Kind::Float => {
             decode_text(answer.body.as_deref()?.trim().trim_matches('"'), &shape).ok()
         }
         _ => None,

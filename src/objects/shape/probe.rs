@@ -11,6 +11,8 @@ use std::marker::PhantomData;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Error as _, Visitor};
 
+use super::Kind;
+
 /// Leads from a type to a part. An `Option` and a newtype need no step.
 #[derive(Clone)]
 pub(super) enum Step {
@@ -28,7 +30,9 @@ pub(super) enum Step {
 pub(super) enum Form {
     #[default]
     Any,
-    Scalar(&'static str),
+    Scalar(Kind),
+    /// A time with its zone, which can be written but not read back.
+    ZonedDateTime,
     Unit,
     List,
     Set,
@@ -134,29 +138,32 @@ impl<'a> de::Deserializer<'a> for Probe<'a> {
         deserialize_byte_buf => Form::Any,
         deserialize_unit => Form::Unit,
         deserialize_map => Form::Map,
-        deserialize_bool => Form::Scalar("bool"),
-        deserialize_i8 => Form::Scalar("i8"),
-        deserialize_i16 => Form::Scalar("i16"),
-        deserialize_i32 => Form::Scalar("i32"),
-        deserialize_i64 => Form::Scalar("int"),
-        deserialize_i128 => Form::Scalar("i128"),
-        deserialize_u8 => Form::Scalar("u8"),
-        deserialize_u16 => Form::Scalar("u16"),
-        deserialize_u32 => Form::Scalar("u32"),
-        deserialize_u64 => Form::Scalar("u64"),
-        deserialize_u128 => Form::Scalar("u128"),
-        deserialize_f32 => Form::Scalar("f32"),
-        deserialize_f64 => Form::Scalar("float"),
-        deserialize_char => Form::Scalar("char"),
-        deserialize_string => Form::Scalar("str"),
+        deserialize_bool => Form::Scalar(Kind::Bool),
+        deserialize_i8 => Form::Scalar(Kind::I8),
+        deserialize_i16 => Form::Scalar(Kind::I16),
+        deserialize_i32 => Form::Scalar(Kind::I32),
+        deserialize_i64 => Form::Scalar(Kind::Int),
+        deserialize_i128 => Form::Scalar(Kind::I128),
+        deserialize_u8 => Form::Scalar(Kind::U8),
+        deserialize_u16 => Form::Scalar(Kind::U16),
+        deserialize_u32 => Form::Scalar(Kind::U32),
+        deserialize_u64 => Form::Scalar(Kind::U64),
+        deserialize_u128 => Form::Scalar(Kind::U128),
+        deserialize_f32 => Form::Scalar(Kind::F32),
+        deserialize_f64 => Form::Scalar(Kind::Float),
+        deserialize_char => Form::Scalar(Kind::Char),
+        deserialize_string => Form::Scalar(Kind::Text),
     }
 
     /// Recognises jiff's `DateTime` and `ZonedDateTime` by the visitor's name, because no sample value
     /// distinguishes them from its other time types.
     fn deserialize_str<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
         let is_of = |owner: &str| type_name::<V>().contains(&format!("::deserialize::{owner}Visitor"));
-        let name = ["DateTime", "ZonedDateTime"].into_iter().find(|name| is_of(name));
-        self.visit(Form::Scalar(name.unwrap_or("str")), visitor)
+        if is_of("ZonedDateTime") {
+            return self.visit(Form::ZonedDateTime, visitor);
+        }
+        let kind = if is_of("DateTime") { Kind::CivilDateTime } else { Kind::Text };
+        self.visit(Form::Scalar(kind), visitor)
     }
 
     fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {

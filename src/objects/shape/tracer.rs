@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::probe::{Form, NamedType, ProbeResult, Step, probe};
-use super::{Attribute, Shape, Structs};
+use super::{Attribute, Kind, Shape, Structs};
 
 /// Discovers the shapes of types through serde, and collects the structs that occur in them.
 #[derive(Default)]
@@ -41,15 +41,15 @@ const DEPTH_MAX: usize = 16;
 /// A longer tuple is an array, whose items all have the type of the first.
 const TUPLE_LENGTH_MAX: usize = 16;
 /// The kinds of types that are stored as text, each with a text that no earlier kind accepts.
-const TEXTS: [(&str, &str); 8] = [
-    ("str", "any text"),
-    ("date", "2000-01-01"),
-    ("time", "07:30:00"),
-    ("datetime", "2000-01-01T00:00:00Z"),
-    ("Span", "PT1S"),
-    ("Decimal", "1"),
-    ("IpAddr", "127.0.0.1"),
-    ("Uuid", "00000000-0000-0000-0000-000000000000"),
+const TEXTS: [(Kind, &str); 8] = [
+    (Kind::Text, "any text"),
+    (Kind::Date, "2000-01-01"),
+    (Kind::Time, "07:30:00"),
+    (Kind::Timestamp, "2000-01-01T00:00:00Z"),
+    (Kind::Span, "PT1S"),
+    (Kind::Decimal, "1"),
+    (Kind::IpAddress, "127.0.0.1"),
+    (Kind::Uuid, "00000000-0000-0000-0000-000000000000"),
 ];
 
 impl Tracer {
@@ -80,16 +80,18 @@ impl Walk<'_> {
         let traced = match found.form {
             _ if self.path.len() > DEPTH_MAX => self.any(),
             Form::Any => self.any(),
-            Form::Unit => sampled(Shape::scalar("None"), "null"),
-            Form::Scalar("str") => self.text(),
-            Form::Scalar(name @ "DateTime") => sampled(Shape::scalar(name), "\"2000-01-01T00:00:00\""),
-            Form::Scalar("ZonedDateTime") => {
+            Form::Unit => sampled(Shape::Scalar(Kind::Unit), "null"),
+            Form::Scalar(Kind::Text) => self.text(),
+            Form::Scalar(kind @ Kind::CivilDateTime) => {
+                sampled(Shape::Scalar(kind), "\"2000-01-01T00:00:00\"")
+            }
+            Form::ZonedDateTime => {
                 self.tracer.has_found_zone = true;
                 self.any()
             }
-            Form::Scalar(name @ "bool") => sampled(Shape::scalar(name), "true"),
-            Form::Scalar(name @ "char") => sampled(Shape::scalar(name), "\"a\""),
-            Form::Scalar(name) => sampled(Shape::scalar(name), "1"),
+            Form::Scalar(kind @ Kind::Bool) => sampled(Shape::Scalar(kind), "true"),
+            Form::Scalar(kind @ Kind::Char) => sampled(Shape::Scalar(kind), "\"a\""),
+            Form::Scalar(kind) => sampled(Shape::Scalar(kind), "1"),
             Form::List => sampled(Shape::List(self.part(Step::Item(Vec::new())).shape.into()), "[]"),
             Form::Set => sampled(Shape::Set(self.part(Step::Item(Vec::new())).shape.into()), "[]"),
             Form::Map => self.map(),
@@ -118,10 +120,10 @@ impl Walk<'_> {
     }
 
     fn text(&self) -> TracedType {
-        let mut samples = TEXTS.iter().map(|(kind, text)| (kind, json!(text).to_string()));
+        let mut samples = TEXTS.into_iter().map(|(kind, text)| (kind, json!(text).to_string()));
         match samples.find(|(_, sample)| self.refusal(sample).is_none()) {
-            Some((kind, sample)) => sampled(Shape::scalar(kind), &sample),
-            None => TracedType { shape: Shape::scalar("parsed text"), sample: None },
+            Some((kind, sample)) => sampled(Shape::Scalar(kind), &sample),
+            None => TracedType { shape: Shape::Scalar(Kind::ParsedText), sample: None },
         }
     }
 
@@ -208,7 +210,7 @@ impl Walk<'_> {
         let mut sample = None;
         for &variant in named.members {
             let content = self.part(Step::Variant(variant));
-            if content.shape == Shape::scalar("None") {
+            if content.shape == Shape::Scalar(Kind::Unit) {
                 names.push(variant.into());
                 sample = sample.or(Some(json!(variant).to_string()));
                 continue;
