@@ -16,6 +16,7 @@ from .._calls.sending import send_egress
 from .._codecs.codec import ANY, Codec, Shape
 from .._codecs.outside import OutsideCodecs
 from .._codecs.packing import FORMATS, Packer, payload_format, unpack
+from .._values.json import read_json
 from .._values.plain import message_json, message_tree_json, without_nan
 from .._values.typed import LazyEgressMessage, Value
 from .declarations import Place, duration_text, lacking_unit, timedelta_as_text
@@ -253,6 +254,18 @@ class Egress:
                 f" {sorted(given)}. `None` leaves out a header, or a part of the query"
             )
         return self._parameters.request(plain, given)
+
+    def value_of(self, payload: str | bytes) -> Any:
+        """Returns the plain value that this output has published as `payload`."""
+        if self._codec.plain is bytes:
+            return payload.encode() if isinstance(payload, str) else payload
+        if self._codec.plain is str or isinstance(payload, bytes):
+            return payload
+        try:
+            return read_json(payload.encode())
+        except ValueError:
+            # A union or `Any` publishes a text as it is.
+            return payload
 
     def is_kept(self) -> bool:
         """Whether the broker keeps something of each topic: its last value, or its entities."""

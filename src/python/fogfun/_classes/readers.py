@@ -45,6 +45,7 @@ class RecordReader:
         """A payload of this type is the method's only argument, as it is."""
         self.takes_bool = self._payload is not None and self._payload.codec.plain is bool
         self.takes_text = self._payload is not None and self._payload.codec.plain is str
+        self.takes_none = self._payload is not None and self._payload.codec.is_optional
         self.takes_int = self._payload is not None and self._payload.codec.plain is int
 
     def _add(self, parameter: Parameter, codec: Codec, topics: list[list[str]]) -> None:
@@ -91,7 +92,7 @@ class RecordReader:
             arguments = self._keys.read(payload if isinstance(payload, dict) else {}) if self._fields else {}
             if self._payload:
                 name, _, codec, _ = self._payload
-                arguments[name] = convert(codec.load, from_text(codec, payload), name)
+                arguments[name] = _load_payload(codec, payload, name)
                 if self._checks_text:
                     self._check_first_text(name, arguments[name])
             if self._captures:
@@ -134,6 +135,16 @@ class RecordReader:
             # Unlike a device's report, a request or a message was meant for this very method.
             raise Reject(reason) from None
         return Skipped(f"{topic}: {reason}", self._name)
+
+
+def _load_payload(codec: Codec, payload: Any, name: str) -> Any:
+    """The text `null` is `None`, unless the type reads it as a value."""
+    try:
+        return convert(codec.load, from_text(codec, payload), name)
+    except Mismatch:
+        if codec.is_optional and isinstance(payload, str) and payload.strip() == "null":
+            return None
+        raise
 
 
 def annotation_of(parameter: Parameter) -> Any:

@@ -466,6 +466,11 @@ class Harness:
     def _published(self, sender: Address, sent: Any) -> Published:
         egress = f"{sent.egress_namespace}/{sent.egress_type}"
         result = published(self._module, sender, egress, _published(sent.argument), self.now)
+        if sent.argument.typename == KAFKA_RECORD:
+            outputs = (output for members in self._classes.values() for output in members.outputs)
+            output = next((output for output in outputs if output.id == egress), None)
+            if output:
+                result.typed_value = output.value_of(result.value)
         if sent.argument.typename in (QUESTION, REQUEST):
             request = json.loads(sent.argument.value)
             result.parameters = {**request.get("parameters", {}), **request.get("secrets", {})}

@@ -17,6 +17,9 @@ class Published(Tuple[str, Any]):
     topic: str
     """For an HTTP egress, which has no topics, this is the id of the egress."""
     value: Any
+    """If the topic has a placeholder besides `{id}`, this is the payload's text."""
+    typed_value: Any
+    """The value as a bool, a number, a text, bytes, a list or a dictionary, whatever the topic is."""
     time: datetime
     broker: str | None
     """The name of the egress's broker, if that has one."""
@@ -42,6 +45,7 @@ def published(
     result = Published((topic, value))
     result.topic = topic
     result.value = value
+    result.typed_value = value
     result.time = time
     result.broker = known.get("broker") if known else None
     result.parameters = {}

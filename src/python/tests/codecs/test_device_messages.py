@@ -74,6 +74,11 @@ class Reading(unittest.TestCase):
         )
         self.check("value: Union[Dust, list]", ({}, SKIPPED), ("null", SKIPPED))
 
+    def test_the_payload_null_is_none_unless_it_is_a_value(self) -> None:
+        for annotation in ["Optional[float]", "Optional[int]", "Optional[bool]", "Optional[datetime]"]:
+            self.check(f"value: {annotation}", ("null", "None"), ("", SKIPPED))
+        self.check("value: Optional[str]", ("null", "null"))
+
     def test_an_empty_payload_is_skipped_unless_it_is_a_value(self) -> None:
         for annotation in ["bool", "Optional[bool]", "Optional[datetime]", "Literal['on', 'off']"]:
             self.check(f"value: {annotation}", ("", SKIPPED))
@@ -191,3 +196,25 @@ class Annotations(unittest.TestCase):
         harness.publish("in/x/y", 1)
         harness.call("home/device", "x", "off", harness.now.date())
         self.assertEqual(harness.state("home/device", "x", "date"), harness.now.date())
+
+
+class Results(unittest.TestCase):
+    def test_the_typed_value_does_not_depend_on_the_placeholders_of_the_topic(self) -> None:
+        rows: list[tuple[str, Any, Any]] = [
+            ("bool", False, "false"),
+            ("int", 5, "5"),
+            ("str", "5", "5"),
+            ("bytes", b"5", "5"),
+            ("bytes", b"\xff", b"\xff"),
+            ("dict", {"state": "OFF"}, '{"state": "OFF"}'),
+            ("Union[float, str]", "off", "off"),
+            ("int", None, None),
+        ]
+        for annotation, value, text in rows:
+            members = f"own = Output('own/{{zone}}', {annotation}); plain = Output('{{id}}', {annotation})"
+            calls = f"self.own({value!r}, zone='a'); self.plain({value!r})"
+            harness = harness_with("value: str", ("#MEMBERS", members), ("self.out(str(value))", calls))
+            with self.subTest(annotation, value=value):
+                own, plain = harness.publish("in/x/hall", "").published
+                self.assertEqual(own, ("own/a", text))
+                self.assertEqual([own.typed_value, plain.typed_value], [value, value])
