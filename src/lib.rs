@@ -1,9 +1,59 @@
 //! Stateful Functions on small boards: functions that keep a state for each id and message each other,
 //! exactly once, in one binary. Records arrive and results leave over MQTT, Kafka or HTTP.
 //!
-//! Most applications are shortest as [`objects`]: a struct is a function, its fields are states, and its
-//! methods are messages. [The guide](guide) begins there. The rest of this page is about StateFun's model,
-//! on which objects build.
+//! # An application of objects
+//!
+//! A struct is a function, its fields are states, and its methods are messages. In this program, each door
+//! counts its openings, and raises an alert if it stays open. The count and the timer survive any crash.
+//!
+//! ```
+//! use fogfun::objects::prelude::*;
+//!
+//! #[derive(Default, State)]
+//! struct Door {
+//!     count: u32,
+//! }
+//!
+//! #[function("home/door")]
+//! impl Door {
+//!     const ALERT: Output<String> = Output::new("alert/{id}").retain();
+//!
+//!     #[on("door/{id}")]
+//!     fn moved(&mut self, cx: &mut Cx<Self>, event: String) {
+//!         if event == "open" {
+//!             self.count += 1;
+//!             cx.after(Duration::from_secs(10), cx.me().still_open());
+//!         } else {
+//!             cx.cancel(cx.me().still_open());
+//!         }
+//!     }
+//!
+//!     fn still_open(&self, cx: &mut Cx<Self>) {
+//!         cx.publish(Self::ALERT, format!("still open (opening {})", self.count));
+//!     }
+//! }
+//!
+//! # mod program { use super::*;
+//! fn main() -> std::process::ExitCode {
+//!     fogfun::run(App::new("home").with::<Door>().into())
+//! }
+//! # }
+//!
+//! # /*
+//! #[test]
+//! # */
+//! fn an_open_door_raises_an_alert() -> Result {
+//!     let mut harness = Harness::new(App::new("home").with::<Door>())?;
+//!     harness.publish("door/front", "open")?;
+//!     let effects = harness.advance(Duration::from_secs(10))?;
+//!     assert_eq!(effects.published, [("alert/front", "still open (opening 1)")]);
+//!     Ok(())
+//! }
+//! # fn main() { an_open_door_raises_an_alert().unwrap() }
+//! ```
+//!
+//! [The guide](guide) continues from here, and [`Cx`](objects::Cx) shows what a method can do. The rest of this
+//! page is about StateFun's model, on which [`objects`] build.
 //!
 //! # An application of handlers
 //!

@@ -60,18 +60,72 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     }
 
     /// Sends a message, and drops what its method returns. Messages to one object keep their order.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Lamp { percent: u8 }
+    /// # #[function("home/lamp")]
+    /// # impl Lamp { fn dim(&mut self, percent: u8) { self.percent = percent } }
+    /// # #[derive(Default, State)]
+    /// # struct Door {}
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// #[on("door/{id}/opened")]
+    /// fn opened(&self, cx: &mut Cx<Self>) {
+    ///     cx.send(Lamp::of("hall").dim(80));
+    /// }
+    /// # }
+    /// ```
     pub fn send<R>(&mut self, call: Call<R>) {
         let sent = call.into_message().and_then(|message| self.effects.send(message));
         self.effects.note(sent);
     }
 
     /// Sets a timer. It replaces this object's timer with the same target, method and [key](Call::key).
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door { warnings: u32 }
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// #[on("door/{id}/opened")]
+    /// fn opened(&self, cx: &mut Cx<Self>) {
+    ///     cx.after(Duration::from_secs(10), cx.me().still_open());
+    /// }
+    ///
+    /// fn still_open(&mut self) {
+    ///     self.warnings += 1;
+    /// }
+    /// # }
+    /// ```
     pub fn after<R>(&mut self, delay: Duration, call: Call<R>) {
         let set = call.into_message().and_then(|message| self.effects.set_timer(delay, message));
         self.effects.note(set);
     }
 
     /// Sets a timer for `time`, as [`after`](Self::after) does. If that has passed, it fires at once.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door {}
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// # fn lock(&self) {}
+    /// #[on("door/{id}/lock-at")]
+    /// fn lock_at(&self, cx: &mut Cx<Self>, time: jiff::Timestamp) {
+    ///     cx.at(time, cx.me().lock());
+    /// }
+    /// # }
+    /// ```
     pub fn at<R>(&mut self, time: impl Into<Timestamp>, call: Call<R>) {
         let delay = self.now().timestamp().duration_until(time.into());
         self.after(delay.try_into().unwrap_or(Duration::ZERO), call);
@@ -79,6 +133,22 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
 
     /// Cancels this object's timer with the same target, method and [key](Call::key), if it has one. The
     /// arguments play no part.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door {}
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// # fn still_open(&self) {}
+    /// #[on("door/{id}/closed")]
+    /// fn closed(&self, cx: &mut Cx<Self>) {
+    ///     cx.cancel(cx.me().still_open());
+    /// }
+    /// # }
+    /// ```
     pub fn cancel<R>(&mut self, call: Call<R>) {
         let context = &mut *self.effects.context;
         let cancelled =
@@ -87,6 +157,22 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     }
 
     /// Sends a value to an [`Output`](crate::Output), once this call is committed.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door {}
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// const ALERT: Output<String> = Output::new("alert/{id}").retain();
+    ///
+    /// fn still_open(&self, cx: &mut Cx<Self>) {
+    ///     cx.publish(Self::ALERT, "still open");
+    /// }
+    /// # }
+    /// ```
     pub fn publish<T: Serialize>(&mut self, output: impl Into<FilledOutput<T>>, value: impl Into<T>) {
         let FilledOutput { destination, placeholders, .. } = output.into();
         let Effects { context, egresses, buffer, .. } = &mut self.effects;
@@ -102,6 +188,28 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     /// Asks objects, web services or tasks. The continuation `then` runs exactly once, with the answers or
     /// with the reason why they did not arrive within `timeout`. While it waits, the object handles other
     /// messages.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door { is_unlocked: bool }
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// const BADGES: Service<String, bool> = Service::post("home/badges", "https://badges.example/check");
+    ///
+    /// #[on("door/{id}/badge")]
+    /// fn badge(&self, cx: &mut Cx<Self>, number: String) {
+    ///     cx.ask(Self::BADGES.with(number), Duration::from_secs(5), cx.me().checked());
+    /// }
+    ///
+    /// #[then]
+    /// fn checked(&mut self, is_valid: Answer<bool>) {
+    ///     self.is_unlocked = is_valid.unwrap_or(false);
+    /// }
+    /// # }
+    /// ```
     pub fn ask<Q: Ask, R>(&mut self, question: Q, timeout: Duration, then: Then<F, Q::Answer, R>) {
         let asked = self.effects.ask(question.into_parts(), Q::IS_LIST, timeout, then.into_message(), None);
         self.effects.note(asked);
@@ -109,6 +217,27 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
 
     /// Does what [`ask`](Self::ask) does. The object or the HTTP client that waits for this method then gets
     /// what the continuation returns.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door {}
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// # const BADGES: Service<String, bool> = Service::post("home/badges", "https://badges.example");
+    /// #[on_request]
+    /// fn may_enter(&self, cx: &mut Cx<Self>, number: String) -> Reply<bool> {
+    ///     cx.ask_and_reply(Self::BADGES.with(number), Duration::from_secs(5), cx.me().checked())
+    /// }
+    ///
+    /// #[then]
+    /// fn checked(&self, is_valid: Answer<bool>) -> bool {
+    ///     is_valid.unwrap_or(false)
+    /// }
+    /// # }
+    /// ```
     pub fn ask_and_reply<Q: Ask, R>(
         &mut self,
         question: Q,
@@ -124,6 +253,21 @@ impl<'a, 'c, F> Cx<'a, 'c, F> {
     /// Removes this object when the method has returned: its fields, windows, own timers and open questions.
     /// Its retained topics are cleared, and its entities leave Home Assistant. A later record creates a new
     /// object.
+    ///
+    /// ```no_run,standalone_crate
+    /// # extern crate self as fogfun;
+    /// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+    /// # fn main() {}
+    /// # #[derive(Default, State)]
+    /// # struct Door {}
+    /// # #[function("home/door")]
+    /// # impl Door {
+    /// #[on("door/{id}/removed")]
+    /// fn removed(&self, cx: &mut Cx<Self>) {
+    ///     cx.forget();
+    /// }
+    /// # }
+    /// ```
     pub fn forget(&mut self) {
         self.effects.is_forgotten = true;
     }

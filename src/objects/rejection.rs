@@ -10,8 +10,41 @@ use crate::Result;
 /// Refuses a message, and undoes what its method has done. An object or HTTP client that waits for the answer
 /// gets the reason, and `status` raises no alarm. Any other message becomes a dead letter at once.
 ///
-/// A `#[then]` method keeps its changes and makes no dead letter, because it must be able to clean up after
-/// the method that has asked.
+/// **In a `#[then]` method, `reject` undoes nothing.** Its changes and messages take effect, and it makes no
+/// dead letter, because it must be able to clean up after the method that has asked. So check before you change
+/// a field, and take back by hand what must not stay.
+///
+/// ```no_run,standalone_crate
+/// # extern crate self as fogfun;
+/// # use {fogfun_core::TypeName, fogfun_objects::{self as objects, prelude::*}};
+/// # fn main() {}
+/// # #[derive(Default, State)]
+/// # struct Account { balance: i64 }
+/// # #[function("home/account")]
+/// # impl Account {
+/// # const BANK: Service<i64, u64> = Service::post("home/bank", "https://bank.example");
+/// #[on("account/{id}/withdraw")]
+/// fn withdraw(&mut self, cx: &mut Cx<Self>, cents: i64) -> Result {
+///     self.balance -= cents;
+///     if self.balance < 0 {
+///         // This undoes the subtraction.
+///         return reject("the balance is too low");
+///     }
+///     cx.ask(Self::BANK.with(cents), Duration::from_secs(60), cx.me().paid_out(cents));
+///     Ok(())
+/// }
+///
+/// #[then]
+/// fn paid_out(&mut self, receipt: Answer<u64>, cents: i64) -> Result {
+///     if receipt.is_err_and(|failed| failed.is_rejected) {
+///         // Here `reject` undoes nothing, so this refund is stored.
+///         self.balance += cents;
+///         return reject("the bank has refused");
+///     }
+///     Ok(())
+/// }
+/// # }
+/// ```
 ///
 /// # Errors
 /// Always.
