@@ -101,6 +101,10 @@ impl<'a> RowReader<'a> {
                 cells.insert(name.clone(), cell);
             }
         }
+        for field in self.class.iter().flat_map(|class| &class.fields).filter(|field| field.kind == "Decimal")
+        {
+            cells.entry(field.state.clone()).and_modify(Cell::unquote);
+        }
         Row { id: entries[0].id.clone(), cells }
     }
 }
@@ -151,6 +155,15 @@ fn cell_of_table(entries: &[StateEntry]) -> Cell {
 }
 
 impl Cell {
+    /// Replaces a string of JSON by its text.
+    fn unquote(&mut self) {
+        if self.is_json
+            && let Ok(text) = serde_json::from_str(&self.text)
+        {
+            *self = Self { text, is_json: false };
+        }
+    }
+
     /// Returns JSON without a line break. A number keeps all its digits.
     pub fn to_json(&self) -> String {
         if self.is_json {

@@ -228,7 +228,7 @@ impl Parameter {
         let [cx, arguments] = ["cx", "arguments"].map(local);
         let written = &self.written;
         match &self.role {
-            Role::Value => quote_spanned!(written.span()=> #arguments.take::<#written>()?),
+            Role::Value => quote_spanned!(written.span()=> #arguments.take::<#written>(#cx)?),
             Role::Answer => quote_spanned!(written.span()=> #arguments.answer::<#written>(#cx)?),
             Role::Tick => quote_spanned!(written.span()=> #arguments.tick()?),
             Role::Window(windows) => quote_spanned!(written.span()=> #arguments.window(#cx, &#windows)?),

@@ -96,6 +96,7 @@ impl App {
 
 impl From<App> for Module {
     fn from(mut app: App) -> Self {
+        let structs = Arc::new(app.tracer.structs.clone());
         let mut module = Self::new().with_objects(app.describe());
         let egresses = app.objects.iter().flat_map(|(served, _)| served.class.egresses.clone());
         let egresses = Arc::new(Egresses(egresses.collect()));
@@ -103,6 +104,7 @@ impl From<App> for Module {
             for (name, work) in std::mem::take(&mut served.class.tasks) {
                 module = module.operation(name, move |request: &TypedValue| run_task(&work, request));
             }
+            served.structs = Arc::clone(&structs);
             let function_type = served.class.function_type.clone();
             let served = Arc::new(served);
             let egresses = Arc::clone(&egresses);

@@ -10,9 +10,11 @@ use serde_json::{Map, Value};
 
 use crate::call::{Reply, StoredCall};
 use crate::class::{Argument, Method, Parameter};
-use crate::encoding::{decode_payload, decode_text};
+use crate::encoding::{decode_payload, decode_text, lacks_float};
+use crate::lenient::{Respeller, json_of_payload, json_of_text};
 use crate::questions::Answers;
 use crate::rejection::rejection;
+use crate::served_class::ServedClass;
 use crate::shape::Kind;
 
 /// What a method has returned as JSON, if a caller waits for the result and the reply is not deferred.
@@ -32,8 +34,7 @@ pub enum Stop {
 }
 
 pub struct Arguments<'a> {
-    /// The name of the struct.
-    title: &'static str,
+    served: &'a ServedClass,
     method: &'a Method,
     source: Source<'a>,
     /// How many of the method's parameters have been read so far, which is the index of the next one.
@@ -53,8 +54,13 @@ pub(crate) enum Source<'a> {
 }
 
 impl<'a> Arguments<'a> {
-    pub(crate) fn new(title: &'static str, method: &'a Method, source: Source<'a>, is_awaited: bool) -> Self {
-        Self { title, method, source, filled: 0, is_awaited }
+    pub(crate) fn new(
+        served: &'a ServedClass,
+        method: &'a Method,
+        source: Source<'a>,
+        is_awaited: bool,
+    ) -> Self {
+        Self { served, method, source, filled: 0, is_awaited }
     }
 
     pub(crate) fn assigned_field(&self) -> Option<usize> {
@@ -74,12 +80,54 @@ impl<'a> Arguments<'a> {
         matches!(self.source, Source::Call(..))
     }
 
-    pub fn take<T: Argument>(&mut self) -> Result<T, Stop> {
+    pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, Stop> {
         let parameter = &self.method.parameters[self.filled];
         self.filled += 1;
         match self.read::<T::Read>(parameter) {
             Ok(value) => Ok(value.into()),
-            Err(error) => Err(self.unfit(parameter, &error)),
+            Err(error) => self.read_leniently::<T::Read>(parameter, context, error).map(Into::into),
+        }
+    }
+
+    /// Reads a value that serde has refused with `error` again, in the spelling that it accepts.
+    #[cold]
+    fn read_leniently<T: DeserializeOwned>(
+        &self,
+        parameter: &Parameter,
+        context: &Context<'_>,
+        mut error: serde_json::Error,
+    ) -> Result<T, Stop> {
+        let respeller = Respeller::new(&self.served.structs, context);
+        if let Some(given) = self.given_by_device(parameter) {
+            let respelled = respeller.respelled(given.clone(), &parameter.shape);
+            match T::deserialize(&respelled) {
+                Ok(value) => return Ok(value),
+                // The first error names a spelling that is now accepted.
+                Err(remaining) if respelled != given => error = remaining,
+                Err(_) => {}
+            }
+        }
+        Err(self.unfit(parameter, &error))
+    }
+
+    /// Returns what a record or a request has for a parameter. The arguments of a call are stored values, so
+    /// they stay strict.
+    fn given_by_device(&self, parameter: &Parameter) -> Option<Value> {
+        let shape = &parameter.shape;
+        match (&self.source, &parameter.capture) {
+            (Source::Record(payload, ..), None) => json_of_payload(payload, shape),
+            (Source::Record(_, headers, _), Some(header)) => {
+                Some(json_of_text((*headers)?.text(header)?, shape))
+            }
+            (Source::Request(body), _) => {
+                let whole = json_of_payload(body, shape)?;
+                match whole.get(parameter.name) {
+                    Some(Value::String(text)) => Some(json_of_text(text, shape)),
+                    Some(field) => Some(field.clone()),
+                    None => (self.method.parameters.len() == 1).then_some(whole),
+                }
+            }
+            (Source::Call(..) | Source::Tick(_) | Source::Window(_), _) => None,
         }
     }
 
@@ -125,7 +173,7 @@ impl<'a> Arguments<'a> {
 
     #[cold]
     fn unfit(&self, parameter: &Parameter, error: &serde_json::Error) -> Stop {
-        let method = format!("{}::{}", self.title, self.method.name);
+        let method = format!("{}::{}", self.served.class.title, self.method.name);
         let name = parameter.name;
         let remedy = match self.source {
             Source::Record(payload, Some(headers), _)
@@ -139,6 +187,10 @@ impl<'a> Arguments<'a> {
             }
             Source::Record(..) if error.to_string().starts_with("missing field") => {
                 ". If only some records have that field, make it an `Option`"
+            }
+            Source::Call(..) if lacks_float(error) => {
+                ". A message has no value in place of NaN or infinity, so make that number an `Option`, and run \
+                 `fogfun dlq retry`"
             }
             Source::Call(..) => {
                 ". If the method has changed, make a new parameter an `Option`, and run `fogfun dlq retry`"
@@ -163,7 +215,7 @@ impl<'a> Arguments<'a> {
         };
         Err(Stop::Fault(FunctionError::terminal(format!(
             "the answer does not fit {}::{}: {error}. Correct its type, and run `fogfun dlq retry`",
-            self.title, self.method.name
+            self.served.class.title, self.method.name
         ))))
     }
 
@@ -184,7 +236,10 @@ impl<'a> Arguments<'a> {
     }
 
     fn only_for(&self, what: &str) -> Stop {
-        let text = format!("{}::{} takes {what}, but got another message", self.title, self.method.name);
+        let text = format!(
+            "{}::{} takes {what}, but got another message",
+            self.served.class.title, self.method.name
+        );
         Stop::Fault(FunctionError::terminal(text))
     }
 

@@ -161,6 +161,13 @@ impl<'a> BuiltInCall<'a, '_> {
         }
         let assigned = match text {
             None => slot.load(JSON_TYPENAME, b"null"),
+            // As a number of JSON, a decimal would pass through a float, and lose digits.
+            Some(text)
+                if field.is_decimal
+                    && slot.assign_payload(&text.into(), &Shape::Scalar(Kind::Text)).is_ok() =>
+            {
+                Ok(())
+            }
             Some(json) if field.is_json && slot.load(JSON_TYPENAME, json.as_bytes()).is_ok() => Ok(()),
             // A float field may be infinite or NaN, and an export writes these words for it.
             Some(text @ ("inf" | "-inf" | "NaN")) if field.shape.kind() == Kind::Float => {

@@ -22,6 +22,7 @@ use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
 use fogfun_core::remote::method::CALL_TYPENAME;
+use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::value::message::METHOD;
 use fogfun_core::value::question::{ANSWER_TYPENAME, QUESTION_TYPENAME, Question, RawAnswer};
 use fogfun_core::wiring::RESERVED_NAMESPACE;
@@ -35,6 +36,7 @@ use crate::class::{InputKind, Method};
 use crate::cx::{Cx, Effects};
 use crate::egress::Egresses;
 use crate::fields::{Access, Snapshot, State};
+use crate::lenient::{Respeller, json_of_payload};
 use crate::object::Object;
 use crate::questions::{self, ReplyTo, StoredQuestion, TASK_TYPENAME};
 use crate::rejection::is_rejection;
@@ -74,7 +76,7 @@ pub(crate) fn run<F: Object>(call: MethodCall<'_, '_>) -> HandlerResult {
     let mut object = F::default();
     snapshot.load(effects.context, &served.fields, &mut object, access).map_err(Stop::Fault)?;
     if let Some(index) = assigned {
-        assign(&mut object, served, index, effects.message)?;
+        assign(effects.context, &mut object, served, index, effects.message)?;
     }
     let mut cx = Cx::new(effects);
     let called = object.call(index, &mut cx, &mut arguments);
@@ -108,9 +110,22 @@ fn finish(
     stored.map_err(Stop::Fault).and(outcome)
 }
 
-fn assign(object: &mut dyn State, served: &ServedClass, index: usize, payload: &TypedValue) -> HandlerResult {
+fn assign(
+    context: &Context<'_>,
+    object: &mut dyn State,
+    served: &ServedClass,
+    index: usize,
+    payload: &TypedValue,
+) -> HandlerResult {
     let field = &served.fields[index];
-    let Err(error) = object.slot(index).assign_payload(payload, &field.shape) else { return Ok(()) };
+    let slot = object.slot(index);
+    let Err(error) = slot.assign_payload(payload, &field.shape) else { return Ok(()) };
+    if let Some(given) = json_of_payload(payload, &field.shape) {
+        let respelled = Respeller::new(&served.structs, context).respelled(given, &field.shape);
+        if slot.load(JSON_TYPENAME, respelled.to_string().as_bytes()).is_ok() {
+            return Ok(());
+        }
+    }
     let reason = format!("`{}` cannot take this value: {error}", field.declared.name);
     Err(if payload.bytes().is_empty() {
         Stop::Skipped(reason)
@@ -201,7 +216,7 @@ impl Dispatcher {
         }
         let mut object = (self.served.make)();
         self.snapshot.load(context, fields, &mut *object, Access::Change)?;
-        assign(&mut *object, &self.served, index, message)?;
+        assign(context, &mut *object, &self.served, index, message)?;
         Ok(self.snapshot.store(context, fields, &mut *object)?)
     }
 
@@ -363,7 +378,7 @@ impl Dispatcher {
         {
             return Err(too_many_arguments(served.class.title, method).into());
         }
-        let arguments = Arguments::new(served.class.title, method, source, reply.is_some());
+        let arguments = Arguments::new(served, method, source, reply.is_some());
         let effects = Effects { context, egresses, message, buffer, reply, fault: None, is_forgotten: false };
         run(MethodCall { served, index, snapshot, arguments, effects })
     }

@@ -28,7 +28,7 @@ pub(crate) const BYTES_TYPENAME: &str = "fogfun.types/bytes";
 pub trait Slot {
     fn load(&mut self, typename: &str, bytes: &[u8]) -> Result<(), Error>;
     fn assign_payload(&mut self, payload: &TypedValue, shape: &Shape) -> Result<(), Error>;
-    /// Appends the value as JSON. A NaN or infinite `f64` is written as Rust displays it.
+    /// Appends the value as JSON. A NaN or infinite `f64` or `f32` is written as Rust displays it.
     fn write(&self, out: &mut Vec<u8>) -> Result<(), Error>;
     fn check(&self, json: &[u8]) -> Result<(), Error>;
     /// Returns the path of a key in the JSON that the type would ignore.
@@ -49,7 +49,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Slot for T {
     }
 
     fn write(&self, out: &mut Vec<u8>) -> Result<(), Error> {
-        match (self as &dyn Any).downcast_ref::<f64>() {
+        let any = self as &dyn Any;
+        let widened = || any.downcast_ref::<f32>().copied().map(f64::from);
+        match any.downcast_ref::<f64>().copied().or_else(widened) {
             Some(number) if !number.is_finite() => write!(out, "{number}").map_err(Error::io),
             _ => serde_json::to_writer(out, self),
         }
@@ -150,7 +152,7 @@ pub(crate) fn decode_text<T: DeserializeOwned>(text: &str, shape: &Shape) -> Res
     }
 }
 
-fn truth_of(word: &str) -> Option<bool> {
+pub(crate) fn truth_of(word: &str) -> Option<bool> {
     let is_among = |words: [&str; 4]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
     if is_among(["true", "on", "yes", "1"]) {
         Some(true)
@@ -169,6 +171,12 @@ fn from_number<T: DeserializeOwned>(number: f64) -> Result<T, Error> {
     // accepts.
     T::deserialize(Value::from(number))
         .or_else(|error| serde_json::from_str(&number.to_string()).or(Err(error)))
+}
+
+/// Whether a float could not be read because it is `null`, which JSON has in place of NaN and infinity.
+pub(crate) fn lacks_float(error: &Error) -> bool {
+    let text = error.to_string();
+    ["f64", "f32"].iter().any(|float| text.starts_with(&format!("invalid type: null, expected {float}")))
 }
 
 /// Whether JSON may hold a number that serde_json has replaced, because it was NaN or infinite.

@@ -42,6 +42,7 @@ mod egress;
 mod encoding;
 mod fields;
 mod harness;
+mod lenient;
 mod object;
 mod outputs;
 mod questions;

@@ -1,6 +1,7 @@
 //! A class as an application serves it: with the shapes of its types, and checked for mistakes.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use fogfun_core::admin::objects::{FORGET_TOKEN, FORGET_TYPENAME};
 use fogfun_core::limits::STATE_NAME_BYTES_MAX;
@@ -15,7 +16,7 @@ use crate::encoding::Slot;
 use crate::fields::{State, StoredField};
 use crate::outputs::Output;
 use crate::questions::{QUESTIONS_STATE, TASKS_STATE};
-use crate::shape::{Kind, Shape, Tracer};
+use crate::shape::{Kind, Shape, Structs, Tracer};
 
 pub(crate) struct ServedClass {
     /// The declared class. Its egresses include those of its published fields.
@@ -23,6 +24,8 @@ pub(crate) struct ServedClass {
     pub(crate) fields: Vec<StoredField>,
     /// Makes an object with its defaults.
     pub(crate) make: fn() -> Box<dyn State>,
+    /// The structs that the shapes name. `App` sets them once it has traced all its classes.
+    pub(crate) structs: Arc<Structs>,
 }
 
 impl ServedClass {
@@ -32,7 +35,7 @@ impl ServedClass {
         make: fn() -> Box<dyn State>,
         tracer: &mut Tracer,
     ) -> Self {
-        let mut served = Self { class, fields: Vec::new(), make };
+        let mut served = Self { class, fields: Vec::new(), make, structs: Arc::default() };
         let mut object = make();
         for (index, field) in fields.into_iter().enumerate() {
             served.add_field(field, object.slot(index), tracer);
@@ -56,12 +59,14 @@ impl ServedClass {
         let written = slot.write(&mut json);
         let is_none_absent = json == b"null" && (shape.is_optional() || shape == Shape::Any);
         let is_json = shape.is_optional() && !is_none_absent || !is_scalar(shape.present());
+        let is_decimal = *shape.present() == Shape::Any && reads_only_decimals(slot);
         let state = SmolStr::new_static(declared.state);
         let mut field = StoredField {
             declared,
             state,
             shape,
             is_json,
+            is_decimal,
             is_none_absent,
             default: None,
             egress: None,
@@ -182,6 +187,12 @@ impl ServedClass {
 
 fn is_scalar(shape: &Shape) -> bool {
     matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != Kind::Unit
+}
+
+/// Whether a field reads a number with or without quotes, but no other text.
+fn reads_only_decimals(slot: &dyn Slot) -> bool {
+    let reads = |json: &str| slot.check(json.as_bytes()).is_ok();
+    reads("1.5") && reads(r#""1.5""#) && !reads(r#""any text""#)
 }
 
 fn prepare(method: &mut Method, tracer: &mut Tracer) {

@@ -2,6 +2,13 @@
 
 use std::fmt;
 
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::Result;
+use crate::encoding::decode_text;
+use crate::shape::Tracer;
+
 /// What has left the application in one step of a [`Harness`](crate::Harness).
 #[derive(Default, Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -22,12 +29,35 @@ pub struct Sent {
     /// The MQTT topic, or else the name of the output, the service or the task.
     pub to: String,
     /// The payload or the body. For a question, its filled placeholders, such as `page=2`, precede the JSON.
+    /// Bytes that are not UTF-8 are replaced.
     pub payload: String,
+    /// The payload or the body, byte for byte.
+    pub bytes: Vec<u8>,
 }
 
 impl Sent {
+    /// Reads the payload as the type that was published, as in `sent.value::<bool>()?`. An empty payload is
+    /// `None`.
+    ///
+    /// # Errors
+    /// If the payload does not fit the type.
+    pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
+        let shape = Tracer::default().shape_of::<T>();
+        if shape.is_optional() && self.bytes.is_empty() {
+            return Ok(T::deserialize(Value::Null)?);
+        }
+        if shape.present().is_bytes() {
+            return Ok(T::deserialize(Value::from(self.bytes.as_slice()))?);
+        }
+        Ok(decode_text(std::str::from_utf8(&self.bytes)?, &shape)?)
+    }
+
     pub(super) fn new(to: &str, payload: &[u8]) -> Self {
-        Self { to: to.to_owned(), payload: String::from_utf8_lossy(payload).into_owned() }
+        Self {
+            to: to.to_owned(),
+            payload: String::from_utf8_lossy(payload).into_owned(),
+            bytes: payload.to_vec(),
+        }
     }
 }
 

@@ -8,9 +8,12 @@ use serde_json::value::RawValue;
 
 use crate::Result;
 use crate::call::{Call, Message};
-use crate::encoding::{BYTES_TYPENAME, decode, decode_text};
+use crate::encoding::{BYTES_TYPENAME, decode, decode_text, lacks_float};
+use crate::lenient::Respeller;
 use crate::outputs::{Placeholders, QuestionTarget, Request, Service, Task};
 use crate::shape::{Kind, Tracer};
+
+const NO_NUMBER: &str = "the result has NaN, infinity or no value in place of a number";
 
 /// What a `#[then]` method gets: the result of a question, or why it has none.
 pub type Answer<T> = std::result::Result<T, Failed>;
@@ -130,10 +133,14 @@ impl<T: DeserializeOwned> Answers for Answer<T> {
             answer.failure = Some(too_large(bytes));
         }
         if answer.failure.is_none() && answer.egress.is_none() {
-            return Ok(Ok(serde_json::from_str(answer.value.as_deref().map_or("null", RawValue::get))?));
+            match serde_json::from_str(answer.value.as_deref().map_or("null", RawValue::get)) {
+                Ok(value) => return Ok(Ok(value)),
+                Err(error) if lacks_float(&error) => answer = answer.unknown(NO_NUMBER),
+                Err(error) => return Err(error.into()),
+            }
         }
         if answer.failure.is_none()
-            && let Some(value) = without_json(&answer)
+            && let Some(value) = read_body(&answer, context)
         {
             return Ok(Ok(value));
         }
@@ -163,20 +170,27 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     }
 }
 
-/// Reads a service's response body without JSON, if `T` is bytes, a bool or a number. `()` accepts any body.
-/// Returns `None` for other types.
-fn without_json<T: DeserializeOwned>(answer: &RawAnswer) -> Option<T> {
+/// Reads a service's response body as a payload is read. `()` accepts any body. Returns `None` for a text, and
+/// for a body that does not fit.
+fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> Option<T> {
     if size_of::<T>() == 0 {
         return T::deserialize(Value::Null).ok();
     }
-    let shape = Tracer::default().shape_of::<T>();
-    match shape.present().kind() {
-        _ if shape.is_bytes() => decode(BYTES_TYPENAME, &answer.body_bytes()).ok(),
-        Kind::Bool | Kind::Int | Kind::Float => {
-            decode_text(answer.body.as_deref()?.trim().trim_matches('"'), &shape).ok()
-        }
-        _ => None,
+    let mut tracer = Tracer::default();
+    let shape = tracer.shape_of::<T>();
+    if shape.is_bytes() {
+        return decode(BYTES_TYPENAME, &answer.body_bytes()).ok();
     }
+    let body = answer.body.as_deref()?;
+    let strictly = match shape.present().kind() {
+        Kind::Text | Kind::Any => return None,
+        Kind::Bool | Kind::Int | Kind::Float => decode_text(body.trim().trim_matches('"'), &shape),
+        _ => serde_json::from_str(body),
+    };
+    strictly.ok().or_else(|| {
+        let given = serde_json::from_str(body).unwrap_or_else(|_| body.into());
+        T::deserialize(Respeller::new(&tracer.structs, context).respelled(given, &shape)).ok()
+    })
 }
 
 pub(super) fn too_large(bytes: usize) -> String {

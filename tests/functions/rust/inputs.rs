@@ -373,3 +373,68 @@ fn an_impossible_effect_fails_the_call() {
     assert_says(&act("a"), "unknown function type `home/room`");
     assert_says(&act(&"x".repeat(1000)), "cannot call `ring`");
 }
+
+#[derive(Default, State)]
+struct Gauge {
+    #[publish("gauge/{id}/bar")]
+    bar: f32,
+}
+
+#[derive(Deserialize)]
+struct Sample {
+    at: fogfun::jiff::civil::DateTime,
+    phases: std::collections::BTreeMap<String, (bool, u8)>,
+}
+
+#[function("home/gauge")]
+impl Gauge {
+    const IS_HIGH: Output<bool> = Output::new("gauge/{id}/{limit}");
+    const ECHO: Output<String> = Output::new("gauge/{id}/echo");
+
+    #[on("divide/{id}")]
+    fn divide(&mut self, cx: &mut Cx<Self>, divisor: f32) {
+        self.bar = 1.0 / divisor;
+        cx.publish(Self::IS_HIGH.fill("limit", "high"), self.bar > 2.0);
+    }
+
+    #[on("sample/{id}")]
+    #[on_request]
+    fn sample(&self, cx: &mut Cx<Self>, sample: Sample) {
+        cx.publish(Self::ECHO, format!("{} {:?}", sample.at, sample.phases));
+    }
+}
+
+#[test]
+fn a_field_of_f32_holds_infinity() -> Result {
+    let mut harness = harness::<Gauge>();
+    assert_eq!(harness.publish("divide/a", "0")?.published, [("gauge/a/high", "true"), ("gauge/a/bar", "")]);
+    assert_eq!(harness.object::<Gauge>("a")?.bar, f32::INFINITY);
+    Ok(())
+}
+
+#[test]
+fn a_result_has_its_bytes_and_its_typed_value() -> Result {
+    let published = harness::<Gauge>().publish("divide/a", "4")?.published;
+    assert!(!published[0].value::<bool>()?);
+    assert_eq!(published[1].value::<Option<f32>>()?, Some(0.25));
+    assert!(published[0].value::<u32>().is_err());
+
+    let published = with_room().publish("frame/a", b"-\xff\x00")?.published;
+    assert_eq!(published[0].bytes, b"\xff\x00");
+    assert_eq!(published[0].value::<Vec<u8>>()?, b"\xff\x00");
+    Ok(())
+}
+
+#[test]
+fn nested_values_of_records_and_requests_are_read_leniently_but_not_those_of_messages() -> Result {
+    let mut harness = Harness::new(App::new("home").zone("Europe/Berlin").with::<Gauge>())?;
+    let sample = r#"{"at": 1780000000, "phases": {"a": ["ON", 7.0]}}"#;
+    let echo = ("gauge/a/echo", r#"2026-05-28T22:26:40 {"a": (true, 7)}"#);
+    assert_eq!(harness.publish("sample/a", sample)?.published[0], echo);
+    assert_eq!(harness.request("/home/gauge/a/sample", sample)?.published[0], echo);
+    assert_says(&failure(harness.publish("sample/a", sample.replace("7.0", "256"))), "integer `256`");
+
+    let message = Call::<()>::to("home/gauge", "a", "divide").with("4");
+    assert_says(&failure(harness.send(message)), "cannot read `divisor`");
+    Ok(())
+}

@@ -325,3 +325,61 @@ fn a_body_need_not_be_json_for_the_unit_type_for_bytes_and_for_a_bool() -> Resul
     assert_eq!(harness.answer("shop/light", "ON")?.published, [("log/a", "(Ok(()), Ok([0, 65]), Ok(true))")]);
     Ok(())
 }
+
+#[derive(serde::Deserialize)]
+struct Relay {
+    is_on: bool,
+}
+
+#[derive(Default, State)]
+struct Poller;
+
+#[function("home/poller")]
+impl Poller {
+    const LOG: Output<String> = Output::new("log/{id}");
+    const VOLTS: Task<(), f64> = Task::new("home/volts", |()| Ok(f64::NAN));
+    const RELAY: Service<(), Relay> = Service::get("home/relay", "http://relay/");
+
+    #[on("poll/{id}")]
+    fn poll(&self, cx: &mut Cx<Self>) {
+        cx.ask((Self::VOLTS, cx.me().amperes()), HOUR, cx.me().polled());
+    }
+
+    fn amperes(&self) -> Vec<f32> {
+        vec![1.0, f32::INFINITY]
+    }
+
+    #[then]
+    fn polled(&self, cx: &mut Cx<Self>, (volts, amperes): (Answer<f64>, Answer<Vec<f32>>)) {
+        for failed in [volts.err(), amperes.err()].into_iter().flatten() {
+            cx.publish(Self::LOG, format!("{failed}; rejected: {}", failed.is_rejected));
+        }
+    }
+
+    fn look(&self, cx: &mut Cx<Self>) {
+        cx.ask(Self::RELAY, HOUR, cx.me().looked());
+    }
+
+    #[then]
+    fn looked(&self, cx: &mut Cx<Self>, relay: Answer<Relay>) -> Result {
+        cx.publish(Self::LOG, relay?.is_on.to_string());
+        Ok(())
+    }
+}
+
+#[test]
+fn nan_or_infinity_in_an_answer_reaches_the_continuation_as_a_failure() {
+    let failed = "the result has NaN, infinity or no value in place of a number; rejected: false";
+    let mut harness = super::harness::<Poller>();
+    harness.publish("poll/a", "").unwrap();
+    let result = serde_json::to_string(&f64::NAN).unwrap();
+    assert_eq!(harness.answer("home/volts", &result).unwrap().published, [("log/a", failed); 2]);
+}
+
+#[test]
+fn the_answer_of_a_service_is_read_as_a_payload_is() -> Result {
+    let mut harness = super::harness::<Poller>();
+    harness.send(Poller::of("a").look())?;
+    assert_eq!(harness.answer("home/relay", r#"{"is_on": "ON"}"#)?.published, [("log/a", "true")]);
+    Ok(())
+}
