@@ -1,9 +1,8 @@
 //! Converts admin replies to the JSON of the HTTP API: values as text, times as Unix milliseconds.
 
 use fogfun_advice::copies::{BoardCopy, computes, copies};
-use fogfun_advice::table::default_of;
 use fogfun_advice::value::{key, shown};
-use fogfun_core::admin::objects::{Class, Field};
+use fogfun_core::admin::objects::Class;
 use fogfun_core::admin::sentences::cause_first;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, CallEntry, DeadLetterEntry, DeadLetterGroup, DeadLetterKind, IdCalls, IdEntry,
@@ -14,7 +13,8 @@ use fogfun_http::server::request::Refusal;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-use super::Clock;
+use super::columns::{self, Units};
+use super::{Clock, cells};
 
 pub fn answer(question: &AdminRequest, reply: AdminReply, clock: Clock) -> Result<Value, Refusal> {
     match reply {
@@ -88,8 +88,8 @@ pub fn id(
     })
 }
 
-pub fn class(class: &Class) -> Value {
-    let field = |field: &Field| json!({ "name": field.name, "state": field.state, "default": default_of(field).as_ref().map(shown) });
+pub fn class(class: &Class, units: &Units) -> Value {
+    let field = |field| columns::field(field, units);
     json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics })
 }
 
@@ -132,6 +132,7 @@ fn states(entries: &[StateEntry], clock: Clock) -> Vec<Value> {
 fn id_entry(entry: &IdEntry, clock: Clock) -> Value {
     let states = entry.states.iter().map(|state| {
         let mut entry_json = json!({ "name": state.name, "value": shown(&state.value) });
+        entry_json["cell"] = cells::of_state(state).into();
         if let Some(entries) = state.entries {
             entry_json["entries"] = entries.into();
         }

@@ -14,6 +14,8 @@ fogfun_core::tiny_limits_in_tests!();
 
 pub mod access;
 pub mod answers;
+pub mod cells;
+pub mod columns;
 pub mod files;
 pub mod flow;
 pub mod now;

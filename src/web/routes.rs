@@ -97,12 +97,12 @@ impl Route {
                     text: query.text("find"),
                 };
                 let (after, entries_max) = query.page()?;
-                match query.text("sort") {
-                    None => Self::Question(AdminRequest::IdList { ids, after, entries_max }),
-                    Some(sort) => {
-                        let state = (sort != "id").then_some(sort);
+                match (query.text("sort"), query.text("shown")) {
+                    (None, None) => Self::Question(AdminRequest::IdList { ids, after, entries_max }),
+                    (sort, shown) => {
+                        let state = sort.filter(|sort| sort != "id");
                         let is_descending = query.number::<u32>("descending")? == Some(1);
-                        Self::SortedIds(SortedQuery { ids, after, entries_max, state, is_descending })
+                        Self::SortedIds(SortedQuery { ids, shown, after, entries_max, state, is_descending })
                     }
                 }
             }

@@ -3,12 +3,14 @@
 use std::cmp::Ordering;
 
 use fogfun_advice::table::{cell_of, compare, default_of};
-use fogfun_core::admin::objects::Class;
+use fogfun_core::admin::objects::Declarations;
 use fogfun_core::admin::{IdEntry, StateFilter};
 
 /// The request for a sorted list of ids.
 pub struct SortedQuery {
     pub ids: StateFilter,
+    /// A text that the row of each listed id shows.
+    pub shown: Option<String>,
     pub after: Option<String>,
     pub entries_max: u32,
     /// The state by which the ids are sorted; `None` sorts by the id.
@@ -16,10 +18,16 @@ pub struct SortedQuery {
     pub is_descending: bool,
 }
 
+impl SortedQuery {
+    /// The searched text. An id that equals it comes first.
+    pub fn text(&self) -> Option<&str> {
+        self.ids.text.as_deref().or(self.shown.as_deref())
+    }
+}
+
 pub struct SortedIds<'a> {
     query: &'a SortedQuery,
-    /// The value to sort by for an object that has not stored the field: the field's default, as text.
-    default: Option<String>,
+    declared: &'a Declarations,
     rows: Vec<Row>,
 }
 
@@ -30,10 +38,8 @@ struct Row {
 }
 
 impl<'a> SortedIds<'a> {
-    pub fn new(query: &'a SortedQuery, class: Option<&Class>) -> Self {
-        let field = query.state.as_ref().and_then(|state| class?.field(state));
-        let default = field.and_then(default_of).map(|value| cell_of(&value).text);
-        Self { query, default, rows: Vec::new() }
+    pub fn new(query: &'a SortedQuery, declared: &'a Declarations) -> Self {
+        Self { query, declared, rows: Vec::new() }
     }
 
     /// Merges `entries` into the sorted rows, and keeps the first `entries_max`. A repeated id gets one row.
@@ -56,13 +62,16 @@ impl<'a> SortedIds<'a> {
             Some(state) => {
                 Some(state.entries.map_or_else(|| cell_of(&state.value).text, |it| it.to_string()))
             }
-            None => self.default.clone(),
+            None => {
+                let field = self.declared.objects.get(&entry.function_type)?.field(name)?;
+                Some(cell_of(&default_of(field)?).text)
+            }
         }
     }
 
     /// An id that equals the searched text comes first, and ids without a value come last.
     fn order(&self, one: &Row, other: &Row) -> Ordering {
-        let is_exact = |row: &Row| self.query.ids.text.as_ref() == Some(&row.entry.id);
+        let is_exact = |row: &Row| self.query.text() == Some(row.entry.id.as_str());
         let by_text = match (&one.text, &other.text) {
             (Some(one), Some(other)) if self.query.is_descending => compare(other, one),
             (Some(one), Some(other)) => compare(one, other),
@@ -83,14 +92,21 @@ mod tests {
 
     fn sorted(state: Option<&str>, is_descending: bool, text: Option<&str>) -> Vec<String> {
         let ids = StateFilter { text: text.map(str::to_owned), ..StateFilter::default() };
-        let query =
-            SortedQuery { ids, after: None, entries_max: 3, state: state.map(str::to_owned), is_descending };
+        let query = SortedQuery {
+            ids,
+            shown: None,
+            after: None,
+            entries_max: 3,
+            state: state.map(str::to_owned),
+            is_descending,
+        };
         let state = |watts: i64| IdState {
             name: "watts".into(),
             value: AdminValue::new(i64::TYPENAME, &watts.encode()),
             entries: None,
         };
-        let mut sorted = SortedIds::new(&query, None);
+        let declared = Declarations::default();
+        let mut sorted = SortedIds::new(&query, &declared);
         for (id, watts) in
             [("m10", Some(9)), ("m3", None), ("m2", Some(100)), ("m", Some(20)), ("m", Some(20))]
         {

@@ -36,7 +36,7 @@ struct Place {
 #[derive(State)]
 struct Meter {
     #[publish("out/{id}/litres")]
-    #[home_assistant]
+    #[home_assistant(unit = "L")]
     litres: i64,
     #[publish("out/{id}/open", settable)]
     #[home_assistant]

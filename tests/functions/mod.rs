@@ -12,6 +12,7 @@ mod flink;
 mod frames;
 mod hangs;
 pub(crate) mod objects;
+mod page;
 mod processes;
 mod programs;
 mod python;

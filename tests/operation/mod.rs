@@ -10,7 +10,7 @@ mod first_line;
 mod install;
 mod interrupted_commands;
 mod log_lines;
-mod page;
+pub(crate) mod page;
 mod refusals;
 mod released;
 mod repair;

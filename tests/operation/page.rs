@@ -57,17 +57,17 @@ impl Visitors {
 }
 
 /// The page's port, from the log of the node's last start.
-pub(super) fn page_port(node: &Node) -> u16 {
+pub(crate) fn page_port(node: &Node) -> u16 {
     let log = node.log();
     let (_, behind) = log.rsplit_once("the page is at http://127.0.0.1:").expect(&log);
     behind.split('/').next().unwrap().parse().unwrap()
 }
 
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: u16,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
     head: String,
-    pub(super) body: String,
+    pub(crate) body: String,
 }
 
 fn open(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> TcpStream {
@@ -79,7 +79,7 @@ fn open(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> Tc
     stream
 }
 
-pub(super) fn ask(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
+pub(crate) fn ask(port: u16, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
     let mut stream = open(port, method, path, headers, body);
     let head = head(&mut stream);
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();

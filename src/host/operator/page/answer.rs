@@ -8,14 +8,14 @@ use bytes::Bytes;
 use flate2::read::GzDecoder;
 use fogfun_advice::sites;
 use fogfun_core::admin::objects::Declarations;
-use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdEntry, Lacks, StateFilter};
+use fogfun_core::admin::{AdminReply, AdminRequest, CallQuery, IdEntry, Lacks, StateFilter, TimerEntry};
 use fogfun_core::limits::VALUE_BYTES_DEFAULT;
 use fogfun_http::server::answer::whole;
 use fogfun_http::server::request::Refusal;
 use fogfun_web::files::PageFile;
 use fogfun_web::routes::{ENTRIES_MAX, Route};
 use fogfun_web::sorted_ids::{SortedIds, SortedQuery};
-use fogfun_web::{access, answers};
+use fogfun_web::{access, answers, columns};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE,
@@ -118,7 +118,9 @@ impl Shared {
     async fn answered(&self, mut question: AdminRequest) -> Result<Value, Refusal> {
         let mut lacks = Lacks::default();
         let exact = match &question {
-            AdminRequest::IdList { ids, after: None, entries_max } => self.exact_ids(ids, *entries_max).await,
+            AdminRequest::IdList { ids, after: None, entries_max } => {
+                self.exact_ids(ids, ids.text.as_deref(), *entries_max).await
+            }
             _ => Vec::new(),
         };
         let until = Instant::now() + SEARCH_TIME_MAX;
@@ -148,9 +150,13 @@ impl Shared {
     /// and `SORT_TIME_MAX` are sorted.
     async fn sorted_ids(&self, query: &SortedQuery) -> Result<Value, Refusal> {
         let declared = self.declarations().await;
-        let class = query.ids.function_type.as_ref().and_then(|it| declared.objects.get(it));
-        let mut sorted = SortedIds::new(query, class);
-        let exact = self.exact_ids(&query.ids, query.entries_max).await;
+        let is_listed = |entry: &IdEntry| {
+            let class = declared.objects.get(&entry.function_type);
+            let shows = |text: &str| columns::shows(entry, class, &self.units, text);
+            exists(entry, &declared) && query.shown.as_deref().is_none_or(shows)
+        };
+        let mut sorted = SortedIds::new(query, &declared);
+        let exact = self.exact_ids(&query.ids, query.text(), query.entries_max).await;
         let mut matches = 0;
         let mut lacks = Lacks::default();
         let mut after = query.after.clone();
@@ -160,7 +166,7 @@ impl Shared {
         loop {
             match self.ask_for_part(question(after), &mut lacks).await? {
                 AdminReply::Ids { mut ids, next } => {
-                    ids.retain(|entry| exists(entry, &declared));
+                    ids.retain(is_listed);
                     matches += ids.len();
                     sorted.add(ids);
                     after = next;
@@ -171,7 +177,7 @@ impl Shared {
                 break;
             }
         }
-        sorted.add(exact.into_iter().filter(|entry| exists(entry, &declared)).collect());
+        sorted.add(exact.into_iter().filter(is_listed).collect());
         let ids = sorted.into_entries();
         let matches = matches.max(ids.len());
         let mut answer = answers::answer(&question(None), AdminReply::Ids { ids, next: after }, self.time())?;
@@ -181,11 +187,9 @@ impl Shared {
     }
 
     /// Looks up the ids that equal the text of a search. The search itself reports any error.
-    async fn exact_ids(&self, ids: &StateFilter, entries_max: u32) -> Vec<IdEntry> {
-        if ids.text.is_none() {
-            return Vec::new();
-        }
-        let ids = StateFilter { id: ids.text.clone(), id_prefix: None, text: None, ..ids.clone() };
+    async fn exact_ids(&self, ids: &StateFilter, text: Option<&str>, entries_max: u32) -> Vec<IdEntry> {
+        let Some(text) = text else { return Vec::new() };
+        let ids = StateFilter { id: Some(text.to_owned()), id_prefix: None, text: None, ..ids.clone() };
         match self.ask(AdminRequest::IdList { ids, after: None, entries_max }).await {
             Ok(AdminReply::Ids { ids, .. }) => ids,
             _ => Vec::new(),
@@ -201,22 +205,38 @@ impl Shared {
         }
         answer["types"] = types.into();
         answer["classes"] =
-            declared.objects.iter().map(|(name, class)| (name, answers::class(class))).collect();
+            declared.objects.iter().map(|(name, class)| (name, answers::class(class, &self.units))).collect();
     }
 
-    /// Returns an id's first timers. The node scans a limited number per request, so this may take several.
-    async fn timers(&self, function_type: &str, id: &str, lacks: &mut Lacks) -> Result<AdminReply, Refusal> {
+    /// Returns an id's first timers, and the key after which it may have more. The node scans a limited
+    /// number of all timers per request, so this may take several.
+    async fn timers(
+        &self,
+        function_type: &str,
+        id: &str,
+        lacks: &mut Lacks,
+    ) -> Result<(Vec<TimerEntry>, Option<String>), Refusal> {
+        let mut found = Vec::new();
         let mut after = None;
-        for _ in 1..TIMER_QUESTIONS_MAX {
-            let reply = self.ask_for_part(timers_of(function_type, id, after), lacks).await?;
-            match reply {
-                AdminReply::Timers { timers, next: Some(next), .. } if timers.is_empty() => {
-                    after = Some(next)
+        let mut entries_max = ENTRIES_MAX;
+        for _ in 0..TIMER_QUESTIONS_MAX {
+            let function_type = Some(function_type.to_owned());
+            let question =
+                AdminRequest::Timers { function_type, id: Some(id.to_owned()), after, entries_max };
+            match self.ask_for_part(question, lacks).await? {
+                AdminReply::Timers { timers, next, .. } => {
+                    entries_max = entries_max.saturating_sub(u32::try_from(timers.len()).unwrap_or(u32::MAX));
+                    found.extend(timers);
+                    after = next;
                 }
-                reply => return Ok(reply),
+                AdminReply::Error { text } => return Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
+                _ => return Err(unexpected()),
+            }
+            if after.is_none() || entries_max == 0 {
+                break;
             }
         }
-        self.ask_for_part(timers_of(function_type, id, after), lacks).await
+        Ok((found, after))
     }
 
     /// Returns the state, timers and waiting messages of one id.
@@ -229,19 +249,17 @@ impl Shared {
         // Timers are stored in the key group of their sender, so a damaged group can hide some of this id's
         // timers. `lacks` records that.
         let mut lacks = Lacks::default();
-        let timers = self.timers(&function_type, &id, &mut lacks).await?;
-        match (self.ask(list).await?, self.ask(why).await?, timers) {
-            (
-                AdminReply::State { entries, next },
-                AdminReply::Why(calls),
-                AdminReply::Timers { timers, .. },
-            ) => Ok(with_lacks(
-                answers::id([&function_type, &id], (&entries, next), &calls, &timers, self.time()),
-                &lacks,
-            )),
-            (AdminReply::Error { text }, ..)
-            | (_, AdminReply::Error { text }, _)
-            | (.., AdminReply::Error { text }) => Err(Refusal::new(StatusCode::BAD_REQUEST, text)),
+        let (timers, timers_next) = self.timers(&function_type, &id, &mut lacks).await?;
+        match (self.ask(list).await?, self.ask(why).await?) {
+            (AdminReply::State { entries, next }, AdminReply::Why(calls)) => {
+                let mut answer =
+                    answers::id([&function_type, &id], (&entries, next), &calls, &timers, self.time());
+                answer["timers_next"] = timers_next.into();
+                Ok(with_lacks(answer, &lacks))
+            }
+            (AdminReply::Error { text }, _) | (_, AdminReply::Error { text }) => {
+                Err(Refusal::new(StatusCode::BAD_REQUEST, text))
+            }
             _ => Err(unexpected()),
         }
     }
@@ -261,14 +279,8 @@ fn with_lacks(mut answer: Value, lacks: &Lacks) -> Value {
     answer
 }
 
-fn timers_of(function_type: &str, id: &str, after: Option<String>) -> AdminRequest {
-    let function_type = Some(function_type.to_owned());
-    let id = Some(id.to_owned());
-    AdminRequest::Timers { function_type, id, after, entries_max: ENTRIES_MAX }
-}
-
 /// The most admin requests per search for an id's timers. Timers that are due after some 100,000 others are
-/// not shown.
+/// not found, and the page says so.
 const TIMER_QUESTIONS_MAX: usize = 50;
 
 fn watch(shared: &Rc<Shared>, state: Option<(String, String)>) -> Result<Response<ResponseBody>, Refusal> {

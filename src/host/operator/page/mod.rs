@@ -30,6 +30,7 @@ use fogfun_module::Application;
 use fogfun_process::clock::{self, Clock};
 use fogfun_process::inbox::Inbox;
 use fogfun_process::platform::platform;
+use fogfun_web::columns::Units;
 use fogfun_web::flow::{FlowBox, Flows, declared_flows, first_message, places, topics};
 use fogfun_web::now::{self, History, HostFacts, SAMPLE_MS};
 use hyper::StatusCode;
@@ -76,6 +77,7 @@ struct Shared {
     function_types: Vec<String>,
     first_message: Option<String>,
     topics: Value,
+    units: Units,
     history: RefCell<History>,
     /// Counts the clients that receive server-sent events: each holds a weak reference.
     watchers: Rc<()>,
@@ -110,6 +112,7 @@ pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>
         function_types: application.function_types().map(ToString::to_string).collect(),
         first_message: first_message(application),
         topics: topics(application),
+        units: Units::of(application),
         history: RefCell::default(),
         watchers: Rc::default(),
         server: Rc::clone(&server),

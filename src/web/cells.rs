@@ -1,0 +1,202 @@
+//! Formats a state as a cell of the page's table.
+//!
+//! The node writes the cells, and not the browser, so that a search reads the very texts that the page shows.
+//! A cell is for reading: numbers are rounded, and times lose their fractions of a second.
+
+use fogfun_advice::value::shown;
+use fogfun_core::admin::wording::{count, grouped};
+use fogfun_core::admin::{AdminValue, IdState};
+use serde_json::Value;
+
+/// The most parts of a JSON object, and the most items of a list, that a cell has.
+const PARTS_MAX: usize = 6;
+/// The most characters of a text in a cell.
+const LETTERS_MAX: usize = 80;
+
+pub fn of_state(state: &IdState) -> String {
+    state.entries.map_or_else(|| of_value(&state.value), entries)
+}
+
+pub fn of_value(value: &AdminValue) -> String {
+    let shown = shown(value);
+    if let Some(words) = shown["call"].as_str() {
+        return cut(words);
+    }
+    let Some(text) = shown["text"].as_str() else {
+        let bytes = value.bytes.trim_end_matches('=').len() * 3 / 4;
+        return count(bytes as u64, "byte") + if value.is_cut { " …" } else { "" };
+    };
+    match shown.get("json") {
+        None => of_text(text),
+        Some(Value::Null) => String::new(),
+        // The text has all digits of an integer that is too large for `Value`.
+        Some(Value::Number(_)) => of_number(text.trim()),
+        Some(json @ Value::Object(object)) if !object.is_empty() => of_object(json),
+        Some(json) => of_part(json),
+    }
+}
+
+/// Lists the first leaves with their paths: `hour mean 4.6, tariff peak`.
+fn of_object(object: &Value) -> String {
+    let mut parts = Vec::new();
+    add_leaves(object, "", &mut parts);
+    let more = if parts.len() > PARTS_MAX { " …" } else { "" };
+    parts.truncate(PARTS_MAX);
+    parts.join(", ") + more
+}
+
+fn add_leaves(json: &Value, path: &str, parts: &mut Vec<String>) {
+    match json {
+        _ if parts.len() > PARTS_MAX => {}
+        Value::Object(object) if !object.is_empty() => {
+            for (name, inner) in object {
+                add_leaves(inner, &format!("{path}{name} "), parts);
+            }
+        }
+        leaf => parts.push(format!("{path}{}", of_part(leaf))),
+    }
+}
+
+fn of_part(json: &Value) -> String {
+    let is_plain = |item: &Value| !item.is_object() && !item.is_array();
+    match json {
+        Value::Null => "null".to_owned(),
+        Value::Bool(true) => "yes".to_owned(),
+        Value::Bool(false) => "no".to_owned(),
+        Value::Number(number) => of_number(&number.to_string()),
+        Value::String(text) => of_text(text),
+        Value::Array(items) if (1..=PARTS_MAX).contains(&items.len()) && items.iter().all(is_plain) => {
+            cut(&items.iter().map(of_part).collect::<Vec<_>>().join(", "))
+        }
+        Value::Array(items) => entries(items.len() as u64),
+        Value::Object(object) => entries(object.len() as u64),
+    }
+}
+
+fn entries(count: u64) -> String {
+    format!("{} {}", grouped(count), if count == 1 { "entry" } else { "entries" })
+}
+
+/// Writes `1,284.25`, with at most three decimals, or three significant digits below 1. An integer is exact.
+fn of_number(text: &str) -> String {
+    let (sign, digits) = text.strip_prefix('-').map_or(("", text), |digits| ("-", digits));
+    let rounded = match digits.parse::<f64>() {
+        Ok(number) if digits.contains(['.', 'e', 'E']) => {
+            let short = if number < 1.0 { format!("{number:.2e}") } else { format!("{number:.3}") };
+            short.parse().unwrap_or(number).to_string()
+        }
+        _ => digits.to_owned(),
+    };
+    let (whole, fraction) = rounded.split_at(rounded.find('.').unwrap_or(rounded.len()));
+    match whole.parse() {
+        Ok(whole) => cut(&format!("{sign}{}{fraction}", grouped(whole))),
+        Err(_) => cut(text),
+    }
+}
+
+fn of_text(text: &str) -> String {
+    of_time(text).unwrap_or_else(|| cut(text))
+}
+
+/// Writes a time, with or without a date, to the second: `2026-12-31 09:00:00 +01:00`. Returns `None` unless
+/// the text has the form in which a class stores its times.
+fn of_time(text: &str) -> Option<String> {
+    let (date, rest) = match text.split_once('T') {
+        Some((date, rest)) if has_form(date, "0000-00-00") => (format!("{date} "), rest),
+        _ => (String::new(), text),
+    };
+    let (time, rest) = rest.split_at_checked("00:00:00".len())?;
+    let fraction = rest.strip_prefix('.');
+    let offset = fraction.map_or(rest, |it| it.trim_start_matches(|letter: char| letter.is_ascii_digit()));
+    let offset = match offset {
+        "" => String::new(),
+        "Z" | "+00:00" => " UTC".to_owned(),
+        _ if has_form(offset, "+00:00") || has_form(offset, "-00:00") => format!(" {offset}"),
+        _ => return None,
+    };
+    has_form(time, "00:00:00").then(|| format!("{date}{time}{offset}"))
+}
+
+/// In `form`, `0` stands for any digit.
+fn has_form(text: &str, form: &str) -> bool {
+    text.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(form.bytes())
+}
+
+fn cut(text: &str) -> String {
+    match text.char_indices().nth(LETTERS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fogfun_core::value::Value as _;
+    use fogfun_core::value::json::JSON_TYPENAME;
+
+    use super::*;
+
+    fn of_json(json: &str) -> String {
+        of_value(&AdminValue::new(JSON_TYPENAME, json.as_bytes()))
+    }
+
+    fn of_string(text: &str) -> String {
+        of_value(&AdminValue::new(String::TYPENAME, &text.to_owned().encode()))
+    }
+
+    #[test]
+    fn a_fraction_is_rounded_and_an_integer_is_exact() {
+        for (json, cell) in [
+            ("0", "0"),
+            ("4.0", "4"),
+            ("-1284.25", "-1,284.25"),
+            ("999.9996", "1,000"),
+            ("0.30000000000000004", "0.3"),
+            ("-0.00041234", "-0.000412"),
+            ("1e-7", "0.0000001"),
+            ("1e300", "1e300"),
+            ("8949020000012345678", "8,949,020,000,012,345,678"),
+            ("89490200000123456789", "89490200000123456789"),
+        ] {
+            assert_eq!(of_json(json), cell);
+        }
+        assert_eq!(of_value(&AdminValue::new(f64::TYPENAME, &f64::NAN.encode())), "NaN");
+    }
+
+    #[test]
+    fn a_time_has_no_fraction_and_keeps_its_offset() {
+        for (text, cell) in [
+            ("2026-12-31T09:00:07.123456+01:00", "2026-12-31 09:00:07 +01:00"),
+            ("2026-12-31T09:00:07-03:30", "2026-12-31 09:00:07 -03:30"),
+            ("2026-12-31T09:00:07.123456789Z", "2026-12-31 09:00:07 UTC"),
+            ("2026-12-31T09:00:07.5", "2026-12-31 09:00:07"),
+            ("07:30:00.250000", "07:30:00"),
+        ] {
+            assert_eq!(of_string(text), cell);
+        }
+    }
+
+    #[test]
+    fn any_other_text_is_only_cut() {
+        for text in ["", "0.0035", "007", "2026-12-31", "00:11:22:33:44:55", "09:00:07.5 h", "1234567ü"] {
+            assert_eq!(of_string(text), text);
+        }
+        assert_eq!(of_string(&"ü".repeat(81)), "ü".repeat(80) + "…");
+    }
+
+    #[test]
+    fn a_structure_is_summarised() {
+        for (json, cell) in [
+            ("null", ""),
+            ("true", "yes"),
+            ("[]", "0 entries"),
+            (r#"[{"street": "a"}]"#, "1 entry"),
+            (r#"["a", 1.23456, false]"#, "a, 1.235, no"),
+            (r#"{"at": "07:30:00.5", "hour": {"mean": 4.6}}"#, "at 07:30:00, hour mean 4.6"),
+            (r#"{"a":1,"b":2,"c":3,"d":4,"e":5,"f":6,"g":7}"#, "a 1, b 2, c 3, d 4, e 5, f 6 …"),
+        ] {
+            assert_eq!(of_json(json), cell);
+        }
+        assert_eq!(of_value(&AdminValue::new("a/b", b"\x00\x01")), "2 bytes");
+    }
+}

@@ -1,0 +1,115 @@
+//! The columns of the page's table: which ones a class has, their units, and the search in them.
+
+use std::collections::BTreeMap;
+
+use fogfun_advice::table::default_of;
+use fogfun_advice::value::shown;
+use fogfun_core::admin::IdEntry;
+use fogfun_core::admin::objects::{Class, Field};
+use fogfun_module::Application;
+use fogfun_mqtt::config::{Entity, Role};
+use serde_json::{Value, json};
+
+use super::cells;
+
+/// The units of the entities of Home Assistant, by the topic of their egress. A topic whose entities have
+/// different units has `None`.
+#[derive(Default)]
+pub struct Units(BTreeMap<String, Option<String>>);
+
+impl Units {
+    pub fn of(application: &Application) -> Self {
+        let mut units = Self::default();
+        for session in application.mqtt() {
+            if let Role::Egress(egress) = &session.role
+                && let Some(topic) = &egress.topic
+            {
+                units.add(&topic.text, &egress.home_assistant);
+            }
+        }
+        units
+    }
+
+    fn add(&mut self, topic: &str, entities: &[Entity]) {
+        for unit in entities.iter().filter_map(unit_of) {
+            let known = self.0.entry(topic.to_owned()).or_insert_with(|| Some(unit.to_owned()));
+            known.take_if(|known| known != unit);
+        }
+    }
+
+    fn of_field(&self, field: &Field) -> Option<&str> {
+        self.0.get(&field.topic_of("{caller.id}")?)?.as_deref()
+    }
+}
+
+/// An entity with a template shows another value than the published one, so its unit does not count.
+fn unit_of(entity: &Entity) -> Option<&str> {
+    let key = |long: &str, short: &str| entity.discovery.get(long).or_else(|| entity.discovery.get(short));
+    if entity.value_template.is_some() || key("value_template", "val_tpl").is_some() {
+        return None;
+    }
+    key("unit_of_measurement", "unit_of_meas")?.as_str()
+}
+
+/// Describes a field for the API.
+pub(super) fn field(field: &Field, units: &Units) -> Value {
+    let default = default_of(field);
+    json!({
+        "name": field.name,
+        "state": field.state,
+        "kind": field.kind,
+        "unit": units.of_field(field),
+        "default": default.as_ref().map(shown),
+        "default_cell": default.as_ref().map(cells::of_value),
+    })
+}
+
+/// Whether the row of an id shows `text`, in upper or lower case. A number also matches without its commas.
+/// The row of an object has its fields, and none of the states that its class keeps for itself.
+pub fn shows(entry: &IdEntry, class: Option<&Class>, units: &Units, text: &str) -> bool {
+    let text = text.to_lowercase();
+    let is_in = |shown: &str| shown.to_lowercase().contains(&text);
+    let is_in_cell = |cell: String| is_in(&cell) || is_in(&cell.replace(',', ""));
+    if is_in(&entry.id) || entry.trouble.as_deref().is_some_and(is_in) {
+        return true;
+    }
+    match class {
+        Some(class) => class.fields.iter().filter_map(|field| cell_of(field, entry, units)).any(is_in_cell),
+        None => entry.states.iter().map(cells::of_state).any(is_in_cell),
+    }
+}
+
+/// Returns the cell of a field with its unit; `None` if it is empty.
+fn cell_of(field: &Field, entry: &IdEntry, units: &Units) -> Option<String> {
+    let cell = match entry.states.iter().find(|state| state.name == field.state) {
+        Some(state) => cells::of_state(state),
+        None => cells::of_value(&default_of(field)?),
+    };
+    match units.of_field(field) {
+        _ if cell.is_empty() => None,
+        Some(unit) => Some(format!("{cell} {unit}")),
+        None => Some(cell),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unit(discoveries: &[Value]) -> Option<String> {
+        let entity =
+            |keys: &Value| Entity { discovery: keys.as_object().unwrap().clone(), ..Entity::default() };
+        let mut units = Units::default();
+        units.add("out/{caller.id}", &discoveries.iter().map(entity).collect::<Vec<_>>());
+        units.of_field(&Field { topic: Some("out/{id}".to_owned()), ..Field::default() }).map(str::to_owned)
+    }
+
+    #[test]
+    fn a_field_has_the_unit_on_which_its_entities_without_a_template_agree() {
+        let litres = json!({ "unit_of_measurement": "L" });
+        let converted = json!({ "unit_of_measurement": "m³", "value_template": "{{ value / 1000 }}" });
+        assert_eq!(unit(&[converted.clone(), litres.clone(), json!({})]).as_deref(), Some("L"));
+        assert_eq!(unit(&[converted]), None);
+        assert_eq!(unit(&[litres.clone(), json!({ "unit_of_meas": "gal" }), litres]), None);
+    }
+}
