@@ -1,6 +1,6 @@
 // Builds elements without parsing markup, so untrusted strings (ids, topics, values) can only become text.
 
-const HANDLERS = ["onclick", "oninput", "onchange", "onsubmit"];
+const HANDLERS = ["onclick", "oninput", "onchange", "onkeydown", "onsubmit"];
 
 /**
  * Creates an element with classes, optional attributes and children: `h("p.soft", { role: "status" }, "12

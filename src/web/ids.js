@@ -16,39 +16,50 @@ const PARTS_MAX = 6;
 let query = "";
 /** The function type whose ids are listed, or null for all. */
 let kind = null;
+let order = table.BY_ID;
 let rows = ROWS;
 /** The API's cursor for continuing a search that has found nothing so far. */
 let after = null;
 /** The last answer, and in `asked` the search that it belongs to. */
 let list = null;
-/** Part of the search field's key. A new key empties the field, whose text otherwise survives redraws. */
-let cleared = 0;
+/** Part of the search field's key. A new key replaces the field's text, which otherwise survives redraws. */
+let replaced = 0;
 const question = () => `${kind} ${query}`;
-/** The function type of the table: the chosen one, or the only one. */
-const tableType = () => kind ?? (list?.types.length === 1 ? list.types[0] : null);
+/** The function type of the table: the one that the last answer is for, or the only one. */
+const tableType = () => list.type ?? (list.types.length === 1 ? list.types[0] : null);
 
 export default {
     name: "Ids",
     command: ({ type, id }) => `fogfun state ${id == null ? "list" : `get ${type} ${quoted(id)}`}`,
-    /** Clears the filter if it would hide the id that the user opens. */
     enter(page) {
+        const { parameters } = page;
         const isListed = list?.ids.some(({ type, id }) => type === page.type && id === page.id);
-        if (page.id == null || isListed || !(query || kind)) return;
-        [query, kind, rows, after, list] = ["", null, ROWS, null, null];
-        cleared += 1;
+        if (parameters.toString()) {
+            choose(page.id == null ? page.type : parameters.get("type"));
+            replaceQuery(parameters.get("find") ?? "");
+            order = { name: parameters.get("sort") ?? table.BY_ID.name, isDescending: parameters.has("descending") };
+        } else if (page.id == null) {
+            choose(page.type);
+        } else if (!isListed && (query || kind)) {
+            // The filter would hide the id that the user opens.
+            choose(null);
+            replaceQuery("");
+            rows = ROWS;
+            list = null;
+        }
+        remember(page);
     },
     async ask(page, signal) {
-        if (page.id == null && kind !== page.type) [kind, after] = [page.type, null];
         const asked = question();
-        const sorted = table.sortingOf(tableType());
+        const sorting = { sort: order.name, descending: order.isDescending ? 1 : null };
         await Promise.all([
             one.ask(page, signal),
-            get("ids", { type: kind ?? sorted.type, find: query, after, max: rows, ...sorted.query }, signal).then((answer) => {
-                list = { ...answer, asked };
+            get("ids", { type: kind, shown: query, after, max: rows, ...sorting }, signal).then((answer) => {
+                list = { ...answer, asked, type: kind };
             }),
         ]);
     },
-    show: (page) => h("div" + (page.id == null ? "" : ".chosen"),
+    show: (page) => h(page.id == null ? "div.broad" : "div.broad.chosen",
         h("h1", headline()),
         list?.lacks && h("p.need", saySentence(sentence(list.lacks))),
         isEmpty()
@@ -60,6 +71,31 @@ export default {
             h("div.list", list && !isEmpty() && found(page)),
             page.id != null && one.show(page, list?.classes[page.type], kind))),
 };
+
+function choose(type) {
+    if (type === kind) return;
+    kind = type;
+    order = table.BY_ID;
+    after = null;
+}
+
+function replaceQuery(text) {
+    if (text === query) return;
+    query = text;
+    after = null;
+    replaced += 1;
+}
+
+/** Writes the search and the order into the URL, so that they survive a reload. */
+function remember(page) {
+    const parameters = new URLSearchParams();
+    if (page.id != null && kind) parameters.set("type", kind);
+    if (query) parameters.set("find", query);
+    if (order.name !== table.BY_ID.name) parameters.set("sort", order.name);
+    if (order.isDescending) parameters.set("descending", 1);
+    const text = parameters.toString();
+    history.replaceState(null, "", way("ids", page.type, page.id) + (text && `?${text}`));
+}
 
 /** Whether the node has no ids at all. */
 const isEmpty = () => list?.asked === question() && !list.ids.length && !list.lacks && !query && !kind;
@@ -75,7 +111,7 @@ function headline() {
     return !ids.length || next || ids.length < matches ? count : `${count}, ${lately === ids.length ? "all" : number(lately)} active in the last minute`;
 }
 
-const search = (page) => h("div.find", { key: `find ${cleared}`, role: "search" },
+const search = (page) => h("div.find", { key: `find ${replaced}`, role: "search" },
     h("input", {
         id: "find", type: "search", placeholder: "Find id or value", "aria-label": "Find id or value",
         value: query, autocomplete: "off", spellcheck: "false",
@@ -83,6 +119,7 @@ const search = (page) => h("div.find", { key: `find ${cleared}`, role: "search" 
             query = event.target.value;
             [rows, after] = [ROWS, null];
             page.ask();
+            remember(page);
         },
     }),
     h("select", { "aria-label": "Function", value: kind ?? "", onchange: (event) => { location.hash = way("ids", event.target.value); } },
@@ -96,30 +133,39 @@ function found(page) {
         rows = Math.min(ROWS_MAX, rows * 3);
         page.ask();
     };
+    const sort = (chosen) => {
+        order = chosen;
+        document.querySelector(".wide").scrollTop = 0;
+        page.ask();
+        remember(page);
+    };
+    const end = ids.length > 0 && (next || ids.length < matches) && h("p.small.soft.end",
+        `Only ${many(ids.length, "id is", "ids are")} shown. `,
+        next && `Only ${number(matches)} were sorted, so other ids may belong between them. `,
+        rows < ROWS_MAX
+            ? h("button.plain", { onclick: more }, "Show more")
+            : "Search for a part of an id or a value to find the others.");
+    if (type && ids.length > 0) return h("div.wide", { key: "table" }, table.show(classes[type], ids, order, sort), end);
     return [
-        type && ids.length > 0 ? table.show(type, classes[type], ids, page) : h("ul.ids", ids.map((entry) => row(entry, classes[entry.type], page))),
+        h("ul.ids", ids.map((entry) => row(entry, classes[entry.type], page))),
         !ids.length && next && [
             h("p.soft", "No match yet. Only some of the ids have been searched."),
             h("button.plain.small", { onclick: () => { after = next; page.ask(); } }, "Continue searching"),
         ],
         !ids.length && !next && h("p.soft", after ? "No match in the remaining ids." : "No id or state matches."),
-        ids.length > 0 && (next || ids.length < matches) && h("p.small.soft.end",
-            `Only ${many(ids.length, "id is", "ids are")} shown. `,
-            next && `Only ${number(matches)} were sorted, so other ids may belong between them. `,
-            rows < ROWS_MAX
-                ? h("button.plain", { onclick: more }, "Show more")
-                : "Search for a part of an id or a value to find the others."),
+        end,
     ];
 }
 
 const row = ({ type, id, last_ms: last, trouble, states }, ofClass, page) => h("li", { key: `${type}/${id}` },
     h("a", { href: way("ids", type, id), "aria-current": page.id === id && page.type === type && "true" },
         h("span.id", h("strong", h("bdi", id)), " ", h("span.soft", typeName(type))),
-        h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ value }) => value) : states).map(summary)),
+        h("span.pairs", (ofClass ? table.fieldsOf(ofClass, states).filter(({ cell }) => cell) : states).map(summary)),
         h("span.when.small" + (trouble ? ".need" : ".soft"), trouble || (last ? ago(last) : ""))));
 
-/** Summarises a state: an object by its fields, a table by its number of entries. */
-const summary = ({ name, label = name, value, entries }) => {
-    if (entries != null) return h("span", h("i", label), many(entries, "entry", "entries"));
-    return value?.json && typeof value.json === "object" ? pairs(value, PARTS_MAX) : h("span", h("i", label), pairs(value));
+/** Summarises a state: an object by its fields, and any other as its cell. */
+const summary = (state) => {
+    const { name, label = name, value, entries } = state;
+    const isObject = entries == null && value?.json instanceof Object && !Array.isArray(value.json);
+    return isObject ? pairs(value, PARTS_MAX) : h("span", h("i", label), table.cellOf(state));
 };

@@ -6,19 +6,21 @@ import { h } from "./dom.js";
 import { testMessage } from "./send.js";
 import { fieldsOf } from "./table.js";
 import { inFull, inWords, pairs } from "./values.js";
-import { ago, clock, many, number, saySentence, senderOf, sentence, typeName, until, way } from "./words.js";
+import { ago, clock, many, number, quoted, saySentence, senderOf, sentence, typeName, until, way, withData } from "./words.js";
 
 /** Entries of a table that are shown before the user expands it. */
 const ENTRIES_MAX = 20;
 const PARTS_MAX = 40;
 /** A class notes in such a state what it has published. */
 const PUBLISHED = "_published_";
+/** Selects the text field of the editor. The form of a test message has one too. */
+const EDITOR = ".state textarea";
 
 /** The board's last answer, with the id's path. */
 let known = null;
 /** The tables of which all entries are shown, by their paths. */
 const unfolded = new Set();
-/** The open editor: `{ path, was, wrong }`. `was` is the stored text, `wrong` an error message. */
+/** The open editor: `{ path, was, wrong, isSaving }`. `was` is the stored text, `wrong` an error message. */
 let editing = null;
 /** The result of the last edit: `{ path, said, before, undo }`. Calling `undo` reverts it. */
 let outcome = null;
@@ -52,7 +54,8 @@ export function show(page, ofClass, listed) {
         states.length ? [...fields, ...others].map((state) => stateRow(state, page)) : h("p.state", "None"),
         h("h3", "Timers"),
         known.lacks && h("p.need", saySentence(sentence(known.lacks))),
-        timers.length ? timers.map((timer) => timerRow(timer, page)) : h("p.state", "None"),
+        timers.map((timer) => timerRow(timer, page)),
+        known.timers_next ? moreTimers(page) : !timers.length && h("p.state", "None"),
         h("h3", "Waiting messages"),
         waiting.length ? waiting.map(waitingRow) : h("p.state", "None"),
         waiting.length < count && h("p.state.soft", `and ${many(count - waiting.length, "more", "more")}`),
@@ -68,6 +71,9 @@ function timerRow({ due_ms: due, value, from, key }, page) {
     return h("div.state.timer", { key }, h("span", clock(due)), h("span", inWords(value), " ", h("small.soft", until(due))),
         page.mayChange && h("button.plain.small", { "aria-label": `Cancel ${inWords(value)}`, onclick: cancel }, "Cancel"));
 }
+
+const moreTimers = (page) => h("p.state.soft", "This id may have later timers. To list them, run ",
+    h("code", withData(`fogfun timers ${page.type} ${quoted(page.id)}`, page)), ".");
 
 function removal(ofClass, page) {
     const { path, id } = known;
@@ -100,7 +106,7 @@ async function act(page, action) {
 const waitingRow = ({ from, value }) => h("p.state", h("code", inFull(value)), " ", h("small.soft", senderOf(from)));
 
 function stateRow(state, page) {
-    const { name, label = name, value, expires_ms: expires, entries } = state;
+    const { name, label = name, value, unit, expires_ms: expires, entries } = state;
     const path = `${known.path}/${encodeURIComponent(name)}`;
     if (editing?.path === path) return editor(label, page);
     const note = outcome?.path === path && h("small", { role: "status" }, outcome.said, " ",
@@ -109,6 +115,7 @@ function stateRow(state, page) {
         h("span.soft", label),
         h("div.pairs",
             entries ? tableOf(state, path, page) : pairs(value, PARTS_MAX),
+            unit && value && value.text !== "null" && h("span.unit.soft", unit),
             expires && h("small.soft", `expires ${until(expires)}, at ${clock(expires)}`),
             note),
         !entries && page.mayChange && h("button.plain.small",
@@ -141,7 +148,7 @@ async function edit(path, state, page) {
         outcome = { path, said: told(error) };
     }
     page.draw();
-    find("textarea")?.focus();
+    find(EDITOR)?.focus();
 }
 
 const told = (error) => (error.status ? error.message : "The board does not answer. Try again later; the change will not be applied twice.");
@@ -155,9 +162,13 @@ function editor(name, page) {
         page.draw();
         find(`[data-path="${CSS.escape(path)}"]`)?.focus();
     };
-    const submit = (event) => {
+    const submit = async (event) => {
         event.preventDefault();
-        save(path, find("textarea").value, was, page);
+        const open = editing;
+        if (open.isSaving) return;
+        open.isSaving = true;
+        await save(path, find(EDITOR).value, was, page);
+        open.isSaving = false;
     };
     return h("div.state", { key: `${path} edited` },
         h("span.soft", name),
@@ -165,11 +176,20 @@ function editor(name, page) {
         h("form", { onsubmit: submit },
             h("textarea", {
                 rows: was?.length >= 60 ? 6 : 2, value: was ?? "", spellcheck: "false",
-                "aria-label": `New value of ${name}`, "aria-describedby": "wrong",
+                "aria-label": `New value of ${name}`, "aria-describedby": "wrong", onkeydown: saveOnEnter,
             }),
             h("p.small.need", { id: "wrong", role: "alert" }, wrong),
             h("div.row", h("button.main", "Save"), h("button", { type: "button", onclick: close }, "Cancel"),
-                h("small.soft", "The next message sees the new value."))));
+                h("small.soft", "The next message sees the new value. Shift+Enter starts a new line."))));
+}
+
+/** Enter saves a text of one line. In a longer text, it starts a new line. */
+function saveOnEnter(event) {
+    const { key, shiftKey, isComposing, repeat, target } = event;
+    if (key !== "Enter" || shiftKey || isComposing || target.value.includes("\n")) return;
+    event.preventDefault();
+    // The key may still be down from opening the editor.
+    if (!repeat) target.form.requestSubmit();
 }
 
 async function save(path, text, was, page) {
@@ -187,5 +207,5 @@ async function save(path, text, was, page) {
         else editing.wrong = told(error);
     }
     page.draw();
-    find(editing ? "textarea" : `[data-path="${CSS.escape(path)}"]`)?.focus();
+    find(editing ? EDITOR : `[data-path="${CSS.escape(path)}"]`)?.focus();
 }

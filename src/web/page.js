@@ -26,10 +26,11 @@ const page = {
     now: null,
     /** Advice for the user while the node does not answer; otherwise null. */
     lost: null,
-    /** The route in the URL's fragment: a view, and optionally a function type and an id. */
+    /** The route in the URL's fragment: a view, and optionally a function type, an id and parameters. */
     view: "now",
     type: null,
     id: null,
+    parameters: new URLSearchParams(),
     /** The node's error for the view's own request, if any. */
     refused: null,
     mayChange: false,
@@ -92,10 +93,12 @@ function draw() {
 
 function follow() {
     const before = page.view;
-    const [view, namespace, name, id] = location.hash.slice(1).split("/").map(decode);
+    const [route, parameters] = location.hash.slice(1).split("?");
+    const [view, namespace, name, id] = route.split("/").map(decode);
     page.view = Object.hasOwn(VIEWS, view) ? view : "now";
     page.type = name ? `${namespace}/${name}` : null;
     page.id = id ?? null;
+    page.parameters = new URLSearchParams(parameters);
     page.refused = null;
     VIEWS[page.view].enter?.(page, before);
     draw();

@@ -1,59 +1,60 @@
-// The objects of one function type as a table, with a column for each field. The node sorts the rows.
+// The objects of one function type as a table, with a column for each field. The node writes the cells, and
+// searches and sorts the rows.
 
 import { h } from "./dom.js";
-import { inWords } from "./values.js";
-import { ago, many, typeName, way } from "./words.js";
+import { ago, typeName, way } from "./words.js";
 
-const BY_ID = { name: "id", label: "Id" };
+/** The order of a table until the user chooses another. `name` is that of a state, or `id`. */
+export const BY_ID = { name: "id", isDescending: false };
 /** A function without a class may give each id other states. */
 const COLUMNS_MAX = 12;
-
-let sorted = { type: null, name: BY_ID.name, isDescending: false };
-
-const sortedOf = (type) => (sorted.type === type ? sorted : { type: null, name: BY_ID.name, isDescending: false });
-
-/** Returns the API's parameters for the order of a table, and its type if the user has chosen that order. */
-export function sortingOf(type) {
-    const { name, isDescending, type: chosen } = sortedOf(type);
-    return { type: chosen, query: { sort: name, descending: isDescending ? 1 : null } };
-}
+/** The kinds of fields that hold numbers. A `timedelta` is stored as its seconds. */
+const NUMBER_KINDS = ["int", "float", "Decimal", "timedelta"];
+/** A longer cell has a tooltip, because its column may hide its end. */
+const LETTERS_SHORT = 24;
 
 /** Returns a state for each field of a class. A field that is not stored has its default, or no value. */
 export const fieldsOf = ({ fields }, states) => fields.map((field) => ({
     name: field.state,
     label: field.name,
-    ...states.find(({ name }) => name === field.state) ?? { value: field.default, isDefault: true },
+    unit: field.unit,
+    isNumber: NUMBER_KINDS.includes(field.kind),
+    ...states.find(({ name }) => name === field.state) ?? { value: field.default, cell: field.default_cell, isDefault: true },
 }));
 
-/** `ofClass` describes the class of the function type, if it has one. */
-export function show(type, ofClass, ids, page) {
-    const names = [...new Set(ids.flatMap(({ states }) => states.map(({ name }) => name)))].sort();
-    const columns = ofClass ? fieldsOf(ofClass, []) : names.slice(0, COLUMNS_MAX).map((name) => ({ name, label: name }));
-    return h("div.wide", { key: "table" },
-        h("table.ids.objects",
-            h("thead", h("tr", [BY_ID, ...columns].map((column) => head(type, column, page)), h("th", "Last call"))),
-            h("tbody", ids.map((entry) => row(entry, columns)))));
+/** The text of a cell with its unit. */
+export const cellOf = ({ cell, unit }) => cell && [h("bdi", cell), unit && [" ", h("span.soft", unit)]];
+
+/** `ofClass` describes the class of the function type, if it has one. `sort` is called with a new order. */
+export function show(ofClass, ids, order, sort) {
+    const columns = ofClass ? fieldsOf(ofClass, []) : columnsOf(ids);
+    const heads = [{ name: BY_ID.name, label: "Id" }, ...columns].map((column) => head(column, order, sort));
+    return h("table.ids.objects",
+        h("thead", h("tr", heads, h("th", "Last call"))),
+        h("tbody", ids.map((entry) => row(entry, columns))));
 }
 
-function head(type, { name, label }, page) {
-    const before = sortedOf(type);
-    const sort = () => {
-        sorted = { type, name, isDescending: before.name === name && !before.isDescending };
-        page.ask();
-    };
-    const direction = before.isDescending ? "descending" : "ascending";
-    return h("th", { "aria-sort": before.name === name && direction }, h("button.plain", { onclick: sort }, label));
+/** Makes the columns of a function without a class from the states of its listed ids. */
+function columnsOf(ids) {
+    const states = ids.flatMap((entry) => entry.states);
+    const names = [...new Set(states.map(({ name }) => name))].sort();
+    const isNumber = (name) => states.every((state) => state.name !== name || typeof state.value.json === "number");
+    return names.slice(0, COLUMNS_MAX).map((name) => ({ name, label: name, isNumber: isNumber(name) }));
+}
+
+function head({ name, label, isNumber }, order, sort) {
+    const isSorted = order.name === name;
+    const onclick = () => sort({ name, isDescending: isSorted && !order.isDescending });
+    const direction = order.isDescending ? "descending" : "ascending";
+    return h(isNumber ? "th.number" : "th", { "aria-sort": isSorted && direction }, h("button.plain", { onclick }, label));
 }
 
 function row({ type, id, last_ms: last, trouble, states }, columns) {
     const link = h("a", { href: way("ids", type, id), "aria-label": `${id} ${typeName(type)}` }, h("strong", h("bdi", id)));
     return h("tr", { key: id },
         h("td", link),
-        columns.map((column) => h("td", cell(states.find(({ name }) => name === column.name) ?? column))),
+        columns.map((column) => td({ ...column, ...states.find(({ name }) => name === column.name) })),
         h(trouble ? "td.small.need" : "td.small.soft", trouble || (last ? ago(last) : "")));
 }
 
-function cell({ value, entries }) {
-    if (entries != null) return many(entries, "entry", "entries");
-    return value && h("bdi", inWords(value));
-}
+const td = (state) => h(state.isNumber ? "td.number" : "td", { title: state.cell?.length > LETTERS_SHORT && state.cell }, cellOf(state));

@@ -16,6 +16,8 @@ const NO_PRICE = "no price for `off-peak`";
 
 const of = (json) => ({ type: typeof json === "number" ? "io.statefun.types/double" : "fogfun/json", text: JSON.stringify(json), json });
 const textOf = (text) => ({ type: "io.statefun.types/string", text });
+/** A simpler form of the node's cells. */
+const cellOf = ({ table, json, text }) => (table ? "1,000 entries" : typeof json === "number" ? json.toLocaleString("en") : text.replace(/[{}"]/g, "").slice(0, 80));
 const refusal = (status, error, more) => Object.assign(new Error(error), { status, more });
 
 /**
@@ -33,6 +35,8 @@ class Board {
         this.started = Date.now() - 16 * 24 * HOUR;
         /** `type/id → { type, id, every, states, last }`; a test may change it. */
         this.ids = new Map();
+        /** The description of each function type that is a class. */
+        this.classes = {};
         this.groups = [];
         this.schedules = [];
         this.listener = null;
@@ -201,18 +205,20 @@ class Board {
     }
 
     list(query, max) {
-        const [type, text] = [query.get("type"), (query.get("find") ?? "").toLowerCase()];
+        const [type, text] = [query.get("type"), (query.get("shown") ?? "").toLowerCase()];
         const all = [...this.ids.values()].filter((one) => (!type || one.type === type)
-            && (!text || one.id.toLowerCase().includes(text) || [...one.states.values()].some((value) => value.text?.toLowerCase().includes(text))));
+            && (!text || one.id.toLowerCase().includes(text) || [...one.states.values()].some((value) => cellOf(value).toLowerCase().includes(text))));
         const { compare } = new Intl.Collator("en", { numeric: true });
-        const isExact = ({ id }) => id === query.get("find");
-        all.sort((a, b) => isExact(b) - isExact(a) || compare(a.id, b.id) || compare(a.type, b.type));
+        const isExact = ({ id }) => id === query.get("shown");
+        const sorted = (one) => (query.get("sort") === "id" ? one.id : one.states.get(query.get("sort"))?.text ?? "");
+        const direction = query.get("descending") ? -1 : 1;
+        all.sort((a, b) => isExact(b) - isExact(a) || direction * compare(sorted(a), sorted(b)) || compare(a.type, b.type));
         return {
             ids: all.slice(0, max).map((one) => ({ type: one.type, id: one.id, last_ms: this.lastOf(one), trouble: this.troubleOf(one),
-                states: [...one.states].map(([name, value]) => (value.table ? { name, value: value.table[0].value, entries: 1000 } : { name, value })) })),
+                states: [...one.states].map(([name, value]) => ({ name, cell: cellOf(value), ...value.table ? { value: value.table[0].value, entries: 1000 } : { value } })) })),
             next: null,
             matches: all.length,
-            classes: {},
+            classes: this.classes,
             types: [...new Set([...this.ids.values()].map((one) => one.type))],
         };
     }
@@ -226,7 +232,7 @@ class Board {
     whole(type, id) {
         const one = this.find(type, id);
         return { type, id, last_ms: this.lastOf(one), trouble: this.troubleOf(one), states: [...one.states.keys()].map((name) => this.one(type, id, name)),
-            timers: this.timers().filter((timer) => timer.type === type && timer.id === id), waiting: [], waiting_count: 0 };
+            timers: this.timers().filter((timer) => timer.type === type && timer.id === id), timers_next: null, waiting: [], waiting_count: 0 };
     }
 
     timers() {
@@ -360,7 +366,7 @@ function tangled(place, wire) {
 /** Malicious ids: markup, bidirectional overrides, path traversal, excessive length. */
 const HOSTILE = ["<img src=x onerror=\"document.title='owned'\">", "kitchen\u202egpj.exe", "a/../b?c#d%2F&e", "javascript:alert(1)", "'\"`", "__proto__", "x".repeat(500), "长".repeat(50), "\u0000\u0007"];
 
-module.exports = { Board, HOSTILE, of };
+module.exports = { Board, HOSTILE, of, textOf };
 
 if (require.main === module) {
     const [day, port = "8095"] = process.argv.slice(2);

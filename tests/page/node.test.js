@@ -144,6 +144,10 @@ test("a fridge is watched, broken, mended, and its message sent again", { timeou
     await hasRows("kitchen,shed-9,shed-10");
     await page.getByRole("button", { name: "Id", exact: true }).click();
     await hasRows("shed-10,shed-9,kitchen");
+    await page.getByRole("searchbox").fill("last 4,");
+    await hasRows("shed-10,shed-9");
+    await page.reload();
+    await hasRows("shed-10,shed-9");
     await picture("table");
     await page.getByRole("link", { name: "shed-9 fridge" }).click();
     await page.getByRole("button", { name: "Remove…" }).click();

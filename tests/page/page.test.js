@@ -8,7 +8,7 @@ const path = require("path");
 const { after, before, test } = require("node:test");
 const zlib = require("zlib");
 const { chromium } = require("playwright-core");
-const { Board, HOSTILE, of } = require("./board");
+const { Board, HOSTILE, of, textOf } = require("./board");
 
 const PAGE_BYTES_MAX = 60_000;
 const CONTRAST_MIN = 5.5;
@@ -564,6 +564,115 @@ promise("opening an id outside of the filter clears the filter", { day: "quiet" 
     await open("#ids/home/bill/house");
     await page.locator(".ids [aria-current]", { hasText: "house bill" }).waitFor();
     assert.deepEqual(await filter(), ["", ""]);
+});
+
+/** Adds 2,000 objects of a class. Only every second one has stored its tariff. */
+function addMeters(board) {
+    const field = (name, kind, unit, cell = null) => ({ name, state: name, kind, unit, default: cell && textOf(cell), default_cell: cell });
+    const fields = [field("litres", "int", "L"), field("tariff", "Decimal", "<b>€</b>", "0.004"), field("street", "str", null), field("mean", "float", "L")];
+    board.classes["city/meter"] = { fields, topics: [] };
+    for (let i = 0; i < 2000; i += 1) {
+        board.add("city/meter", `m${i}`, 1000, { litres: of(i * 7), street: textOf(`Mill Lane ${i}`), ...i % 2 && { tariff: textOf("0.0035") } });
+    }
+}
+
+const firstRow = (page, id) => page.locator(".objects tbody tr:first-child strong").getByText(id, { exact: true }).waitFor();
+const alignments = (page, cells) => page.locator(cells).evaluateAll((all) => all.map((cell) => getComputedStyle(cell).textAlign === "right"));
+
+promise("the table fills the window, and has units and numbers aligned right", { day: "quiet", viewport: { width: 1920, height: 1000 } }, async ({ board, page, open }) => {
+    addMeters(board);
+    await open("#ids/city/meter");
+    await firstRow(page, "m0");
+    assert.ok((await page.locator(".objects").boundingBox()).width > 1800);
+    const cells = (row) => page.locator(`.objects tbody tr:nth-child(${row}) td:not(:last-child)`).allTextContents();
+    assert.deepEqual(await cells(1), ["m0", "0 L", "0.004 <b>€</b>", "Mill Lane 0", ""]);
+    assert.deepEqual(await cells(2), ["m1", "7 L", "0.0035 <b>€</b>", "Mill Lane 1", ""]);
+    for (const row of [".objects th", ".objects tbody tr:first-child td"]) {
+        assert.deepEqual(await alignments(page, row), [false, true, true, false, true, true]);
+    }
+    assert.deepEqual((await page.evaluate(faults, CONTRAST_MIN)).faint, []);
+    await page.getByRole("link", { name: "m1 meter" }).click();
+    await page.locator(".one .state", { hasText: /^litres7L/ }).waitFor();
+    await page.locator(".ids li", { hasText: "litres7 L" }).waitFor({ state: "attached" });
+
+    await open("#ids/home/meter");
+    await firstRow(page, "house");
+    assert.deepEqual(await alignments(page, ".objects td"), [false, false, true, true], "without a class, the values decide");
+});
+
+promise("on a phone the table scrolls below its head and beside its ids", { day: "quiet", viewport: PHONE }, async ({ board, page, open }) => {
+    addMeters(board);
+    await open("#ids/city/meter");
+    await firstRow(page, "m0");
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth));
+    const corner = () => page.locator(".objects th").first().boundingBox();
+    const before = await corner();
+    const scrolled = await page.locator(".wide").evaluate((box) => {
+        box.scrollTo(100, 500);
+        return [box.scrollLeft, box.scrollTop];
+    });
+    assert.deepEqual([scrolled, await corner()], [[100, 500], before]);
+});
+
+promise("the search and the order survive a reload, also of an opened id", { day: "quiet" }, async ({ board, page, open }) => {
+    addMeters(board);
+    const isRestored = async () => {
+        await firstRow(page, "m1999");
+        await sees(page, "111 meter ids with “lane 19”");
+        assert.equal(await page.getByRole("searchbox").inputValue(), "lane 19");
+        assert.equal(await page.locator("[aria-sort=descending]").textContent(), "litres");
+    };
+    await open("#ids/city/meter");
+    await page.getByRole("searchbox").fill("lane 19");
+    await page.getByRole("button", { name: "litres" }).click();
+    await page.locator("[aria-sort=ascending]", { hasText: "litres" }).waitFor();
+    await page.getByRole("button", { name: "litres" }).click();
+    await isRestored();
+    await page.reload();
+    await isRestored();
+    await page.getByRole("link", { name: "m1998 meter" }).click();
+    await sees(page, "Why did it do that?");
+    await page.reload();
+    await page.getByRole("link", { name: "All ids" }).click();
+    await isRestored();
+
+    await page.getByRole("searchbox").fill("a/b?c=#&");
+    await page.reload();
+    await sees(page, "0 meter ids with “a/b?c=#&”");
+    await page.getByRole("searchbox").fill("");
+    await page.reload();
+    await sees(page, "2,000 meter ids");
+});
+
+promise("Enter saves an edit of one line, and Shift+Enter starts a second line", { day: "quiet" }, async ({ board, page, open }) => {
+    const stored = () => board.ids.get("home/meter/house").states.get("tariff").text;
+    const field = page.getByRole("textbox", { name: "New value of tariff" });
+    await open("#ids/home/meter/house");
+    // The form of a test message has a text field too.
+    await page.getByRole("button", { name: "Send a test message" }).click();
+    await page.locator(".send textarea").waitFor();
+    await page.getByRole("button", { name: "Edit tariff" }).click();
+    await field.fill("peak");
+    await field.press("Enter");
+    await sees(page, "Changed. Before:");
+    assert.equal(stored(), "peak");
+
+    await page.getByRole("button", { name: "Edit tariff" }).click();
+    await field.fill("a");
+    for (const key of ["Shift+Enter", "b", "Enter", "c"]) await field.press(key);
+    await page.getByRole("button", { name: "Save" }).click();
+    await field.waitFor({ state: "detached" });
+    assert.equal(stored(), "a\nb\nc");
+});
+
+promise("an id says so if its timers may be incomplete", { day: "quiet" }, async ({ board, page, open }) => {
+    const whole = board.whole.bind(board);
+    board.whole = (type, id) => ({ ...whole(type, id), timers_next: id === "house" ? "0f" : null });
+    await open("#ids/home/thermostat/office");
+    await page.locator(".timer").waitFor();
+    assert.doesNotMatch(await page.locator(".one").textContent(), /later timers/);
+    await open("#ids/home/meter/house");
+    await page.locator(".one", { hasText: "TimersThis id may have later timers. To list them, run fogfun timers home/meter house" }).waitFor();
 });
 
 promise("times do not wrap", { day: "trouble" }, async ({ board, page, open }) => {
