@@ -7,7 +7,6 @@ nothing, and none runs a method of the class.
 from __future__ import annotations
 
 import binascii
-from contextlib import suppress
 from typing import Any, Callable
 
 from statefun.request_reply_v3 import DelayedMessage
@@ -16,7 +15,7 @@ from .._calls.context import FORGET, CallContext
 from .._calls.effects import encode_record, encode_timer
 from .._classes.fields import StoredField
 from .._classes.members import Members
-from .._codecs.codec import Mismatch, convert, parse_text
+from .._classes.operator_texts import read_text
 from .._questions.answers import CLIENT
 from .._values.json import read_json
 from .._values.plain import message_json
@@ -89,7 +88,7 @@ class BuiltInCall:
         if expected is not None and (held is None or held[CONTENT] != binascii.a2b_base64(expected)):
             self._answer["is_conflict"] = True
             raise ValueError(f"`{field.attribute}` has changed since it was read")
-        field.assign(self._instance, _value_of(field, text))
+        field.assign(self._instance, read_text(field, text, held))
         if field.output:
             field.publish_change(self._instance, even_if_equal=True)
 
@@ -98,7 +97,7 @@ class BuiltInCall:
         for state, text in values.items():
             field = self._field(state)
             stored = field.stored(self._instance)
-            field.assign(self._instance, _value_of(field, text))
+            field.assign(self._instance, read_text(field, text, stored))
             if _content(field.stored(self._instance)) != _content(stored or field.default):
                 self._answer["changed"].append(state)
             elif not stored and not self._answer["is_new"]:
@@ -113,7 +112,7 @@ class BuiltInCall:
             self._answer["row"] = row
             for state, text in values.items():
                 field = self._field(state)
-                value = _value_of(field, text)
+                value = read_text(field, text, None)
                 if value is not None:
                     field.pack(value)
 
@@ -141,33 +140,3 @@ class BuiltInCall:
 
 def _content(value: ValueParts | None) -> bytes | None:
     return value[CONTENT] if value else None
-
-
-def _value_of(field: StoredField, text: str | None) -> Any:
-    """Reads a text as `fogfun state export` writes it, or as the page shows a bool."""
-    codec = field.codec
-    if text is None:
-        return convert(codec.load, None, field.attribute)
-    if codec.plain is bool and text.lower() in ("yes", "no"):
-        return text.lower() == "yes"
-    if field.is_json:
-        # A text that the field takes needs no quotes.
-        with suppress(ValueError, Mismatch):
-            return codec.load(read_json(text.encode()))
-        with suppress(Mismatch):
-            return codec.load(text)
-        try:
-            plain = read_json(text.encode())
-        except ValueError:
-            raise ValueError(
-                f"`{field.attribute}` must be {codec.description} in JSON, but is {text!r:.80}"
-            ) from None
-    elif codec.is_optional and text in ("null", "None") and codec.shape[1] != ("str",):
-        plain = None
-    elif codec.plain is float:
-        plain = text
-        with suppress(ValueError):
-            plain = float(text)
-    else:
-        plain = parse_text([int, float] if codec.plain is int else [codec.plain], text)
-    return convert(codec.load, plain, field.attribute)

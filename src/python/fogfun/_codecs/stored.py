@@ -7,6 +7,7 @@ The exceptions are in a value that has no annotation of its own: there a tuple r
 from __future__ import annotations
 
 import dataclasses
+from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta
 from typing import Any, Callable
 
@@ -27,6 +28,9 @@ from .codec import (
 )
 from .hints import signature
 from .unused import UNUSED
+
+ON_NAIVE: ContextVar[Callable[[str, datetime], datetime]] = ContextVar("fogfun.on_naive")
+"""If set, it gets the text and the value of each time that has no offset, and returns the time to load."""
 
 
 class StoredCodecs(Codecs):
@@ -65,9 +69,12 @@ def _dump_any(value: Any) -> Any:
 def _read_datetime(plain: Any) -> datetime:
     """An offset from before 1900 may have seconds, which only `fromisoformat` reads."""
     try:
-        return read_datetime(plain)
+        loaded = read_datetime(plain)
     except TypeError:
-        return datetime.fromisoformat(plain)
+        loaded = datetime.fromisoformat(plain)
+    if loaded.tzinfo is None and (on_naive := ON_NAIVE.get(None)):
+        return on_naive(plain, loaded)
+    return loaded
 
 
 def _refusing(kind: Any, loses_data: Callable[[Any], bool], remedy: str) -> Codec:
