@@ -242,6 +242,72 @@ fn a_table_is_checked_first_and_comes_back_as_it_was() {
 }
 
 #[test]
+fn a_table_survives_a_spreadsheet() {
+    let Some((_home, node)) = with_meter() else { return };
+    check_tables_of_spreadsheets(&node);
+}
+
+/// Runs the cases of both languages, on a node that serves `city/meter`.
+pub(super) fn check_tables_of_spreadsheets(node: &Node) {
+    let import = |table: &str, code, words| expect(node, &import_of(node, table), code, words);
+    import("id,litres,tariff,note,mean\nHall,100000000000,0.004,a;=1,0.30000000000000004\n", 0, "(Hall)");
+    let before = export(node, "");
+    assert!(before.iter().any(|row| row.starts_with(r#"Hall,100000000000,true,0.004,"a;=1",,0.3000"#)));
+
+    import("id,litres\nHall,12.000\n", 1, "line 2, column `litres`: `12.000` is ambiguous");
+    import("id,mean,tariff\nHall,1.250,\"0,35\"\n", 1, "because line 2 has `0,35`");
+    import("id,litres\nHall,8.94902E+018\n", 1, "column `litres`: `8.94902E+018` looks like a long number");
+    import("id;note\nnew;8,94902E+018\n", 1, "column `note`: `8,94902E+018` looks like a long number");
+    import("id,litres,mean\nHall,1E+11,0.3\n", 0, "imported: 1 row");
+    let (_, table) = run(node, "state export city/meter --decimal-comma");
+    assert!(table.contains(r#"Hall;100000000000;true;"0,004";"a;=1";;"0,3000"#), "{table}");
+    import(&table, 0, "imported");
+    expect(node, "state export city/meter --decimal-comma --json", 2, "JSON has no decimal commas");
+
+    let dry_run = |table| run(node, &format!("{} --dry-run", import_of(node, table)));
+    let preview = "checked: 2 rows\nwould create: 1 object (hall)\nwould change: tariff of 1 object\n  \
+                   Hall: 0.004 -> 4\nNothing was changed.\nwarning: line 3, column `id`: `hall` is new, and \
+                   differs from `Hall` only in letter case\n";
+    assert_eq!(dry_run("id,tariff,is_open\nHall,4,TRUE\nhall,1,\n"), (Some(0), preview.to_owned()));
+    assert_eq!(dry_run("id,litres\nHall,many\n").0, Some(1));
+    assert_eq!(export(node, ""), before);
+
+    let file = node.write_file("table", "");
+    std::fs::write(&file, b"id,note\nHall,Stra\xdfe\n").unwrap();
+    expect(node, &format!("state import city/meter {}", file.display()), 0, "read as Windows-1252");
+    expect(node, "state get city/meter Hall note", 0, "Straße");
+    import(r#"{"id": "Hall", "note": "8.94902E+018"}"#, 0, "changed: note");
+    import("id,note\nHall,8.94902E+018\n", 0, "imported: 1 row");
+}
+
+#[test]
+fn a_time_from_a_spreadsheet_gets_the_zone_and_an_exported_one_does_not() {
+    let Some((_home, mut node)) = with_meter() else { return };
+    node.stop();
+    let app = METER.replace("App(\"city\")", "App(\"city\", zone=\"Europe/Berlin\")");
+    let app = app.replace("import date\n", "import date, datetime\n");
+    node.write_file("app.py", &format!("{app}\n    seen: Optional[datetime] = None\n"));
+    start(&mut node);
+    wait_until("the field is declared", PATIENCE, || {
+        run(&node, "state export city/meter").1.contains("seen")
+    });
+    expect(&node, &import_of(&node, "id;seen\na;31.12.2026 10:00:00\nb;2026-12-31T10:00:00\n"), 0, "new: 2");
+    expect(&node, "state set city/meter c seen 2026-07-01T10:00", 0, "2026-07-01T10:00:00+02:00");
+    let rows = export(&node, "");
+    assert!(rows[1].ends_with(",2026-12-31T10:00:00+01:00"), "{rows:?}");
+    assert!(rows[2].ends_with(",2026-12-31T10:00:00"), "{rows:?}");
+
+    node.stop();
+    expect(&node, "state set city/meter a seen 2026-08-01T10:00", 0, "Repeat this command later");
+    expect(&node, "state set city/meter c seen soon", 0, "Repeat this command later");
+    start(&mut node);
+    wait_until("the node serves", PATIENCE, || run(&node, &import_of(&node, "id,note\na,x\n")).0 == Some(0));
+    for id in ["a", "c"] {
+        expect(&node, &format!("state set city/meter {id} seen 2026-08-01T10:00"), 0, "10:00:00+02:00");
+    }
+}
+
+#[test]
 fn an_import_that_a_takeover_interrupts_can_be_repeated() {
     const ROWS: usize = 1_000;
     let Some(home) = Home::new("out/#") else { return };

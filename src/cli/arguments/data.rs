@@ -174,6 +174,9 @@ pub(crate) struct StateExport {
     /// print JSON Lines
     #[argh(switch)]
     pub(crate) json: bool,
+    /// write 0,5 for 0.5 and semicolons between the cells, for a spreadsheet in German or French
+    #[argh(switch)]
+    pub(crate) decimal_comma: bool,
 }
 
 /// Set fields of a class's objects from a table. Every row is checked before any is changed.
@@ -194,6 +197,9 @@ pub(crate) struct StateImport {
     /// the data directory (default: ./data)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(crate) data: PathBuf,
+    /// only show what would change, with some old and new values
+    #[argh(switch)]
+    pub(crate) dry_run: bool,
 }
 
 /// Show, retry or drop dead letters: function, ingress and egress messages that could not be handled.

@@ -4,12 +4,21 @@
 
 use std::borrow::Cow;
 
-/// The decimal mark of a CSV file, as far as its column separator implies one.
+/// The decimal mark of a CSV file, or of one of its cells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Decimals {
     Point,
     Comma,
     Unknown,
+}
+
+/// Puts a cell in quotes if it has any separator, because LibreOffice splits at all three by default.
+pub(super) fn quoted(cell: &str) -> Cow<'_, str> {
+    if cell.contains([',', ';', '\t', '"', '\r', '\n']) {
+        format!("\"{}\"", cell.replace('"', "\"\"")).into()
+    } else {
+        cell.into()
+    }
 }
 
 pub(super) fn guarded(text: &str) -> Cow<'_, str> {
@@ -58,12 +67,34 @@ pub(super) fn text_of(cell: &str, kind: &str, decimals: Decimals) -> Result<Opti
         return Ok(None);
     }
     Ok(Some(match kind {
-        "int" | "float" | "Decimal" | "timedelta" => number_of(unguarded(trimmed), decimals)?,
+        // An integer has no decimals, so `12.000` is more likely twelve thousand in any file.
+        "int" => number_of(unguarded(trimmed), Decimals::Unknown)?,
+        _ if is_number(kind) => number_of(unguarded(trimmed), decimals)?,
         "date" | "datetime" => date_of(trimmed)?,
+        "time" if let Some(time) = of_twelve_hours(trimmed) => time,
         "bool" if TRUE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "true".to_owned(),
         "bool" if FALSE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "false".to_owned(),
         _ => unguarded(cell).to_owned(),
     }))
+}
+
+pub(super) fn is_number(kind: &str) -> bool {
+    matches!(kind, "int" | "float" | "Decimal" | "timedelta")
+}
+
+/// Returns the decimal mark that a number shows beyond doubt. Both `0,35` and `1.000.000` show a comma.
+pub(super) fn decimals_of(cell: &str) -> Decimals {
+    let number = number_of(unguarded(cell.trim()), Decimals::Unknown);
+    if !number.is_ok_and(|number| number.parse::<f64>().is_ok()) {
+        return Decimals::Unknown;
+    }
+    let marks: Vec<&str> = cell.matches(['.', ',']).collect();
+    match marks[..] {
+        [] => Decimals::Unknown,
+        [.., ",", ","] => Decimals::Point,
+        [.., ".", "."] | [.., ","] => Decimals::Comma,
+        [..] => Decimals::Point,
+    }
 }
 
 /// Normalises a number. Other text is returned unchanged, so that the field's own check reports the expected
@@ -98,7 +129,8 @@ fn without_groups(text: &str) -> Option<String> {
         .then(|| groups.concat())
 }
 
-/// Returns a date, which a time may follow, in the form of ISO 8601.
+/// Returns a date, which a time may follow, in the form of ISO 8601. A space before the time stays, because a
+/// class reads a time with `T` as an export's, and gives it no zone.
 fn date_of(cell: &str) -> Result<String, String> {
     let (date, time) = cell.split_once(' ').unwrap_or((cell, ""));
     let parts: Vec<&str> = date.split(['.', '/', '-']).collect();
@@ -114,11 +146,24 @@ fn date_of(cell: &str) -> Result<String, String> {
         _ => return Ok(cell.to_owned()),
     };
     let date = format!("{year}-{month:0>2}-{day:0>2}");
+    let time = of_twelve_hours(time).unwrap_or_else(|| time.to_owned());
     Ok(match time.split_once(':') {
-        Some((hour, rest)) => format!("{date}T{hour:0>2}:{rest}"),
+        Some((hour, rest)) => format!("{date} {hour:0>2}:{rest}"),
         None if time.is_empty() => date,
         None => cell.to_owned(),
     })
+}
+
+/// Converts a time such as `05:30:00 PM`, which a spreadsheet saves in English, to `17:30:00`.
+fn of_twelve_hours(time: &str) -> Option<String> {
+    let (clock, half) = time.split_once(' ')?;
+    let (hour, rest) = clock.split_once(':')?;
+    let hour = hour.parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))? % 12;
+    match half {
+        "AM" => Some(format!("{hour:02}:{rest}")),
+        "PM" => Some(format!("{}:{rest}", hour + 12)),
+        _ => None,
+    }
 }
 
 /// The word for `true` in other languages, because a spreadsheet saves a bool in the user's language.
@@ -149,8 +194,12 @@ mod tests {
             ("1.2.3", "float", Point, "1.2.3"),
             ("1,234", "str", Point, "1,234"),
             ("3.2.2026", "date", Comma, "2026-02-03"),
-            ("2026/2/3 7:05", "datetime", Point, "2026-02-03T07:05"),
+            ("2026/2/3 7:05", "datetime", Point, "2026-02-03 07:05"),
+            ("3.2.2026 07:05:00", "datetime", Comma, "2026-02-03 07:05:00"),
             ("2026-02-03T07:05:00+01:00", "datetime", Point, "2026-02-03T07:05:00+01:00"),
+            ("2026-02-03 5:30 PM", "datetime", Point, "2026-02-03 17:30"),
+            ("12:05:00 AM", "time", Point, "00:05:00"),
+            ("12:00:00 PM", "time", Point, "12:00:00"),
             ("WAHR", "bool", Point, "true"),
         ] {
             assert_eq!(text_of(cell, kind, decimals), Ok(Some(expected.to_owned())), "{cell}");
@@ -162,6 +211,8 @@ mod tests {
         for (cell, kind, decimals) in [
             ("1.234", "float", Comma),
             ("1,234", "int", Point),
+            ("12.000", "int", Point),
+            ("12,000", "int", Comma),
             ("1,234", "float", Unknown),
             ("01/02/2026", "date", Point),
             ("01.02.26", "date", Comma),
@@ -170,6 +221,23 @@ mod tests {
         }
         assert!(id_of("1,23E+15").unwrap_err().contains("rounded"));
         assert_eq!(id_of(" 007 "), Ok("007"));
+    }
+
+    #[test]
+    fn only_an_unambiguous_number_shows_a_decimal_mark() {
+        for (decimals, cells) in [
+            (Comma, ["0,35", "0,004", "-1.234,5", "1.000.000", "1,5E-07"]),
+            (Point, ["0.35", "1234.567", "1,234.5", "1,000,000", " 1 234.567 "]),
+            (Unknown, ["12", "1.250", "1,250", "1.2.3", "\"0.004\""]),
+        ] {
+            assert_eq!(cells.map(decimals_of), [decimals; 5], "{cells:?}");
+        }
+    }
+
+    #[test]
+    fn a_cell_with_any_separator_is_quoted() {
+        let cells = ["a b", "a,b", "a;=1", "a\t=1", "a\"b", "a\rb"].map(quoted);
+        assert_eq!(cells, ["a b", "\"a,b\"", "\"a;=1\"", "\"a\t=1\"", "\"a\"\"b\"", "\"a\rb\""]);
     }
 
     proptest! {

@@ -10,11 +10,14 @@ use fogfun_core::admin::objects::{Class, Field};
 use serde_json::Value;
 
 use super::ID;
-use super::cells::{guarded, guarded_id};
+use super::cells::{guarded, guarded_id, is_number, quoted};
 use crate::cli::arguments::StateExport;
 use crate::cli::{Exit, Failure, addresses, ask};
 
 pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
+    if arguments.json && arguments.decimal_comma {
+        return Err(Failure::usage("JSON has no decimal commas: leave out --json or --decimal-comma"));
+    }
     let class = addresses::class_of(&arguments.data, &arguments.function_type);
     let columns = match &class {
         Some(class) => class.fields.clone(),
@@ -26,16 +29,11 @@ pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
             writeln!(out, "{}", json_of(row, &columns))
         })?
     } else {
-        let mut writer = csv::Writer::from_writer(&mut out);
-        let names = columns.iter().map(|column| guarded(&column.name));
-        written(
-            writer.write_record([ID.into()].into_iter().chain(names).map(String::from)).map_err(into_io),
-        )?;
-        let lacks = visit_rows(&arguments.data, &arguments.function_type, class.as_ref(), |row| {
-            writer.write_record(csv_of(row, &columns)).map_err(into_io)
-        })?;
-        written(writer.flush())?;
-        lacks
+        let format = if arguments.decimal_comma { Csv::DecimalComma } else { Csv::DecimalPoint };
+        written(writeln!(out, "{}", format.header(&columns)))?;
+        visit_rows(&arguments.data, &arguments.function_type, class.as_ref(), |row| {
+            writeln!(out, "{}", format.row(row, &columns))
+        })?
     };
     written(out.flush())?;
     ask::whole(&lacks, Exit::Done)
@@ -84,24 +82,59 @@ fn written(result: io::Result<()>) -> Result<bool, Failure> {
     }
 }
 
-fn into_io(error: csv::Error) -> io::Error {
-    match error.into_kind() {
-        csv::ErrorKind::Io(error) => error,
-        _ => unreachable!("all rows have the same length"),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Csv {
+    DecimalPoint,
+    DecimalComma,
+}
+
+impl Csv {
+    fn header(self, columns: &[Field]) -> String {
+        self.line(ID, columns.iter().map(|column| guarded(&column.name).into_owned()))
+    }
+
+    fn row(self, row: &Row, columns: &[Field]) -> String {
+        let cell = |column: &Field| row.cells.get(&column.state).map(|cell| self.cell(cell, column));
+        self.line(&guarded_id(&row.id), columns.iter().map(|column| cell(column).unwrap_or_default()))
+    }
+
+    fn line(self, first: &str, others: impl Iterator<Item = String>) -> String {
+        let mut line = quoted(first).into_owned();
+        for cell in others {
+            line.push(if self == Self::DecimalComma { ';' } else { ',' });
+            line.push_str(&quoted(&cell));
+        }
+        line
+    }
+
+    fn cell(self, cell: &Cell, column: &Field) -> String {
+        // An import skips an empty cell. So an empty text is written as an empty cell only if the field's
+        // default is empty too.
+        if cell.text.is_empty() && default_of(column).is_some_and(|it| cell_of(&it) == *cell) {
+            return String::new();
+        }
+        if self == Self::DecimalComma && cell.text.parse::<f64>().is_ok_and(f64::is_finite) {
+            return for_decimal_commas(cell, &column.kind);
+        }
+        guarded(&cell.text).into_owned()
     }
 }
 
-fn csv_of(row: &Row, columns: &[Field]) -> Vec<String> {
-    let cell = |column: &Field| match row.cells.get(&column.state) {
-        None => String::new(),
-        // An import skips an empty cell. So an empty text is written as an empty cell only if the field's
-        // default is empty too.
-        Some(cell) if cell.text.is_empty() && default_of(column).is_some_and(|it| cell_of(&it) == *cell) => {
-            String::new()
-        }
-        Some(cell) => guarded(&cell.text).into_owned(),
-    };
-    [guarded_id(&row.id).into_owned()].into_iter().chain(columns.iter().map(cell)).collect()
+/// Writes a cell that looks like a number for a spreadsheet with decimal commas. The kind is empty for a
+/// function without a class.
+fn for_decimal_commas(cell: &Cell, kind: &str) -> String {
+    let has_three_decimals = cell.text.split_once('.').is_some_and(|(_, decimals)| {
+        decimals.len() == 3 && decimals.bytes().all(|byte| byte.is_ascii_digit())
+    });
+    if is_number(kind) || kind.is_empty() && cell.is_json {
+        cell.text.replace('.', ",")
+    } else if cell.is_json && has_three_decimals {
+        // A field such as a union would read `0,004` as a text, so its number keeps the point. With a fourth
+        // decimal, the spreadsheet does not take that point for a thousands separator.
+        format!("{}0", cell.text)
+    } else {
+        cell.text.clone()
+    }
 }
 
 fn json_of(row: &Row, columns: &[Field]) -> String {
@@ -110,4 +143,29 @@ fn json_of(row: &Row, columns: &[Field]) -> String {
         format!(",{}:{value}", Value::from(&*column.name))
     };
     format!("{{\"{ID}\":{}{}}}", Value::from(&*row.id), columns.iter().map(pair).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_numbers_get_a_decimal_comma() {
+        for (text, is_json, kind, expected) in [
+            ("0.004", false, "Decimal", "a;\"0,004\""),
+            ("-1.5", true, "float", "a;\"-1,5\""),
+            ("-inf", false, "float", "a;'-inf"),
+            ("12000", true, "int", "a;12000"),
+            ("1.5", true, "", "a;\"1,5\""),
+            ("1.5", false, "", "a;1.5"),
+            ("0.004", false, "str", "a;0.004"),
+            ("0.004", true, "union", "a;0.0040"),
+            ("[0.5]", true, "list", "a;[0.5]"),
+        ] {
+            let cell = Cell { text: text.to_owned(), is_json };
+            let row = Row { id: "a".to_owned(), cells: [(String::new(), cell)].into() };
+            let column = Field { kind: kind.to_owned(), ..Field::default() };
+            assert_eq!(Csv::DecimalComma.row(&row, &[column]), expected);
+        }
+    }
 }

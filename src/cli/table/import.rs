@@ -2,24 +2,27 @@
 //!
 //! Applying a row is idempotent, so an import that was interrupted can be repeated.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 use fogfun_core::admin::objects::{Class, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::wording::{count, grouped};
-use fogfun_core::value::text::decode;
+use fogfun_core::value::text::{decode, decode_unicode};
 use fogfun_core::value::{Address, TypeName};
 
 use super::ID;
 use super::export::visit_rows;
-use super::reader::{Row, at, rows};
+use super::reader::{Row, at, is_csv, rows};
+use super::rounding::unrounded;
+use super::stored::Stored;
+use super::summary::{NAMED_MAX, Summary};
 use crate::cli::arguments::{STANDARD_STREAM, StateImport};
-use crate::cli::{Exit, Failure, addresses, objects, print, print_error};
+use crate::cli::{Exit, Failure, addresses, objects, print_error};
 
 pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
-    let StateImport { function_type, file, data } = arguments;
+    let StateImport { function_type, file, data, dry_run } = arguments;
     let text = read(file).map_err(|error| format!("{file}: {error}"))?;
     let Some(class) = addresses::class_of(data, function_type) else {
         addresses::warn_of_unknown_type(data, function_type);
@@ -30,13 +33,17 @@ pub(in crate::cli) fn import(arguments: &StateImport) -> Result<Exit, Failure> {
         );
         return Err(Failure(Exit::NotFound, text));
     };
-    let import = Import { arguments, class, text };
-    let total = import
-        .check()
-        .map_err(|Failure(exit, text)| Failure(exit, format!("{text}\nNothing was changed.")))?;
+    let unchanged = |Failure(exit, text)| Failure(exit, format!("{text}\nNothing was changed."));
+    let stored = read_stored(arguments, &class, &text).map_err(unchanged)?;
+    let import = Import { arguments, class, text, stored };
+    let total = import.check().map_err(unchanged)?;
+    if *dry_run {
+        import.preview()?.print_preview(&import.class);
+        return Ok(Exit::Done);
+    }
     let mut summary = Summary::default();
     import.apply(total, &mut summary).map_err(|Failure(exit, text)| {
-        let done = grouped(summary.set);
+        let done = grouped(summary.rows());
         Failure(
             exit,
             format!(
@@ -63,51 +70,39 @@ fn read(file: &str) -> io::Result<String> {
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(io::Error::other("this is a spreadsheet's own format: save it as CSV"));
     }
-    decode(&bytes).ok_or_else(|| io::Error::other("the file is invalid UTF-16: save it as UTF-8"))
+    if let Some(text) = decode_unicode(&bytes) {
+        return Ok(text);
+    }
+    let text =
+        decode(&bytes).ok_or_else(|| io::Error::other("the file is invalid UTF-16: save it as UTF-8"))?;
+    print_error(
+        "warning: the file is not UTF-8, so it is read as Windows-1252. If it has another encoding, letters \
+         beyond ASCII come out wrong: save it as UTF-8",
+    );
+    Ok(text)
+}
+
+/// Reads what is stored for the ids and fields of the table. A wrong row is left to the check.
+fn read_stored(arguments: &StateImport, class: &Class, text: &str) -> Result<Stored, Failure> {
+    let mut ids = HashSet::new();
+    let mut states = BTreeSet::new();
+    for row in rows(text, class).into_iter().flatten().map_while(Result::ok) {
+        ids.insert(row.id.to_lowercase());
+        states.extend(row.values.into_keys());
+    }
+    let mut stored = Stored::new(states);
+    visit_rows(&arguments.data, &arguments.function_type, Some(class), |row| {
+        stored.add(row, &ids);
+        Ok(())
+    })?;
+    Ok(stored)
 }
 
 struct Import<'a> {
     arguments: &'a StateImport,
     class: Class,
     text: String,
-}
-
-#[derive(Default)]
-struct Summary {
-    set: u64,
-    new: u64,
-    /// The first few new ids. They are printed so that the user notices a row of sums or units that was
-    /// imported as an object.
-    new_ids: Vec<String>,
-    /// For each field, the number of existing objects whose value the import has changed.
-    changed: BTreeMap<String, u64>,
-}
-
-impl Summary {
-    fn add(&mut self, answer: &ObjectAnswer) {
-        self.set += 1;
-        if !answer.is_new {
-            answer.changed.iter().for_each(|state| *self.changed.entry(state.clone()).or_default() += 1);
-            return;
-        }
-        self.new += 1;
-        if self.new_ids.len() < NAMED_MAX {
-            self.new_ids.push(answer.id.clone());
-        }
-    }
-
-    fn print(&self, class: &Class) {
-        print(&format!("imported: {}", count(self.set, "row")));
-        if self.new > 0 {
-            let more = if self.new > NAMED_MAX as u64 { ", …" } else { "" };
-            print(&format!("new: {} ({}{more})", count(self.new, "object"), self.new_ids.join(", ")));
-        }
-        for field in &class.fields {
-            if let Some(objects) = self.changed.get(&field.state) {
-                print(&format!("changed: {} of {}", field.name, count(*objects, "object")));
-            }
-        }
-    }
+    stored: Stored,
 }
 
 impl Import<'_> {
@@ -116,14 +111,13 @@ impl Import<'_> {
         let StateImport { function_type, data, .. } = self.arguments;
         let name = TypeName::parse(function_type).map_err(|error| error.to_string())?;
         let mut lines = HashMap::new();
-        let padded = self.ids_with_leading_zeros()?;
         let mut progress = Progress::new("checked");
         self.in_batches(CHECK_BYTES, |batch| {
             for Row { line, id, .. } in batch {
                 Address::new(name.clone(), id)
                     .map_err(|error| self.mistake(&at(*line, ID, &error.to_string())))?;
                 self.class.check_id(id).map_err(|error| self.mistake(&at(*line, ID, &error)))?;
-                if let Some(other) = padded.get(id) {
+                if let Some(other) = self.stored.with_leading_zeros(id) {
                     let error = format!("`{id}` is new, but `{other}` exists: open that column as text, so that it keeps its zeros");
                     return Err(self.mistake(&at(*line, ID, &error)));
                 }
@@ -137,22 +131,36 @@ impl Import<'_> {
             progress.show(lines.len() as u64, None);
             Ok(())
         })?;
+        self.warn_of_letter_case(&lines);
         Ok(lines.len() as u64)
     }
 
-    /// Returns the stored ids that have leading zeros, keyed by the id without the zeros, as a spreadsheet
-    /// would save it. An id is left out if that short form is a stored id too.
-    fn ids_with_leading_zeros(&self) -> Result<HashMap<String, String>, Failure> {
-        let StateImport { function_type, data, .. } = self.arguments;
-        let mut numbers = HashSet::new();
-        visit_rows(data, function_type, None, |row| {
-            if row.id.bytes().all(|byte| byte.is_ascii_digit()) {
-                numbers.insert(row.id.clone());
+    /// `lines` has the line of each id.
+    fn warn_of_letter_case(&self, lines: &HashMap<String, usize>) {
+        let with_other = |(id, line): (&'_ String, &usize)| {
+            let other = self.stored.in_other_case(id)?;
+            Some((*line, format!("`{id}` is new, and differs from `{other}` only in letter case")))
+        };
+        let mut warnings: Vec<_> = lines.iter().filter_map(with_other).collect();
+        warnings.sort();
+        for (line, text) in warnings.iter().take(NAMED_MAX) {
+            print_error(&format!("warning: {}", at(*line, ID, text)));
+        }
+        if warnings.len() > NAMED_MAX {
+            let all = count(warnings.len() as u64, "new id");
+            print_error(&format!("warning: in all, {all} differ from existing ones only in letter case"));
+        }
+    }
+
+    fn preview(&self) -> Result<Summary, Failure> {
+        let mut summary = Summary::default();
+        self.in_batches(APPLY_BYTES, |batch| {
+            for row in batch {
+                summary.add_preview(row, self.stored.texts_of(&row.id).as_ref(), &self.class);
             }
             Ok(())
         })?;
-        let shortened = numbers.iter().map(|id| (id.trim_start_matches('0').to_owned(), id.clone()));
-        Ok(shortened.filter(|(short, _)| !numbers.contains(short)).collect())
+        Ok(summary)
     }
 
     fn apply(&self, total: u64, summary: &mut Summary) -> Result<(), Failure> {
@@ -173,7 +181,7 @@ impl Import<'_> {
                 }
                 outcome = outcome.and(accepted);
             }
-            progress.show(summary.set, Some(total));
+            progress.show(summary.rows(), Some(total));
             outcome
         })
     }
@@ -187,7 +195,7 @@ impl Import<'_> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         for row in rows(&self.text, &self.class).map_err(|error| self.mistake(&error))? {
-            let row = row.map_err(|error| self.mistake(&error))?;
+            let row = row.and_then(|row| self.unrounded(row)).map_err(|error| self.mistake(&error))?;
             if row.values.is_empty() {
                 continue;
             }
@@ -200,6 +208,23 @@ impl Import<'_> {
             batch.push(row);
         }
         if batch.is_empty() { Ok(()) } else { take(&batch) }
+    }
+
+    /// Puts back or refuses what a spreadsheet has rounded. JSON Lines do not come from a spreadsheet.
+    fn unrounded(&self, mut row: Row) -> Result<Row, String> {
+        if !is_csv(&self.text) {
+            return Ok(row);
+        }
+        let held = self.stored.texts_of(&row.id).unwrap_or_default();
+        for field in &self.class.fields {
+            if let Some(Some(text)) = row.values.get_mut(&field.state) {
+                let held = held.get(&field.state).and_then(Option::as_deref);
+                let exact =
+                    unrounded(text, held, &field.kind).map_err(|error| at(row.line, &field.name, &error))?;
+                *text = exact.to_owned();
+            }
+        }
+        Ok(row)
     }
 
     fn accept(&self, answer: &ObjectAnswer, row: &Row) -> Result<(), Failure> {
@@ -253,5 +278,4 @@ const CHECK_BYTES: usize = 24 * 1024;
 /// The size of a batch of rows to apply. Chosen: up to 200 objects, which a small board calls within a
 /// second.
 const APPLY_BYTES: usize = 16 * 1024;
-const NAMED_MAX: usize = 5;
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

@@ -4,6 +4,9 @@ mod cells;
 mod export;
 mod import;
 mod reader;
+mod rounding;
+mod stored;
+mod summary;
 
 pub(super) use export::{export, visit_rows};
 pub(super) use import::import;

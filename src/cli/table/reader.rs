@@ -8,7 +8,7 @@ use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::value::RawValue;
 
 use super::ID;
-use super::cells::{Decimals, id_of, text_of};
+use super::cells::{Decimals, decimals_of, id_of, is_number, text_of};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Row {
@@ -19,31 +19,39 @@ pub(super) struct Row {
 
 pub(super) type Rows<'a> = Box<dyn Iterator<Item = Result<Row, String>> + 'a>;
 
-/// Parses `text` as JSON Lines if it begins with `{`, and otherwise as CSV. Empty rows are skipped.
+/// Parses `text` as CSV or as JSON Lines. Empty rows are skipped.
 pub(super) fn rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
-    if !text.trim_start().starts_with('{') {
+    if is_csv(text) {
         return csv_rows(text, class);
     }
     let lines = text.lines().zip(1..).filter(|(json, _)| !json.trim().is_empty());
     Ok(Box::new(lines.map(|(json, line)| json_row(json, line, class))))
 }
 
+pub(super) fn is_csv(text: &str) -> bool {
+    !text.trim_start().starts_with('{')
+}
+
 fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
     let is_header = |record: &StringRecord| record.len() > 1 && record.iter().any(is_id);
     let with_header = |(separator, decimals)| {
-        let mut records = records(text, separator);
-        let header = records.by_ref().take(TITLE_ROWS_MAX).find(|(_, record)| is_header(record))?;
-        Some((header, records, decimals))
+        let mut records = records(text, separator).take(TITLE_ROWS_MAX).enumerate();
+        let (title_rows, (line, header)) = records.find(|(_, (_, record))| is_header(record))?;
+        Some((line, title_rows, header, separator, decimals))
     };
     let separators = [(b',', Decimals::Point), (b';', Decimals::Comma), (b'\t', Decimals::Unknown)];
-    let Some(((line, header), records, decimals)) = separators.into_iter().find_map(with_header) else {
+    // With a wrong separator, a later row whose text contains `,id,` looks like a header too.
+    let first = separators.into_iter().filter_map(with_header).min_by_key(|(line, ..)| *line);
+    let Some((line, title_rows, header, separator, decimals)) = first else {
         return Err(format!(
             "found no header row: it needs a column `{ID}`, and at least one of {}",
             names_of(class)
         ));
     };
     let columns = columns_of(&header, class).map_err(|error| format!("line {line}: {error}"))?;
-    let filled = records.filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
+    let body = move || records(text, separator).skip(title_rows + 1);
+    let numbers = Numbers::of(body(), &columns, decimals);
+    let filled = body().filter(|(_, record)| record.iter().any(|cell| !cell.trim().is_empty()));
     Ok(Box::new(filled.map(move |(line, record)| {
         if has_unclosed_quote(text, &record) {
             return Err(format!(
@@ -51,8 +59,50 @@ fn csv_rows<'a>(text: &'a str, class: &'a Class) -> Result<Rows<'a>, String> {
                  Close it, and write a quote inside a cell as `\"\"`"
             ));
         }
-        csv_row(line, &record, &columns, decimals)
+        csv_row(line, &record, &columns, &numbers)
     })))
+}
+
+/// Says how to read a number such as `1.250`. The column separator implies a decimal mark, but a spreadsheet
+/// can save decimal commas with any separator.
+struct Numbers {
+    decimals: Decimals,
+    /// The line and the text of the first number that has the other mark. `decimals` is unknown then.
+    contradiction: Option<(usize, String)>,
+}
+
+impl Numbers {
+    fn of(
+        mut records: impl Iterator<Item = (usize, StringRecord)>,
+        columns: &[Column<'_>],
+        implied: Decimals,
+    ) -> Self {
+        let other = match implied {
+            Decimals::Point => Decimals::Comma,
+            Decimals::Comma => Decimals::Point,
+            Decimals::Unknown => return Self { decimals: implied, contradiction: None },
+        };
+        let contradicts = |(column, cell): &(&Column<'_>, &str)| {
+            matches!(column, Column::Field(field) if is_number(&field.kind)) && decimals_of(cell) == other
+        };
+        let contradiction = records.find_map(|(line, record)| {
+            let (_, cell) = columns.iter().zip(&record).find(contradicts)?;
+            Some((line, cell.to_owned()))
+        });
+        let decimals = if contradiction.is_some() { Decimals::Unknown } else { implied };
+        Self { decimals, contradiction }
+    }
+
+    fn text_of(&self, cell: &str, kind: &str) -> Result<Option<String>, String> {
+        text_of(cell, kind, self.decimals).map_err(|error| match &self.contradiction {
+            Some((line, number)) if is_number(kind) => {
+                format!(
+                    "{error}. The column separator does not decide it, because line {line} has `{number}`"
+                )
+            }
+            _ => error,
+        })
+    }
 }
 
 /// Whether a cell spans several lines although `text` does not have it between two quotes. The CSV reader
@@ -118,7 +168,7 @@ fn csv_row(
     line: usize,
     record: &StringRecord,
     columns: &[Column<'_>],
-    decimals: Decimals,
+    numbers: &Numbers,
 ) -> Result<Row, String> {
     let mut row = Row { line, id: String::new(), values: FieldTexts::new() };
     for (position, cell) in record.iter().enumerate() {
@@ -126,7 +176,7 @@ fn csv_row(
             Column::Id => id_of(cell).map_err(|error| at(line, ID, &error))?.clone_into(&mut row.id),
             Column::Field(field) => {
                 let text =
-                    text_of(cell, &field.kind, decimals).map_err(|error| at(line, &field.name, &error))?;
+                    numbers.text_of(cell, &field.kind).map_err(|error| at(line, &field.name, &error))?;
                 row.values.extend(text.map(|text| (field.state.clone(), Some(text))));
             }
             Column::Unnamed if cell.trim().is_empty() => {}
@@ -212,6 +262,31 @@ mod tests {
         assert_eq!(read(text).unwrap(), [r#"4 007 ["a;\nb", "0.35"]"#, r#"8 8 ["x"]"#]);
         assert_eq!(read("id\ttariff\n1\t0.5").unwrap(), [r#"2 1 ["0.5"]"#]);
         assert_eq!(read("id,street_name\n1,\"a\r\n\"\"b\"\"\"").unwrap(), [r#"2 1 ["a\r\n\"b\""]"#]);
+    }
+
+    #[test]
+    fn a_text_is_neither_a_header_nor_a_sign_of_the_decimal_mark() {
+        assert_eq!(read("id;street_name\n1;\"a,id,b\"").unwrap(), [r#"2 1 ["a,id,b"]"#]);
+        assert_eq!(read("id,tariff,street_name\n1,1.250,\"0,35\"").unwrap(), [r#"2 1 ["0,35", "1.250"]"#]);
+    }
+
+    #[test]
+    fn unambiguous_numbers_may_mix_their_decimal_marks() {
+        assert_eq!(read("id,tariff\n1,0.004\n2,\"0,35\"").unwrap(), [r#"2 1 ["0.004"]"#, r#"3 2 ["0.35"]"#]);
+    }
+
+    #[test]
+    fn a_number_with_the_other_decimal_mark_makes_any_row_ambiguous() {
+        for (text, other) in
+            [("id,tariff\n1,1.250\n2,\"0,35\"", "0,35"), ("id;tariff\n1;1,250\n2;0.35", "0.35")]
+        {
+            let error = read(text).unwrap_err();
+            assert!(
+                error.starts_with("line 2, column `tariff`") && error.contains("is ambiguous"),
+                "{error}"
+            );
+            assert!(error.ends_with(&format!("line 3 has `{other}`")), "{error}");
+        }
     }
 
     #[test]

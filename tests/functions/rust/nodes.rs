@@ -10,7 +10,7 @@ use std::{fs, thread};
 
 use super::assert_says;
 use crate::functions::classes::{Home, wait_subscribed};
-use crate::functions::objects::{expect, import_of, run, topics, wait_topic};
+use crate::functions::objects::{check_tables_of_spreadsheets, expect, import_of, run, topics, wait_topic};
 use crate::support::mosquitto::free_port;
 use crate::support::node::{self, Node, PATIENCE};
 use crate::support::publisher::{Pace, ToPublish, publish};
@@ -101,6 +101,14 @@ fn an_operator_corrects_exports_imports_and_removes_an_object() {
     assert_eq!(node.ask(&["timers"])["timers"], serde_json::json!([]));
     expect(&node, &import_of(&node, &exported), 0, "new: 2 objects");
     assert_eq!(run(&node, "state export city/meter").1, exported);
+}
+
+#[test]
+fn a_table_survives_a_spreadsheet() {
+    let Some(home) = Home::new("#") else { return };
+    let mut node = node_of(&home);
+    start(&mut node, &[]);
+    check_tables_of_spreadsheets(&node);
 }
 
 #[test]
