@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 import logging
+import threading
+from typing import Any
 
 from .._calls.errors import is_of_user
 
@@ -11,25 +14,41 @@ class _Level(int):
     """A level that is told from the application's own by its identity."""
 
 
-_UNTIL_LOADED = _Level(logging.INFO)
+_OWN_LEVEL = _Level(logging.INFO)
+_BASIC_CONFIG = logging.basicConfig
+_CONFIGURING = threading.RLock()
 
 
 def before_loading() -> None:
-    """Adds no handler, because `logging.basicConfig` would then do nothing."""
-    logging.getLogger().setLevel(_UNTIL_LOADED)
+    """Adds no handler yet. `basicConfig` is replaced before the application can import it by name."""
+    logging.basicConfig = _basic_config
+    logging.getLogger().setLevel(_OWN_LEVEL)
 
 
 def before_serving() -> None:
     root = logging.getLogger()
-    if root.level is _UNTIL_LOADED:
+    if root.level is _OWN_LEVEL:
         is_untouched = all(map(_is_default, root.handlers))
         root.setLevel(logging.WARNING)
     else:
         is_untouched = root.level == logging.WARNING and not root.handlers
     if is_untouched and not _has_named_handler():
-        logging.basicConfig()
-        root.setLevel(logging.INFO)
+        _BASIC_CONFIG()
+        logging.basicConfig = _basic_config
+        root.setLevel(_OWN_LEVEL)
         root.handlers[0].addFilter(_is_shown)
+
+
+@functools.wraps(_BASIC_CONFIG)
+def _basic_config(**options: Any) -> None:
+    """Replaces FogFun's handler, beside which Python's own `basicConfig` would do nothing in a method."""
+    root = logging.getLogger()
+    with _CONFIGURING:
+        if options and len(root.handlers) == 1 and _is_shown in root.handlers[0].filters:
+            options["force"] = True
+            if root.level is _OWN_LEVEL:
+                root.setLevel(logging.WARNING)
+        _BASIC_CONFIG(**options)
 
 
 def _has_named_handler() -> bool:

@@ -161,3 +161,18 @@ class Logging(unittest.TestCase):
                 "logs.before_serving(); app.call(); logging.getLogger('library').info('hidden')"
             )
             self.assertEqual(run_in({"app.py": app}, code), expected, own)
+
+    def test_a_method_can_set_up_logging_to_a_file(self) -> None:
+        for level, expected in [("", "warned\n"), ("level=logging.INFO", "served\nlibrary\nwarned\n")]:
+            app = (
+                "import logging\nfrom logging import basicConfig\ndef call():\n"
+                f"    basicConfig(filename='own.log', format='%(message)s', {level})\n"
+                "    logging.basicConfig(filename='later.log')\n"
+                "    logging.info('served'), logging.getLogger('any').info('library')\n"
+                "    logging.warning('warned')"
+            )
+            code = (
+                "import sys; from fogfun._serving import logs; logs.before_loading(); import app;"
+                "logs.before_serving(); app.call(); sys.stderr.write('file: ' + open('own.log').read())"
+            )
+            self.assertEqual(run_in({"app.py": app}, code), f"file: {expected}", level)
