@@ -5,6 +5,7 @@
 mod rust_template;
 
 mod classes;
+mod layouts;
 mod real_broker;
 
 use std::fs::{self, File};

@@ -8,7 +8,7 @@
 //! | Python | the module `fogfun` appends them to a report: `r` or `w`, the path, and a zero byte |
 //! | JavaScript | a line of the source names the file, beside a word such as `require` or `writeFile` |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,8 @@ const JAVASCRIPT: [&str; 4] = ["js", "mjs", "cjs", "ts"];
 const JAVASCRIPT_READS: [&str; 3] = ["require(", "import", "readFile"];
 const JAVASCRIPT_WRITES: [&str; 4] = ["writeFile", "appendFile", "WriteStream", "rename"];
 const IGNORED_DIRECTORIES: [&str; 3] = ["node_modules", "target", "__pycache__"];
-/// The directory entries examined per scan, breadth first. It bounds the cost in a large tree.
+/// The directory entries examined per scan of a watched folder, breadth first. It bounds the cost in a
+/// large tree.
 const ENTRIES_MAX: usize = 2_000;
 
 /// The modification time and length of each file.
@@ -27,6 +28,8 @@ type Scan = BTreeMap<PathBuf, (Option<SystemTime>, u64)>;
 
 pub(super) struct Files {
     root: PathBuf,
+    /// Further files and folders of the application, which may lie outside of `root`.
+    others: Vec<PathBuf>,
     report: PathBuf,
     last: Scan,
     /// A changed file that is not reported yet.
@@ -42,13 +45,23 @@ enum Use {
 impl Files {
     pub(super) fn new(root: &Path, report: &Path) -> Self {
         let _none_yet = fs::remove_file(report);
-        Self { root: root.to_owned(), report: report.to_owned(), last: scan(root), changed: None }
+        let last = scan(root, &[]);
+        Self { root: root.to_owned(), others: Vec::new(), report: report.to_owned(), last, changed: None }
+    }
+
+    /// Replaces the further files and folders to watch. Call it before a build, because it may forget
+    /// changes that are not reported yet.
+    pub(super) fn watch_also(&mut self, others: Vec<PathBuf>) {
+        if others != self.others {
+            self.last = scan(&self.root, &others);
+            self.others = others;
+        }
     }
 
     /// Scans the files. Returns a changed file only once a later scan finds no more changes, because editors
     /// save in several steps.
     pub(super) fn poll_change(&mut self) -> Option<PathBuf> {
-        let before = std::mem::replace(&mut self.last, scan(&self.root));
+        let before = std::mem::replace(&mut self.last, scan(&self.root, &self.others));
         let mut paths = self.last.keys().chain(before.keys().filter(|path| !self.last.contains_key(*path)));
         let Some(path) = paths.find(|path| before.get(*path) != self.last.get(*path) && self.counts(path))
         else {
@@ -95,14 +108,31 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."))
 }
 
-fn scan(root: &Path) -> Scan {
+fn scan(root: &Path, others: &[PathBuf]) -> Scan {
     let mut files = Scan::new();
-    let mut directories = vec![root.to_owned()];
-    let mut next = 0;
+    let mut seen = BTreeSet::new();
+    scan_folder(root, &mut seen, &mut files);
+    for path in others {
+        match fs::metadata(path) {
+            Ok(found) if found.is_file() => {
+                files.insert(path.clone(), (found.modified().ok(), found.len()));
+            }
+            _ => scan_folder(path, &mut seen, &mut files),
+        }
+    }
+    files
+}
+
+/// Adds the files below `root`, except in the folders that are `seen`. A link may lead to one of those.
+fn scan_folder(root: &Path, seen: &mut BTreeSet<PathBuf>, files: &mut Scan) {
+    let mut directories = VecDeque::from([root.to_owned()]);
     let mut budget = ENTRIES_MAX;
-    let mut seen: BTreeSet<PathBuf> = root.canonicalize().into_iter().collect();
-    while let Some(directory) = directories.get(next).cloned() {
-        next += 1;
+    while budget > 0
+        && let Some(directory) = directories.pop_front()
+    {
+        if !directory.canonicalize().is_ok_and(|real| seen.insert(real)) {
+            continue;
+        }
         for entry in fs::read_dir(directory).into_iter().flatten().flatten().take(budget) {
             budget -= 1;
             let path = entry.path();
@@ -110,13 +140,10 @@ fn scan(root: &Path) -> Scan {
             if found.is_file() {
                 files.insert(path, (found.modified().ok(), found.len()));
             } else if found.is_dir() && !is_ignored(&path) {
-                // A link may lead to a directory that is scanned already.
-                let is_new = path.canonicalize().is_ok_and(|real| seen.insert(real));
-                directories.extend(is_new.then_some(path));
+                directories.push_back(path);
             }
         }
     }
-    files
 }
 
 fn is_ignored(directory: &Path) -> bool {

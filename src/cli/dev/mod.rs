@@ -8,7 +8,7 @@
 //! | change | reaction |
 //! |---|---|
 //! | a source or data file | the node reloads its programs, and stays connected to its brokers |
-//! | a source file of a Cargo package | `cargo build`, then the node restarts |
+//! | a source file of a Cargo package or of its path dependencies | `cargo build`, then the node restarts |
 //! | the module file, or the wiring of classes or objects | the node restarts |
 //!
 //! A module that does not parse, or a build that fails, leaves the previous node running. A temporary broker
@@ -103,6 +103,7 @@ impl Runner<'_> {
         let report =
             std::path::absolute(self.node.data().join("opened-files")).map_err(|error| error.to_string())?;
         let mut files = Files::new(directory, &report);
+        files.watch_also(self.node.other_sources());
         if !self.node.build()? {
             return Ok(Exit::Failed);
         }
@@ -130,6 +131,7 @@ impl Runner<'_> {
             std::thread::sleep(tick.saturating_duration_since(Instant::now()));
             let Some(changed) = files.poll_change() else { continue };
             print(&format!("{} changed: reloading", changed.display()));
+            files.watch_also(self.node.other_sources());
             match read() {
                 Err(Failure(_, errors)) => print_error(&format!("{errors}\n{NOT_RELOADED}")),
                 Ok((text, _, review)) if text == running && self.node.reload_programs() => {

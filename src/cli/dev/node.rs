@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::debugger::Debugger;
 use crate::cli::arguments::Dev;
+use crate::cli::cargo::Project;
 use crate::cli::print_error;
 use crate::cli::temporary::TemporaryDirectory;
 use crate::cli::wiring::OPENED_FILES_VARIABLE;
@@ -58,6 +59,12 @@ impl<'a> NodeProcess<'a> {
 
     pub(super) fn data(&self) -> &Path {
         self.dry_data.as_ref().map_or(&self.arguments.data, |directory| &directory.path)
+    }
+
+    /// The files and folders beside its own package from which an application in Rust is built.
+    pub(super) fn other_sources(&self) -> Vec<PathBuf> {
+        let directory = self.manifest.as_deref().and_then(Path::parent);
+        directory.map(|directory| Project::read(directory).other_sources()).unwrap_or_default()
     }
 
     /// Compiles an application in Rust. Returns `false` if Cargo reported errors.
