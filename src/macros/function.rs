@@ -108,12 +108,18 @@ impl Members {
         let place = place(ident);
         let entities = entities(&mut constant.attrs)?;
         let keys = take(&mut constant.attrs, "egress").first().map(Keys::of).transpose()?.unwrap_or_default();
-        self.declarations.push(match last_name(&constant.ty).as_str() {
+        let declaration = match last_name(&constant.ty).as_str() {
             "Output" | "Service" => quote!(#class.add_egress(Self::#ident, #name, #place, #keys, #entities);),
             "Task" => quote_spanned!(ident.span()=> #class.add_task(Self::#ident);),
             "Windows" => quote!(#class.add_windows(&Self::#ident, #name, #place);),
+            "PersistedTable" | "PersistedAppendingBuffer" => {
+                quote!(#class.add_table(Self::#ident.stored_name(), #name, #place);)
+            }
             _ => return Ok(()),
-        });
+        };
+        // The compiler evaluates a member's `#[cfg]` only after this macro has run.
+        let conditions = constant.attrs.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+        self.declarations.push(quote!(#(#conditions)* #declaration));
         Ok(())
     }
 

@@ -41,7 +41,8 @@ pub fn state(item: TokenStream) -> TokenStream {
 /// | `#[stored("remind")]` | under this stored name, after a rename |
 ///
 /// The `impl` also declares its constants of the types `Output`, `Service` and `Task`. The attributes
-/// `#[egress(…)]` and `#[home_assistant(…)]` give them further keys.
+/// `#[egress(…)]` and `#[home_assistant(…)]` give them further keys. Declare the object's tables and buffers
+/// here too, because schedules and `fogfun check` know only these.
 #[proc_macro_attribute]
 pub fn function(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let expanded = function::expand(parse_macro_input!(arguments), parse_macro_input!(item));

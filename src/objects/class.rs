@@ -7,6 +7,7 @@ use fogfun_core::{Summary, TypeName, TypedValue, Windows};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use smol_str::SmolStr;
 
 use crate::Result;
 use crate::egress::{Egress, ValueKind, placeholders_in};
@@ -35,6 +36,7 @@ pub struct Class {
     pub(crate) egresses: Vec<Egress>,
     pub(crate) tasks: Vec<(&'static str, Work)>,
     pub(crate) windows: Vec<WindowsConstant>,
+    pub(crate) tables: Vec<TableConstant>,
     /// The errors in the class's declaration. Each begins with its file and line.
     pub(crate) mistakes: Vec<String>,
 }
@@ -44,6 +46,13 @@ pub(crate) type Work = Box<dyn AsyncOperation>;
 
 pub(crate) struct WindowsConstant {
     pub(crate) state: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) place: &'static str,
+}
+
+/// A `PersistedTable` or a `PersistedAppendingBuffer`.
+pub(crate) struct TableConstant {
+    pub(crate) state: SmolStr,
     pub(crate) name: &'static str,
     pub(crate) place: &'static str,
 }
@@ -155,6 +164,7 @@ impl Class {
             egresses: Vec::new(),
             tasks: Vec::new(),
             windows: Vec::new(),
+            tables: Vec::new(),
             mistakes,
         }
     }
@@ -220,6 +230,10 @@ impl Class {
 
     pub fn add_windows<A>(&mut self, windows: &Windows<A>, name: &'static str, place: &'static str) {
         self.windows.push(WindowsConstant { state: windows.name(), name, place });
+    }
+
+    pub fn add_table(&mut self, state: &SmolStr, name: &'static str, place: &'static str) {
+        self.tables.push(TableConstant { state: state.clone(), name, place });
     }
 }
 

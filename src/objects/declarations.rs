@@ -51,6 +51,9 @@ pub(crate) struct DeclaredClass {
     pub(crate) windows: BTreeMap<String, bool>,
     /// The result type of each state of windows with `reduce`. Only Rust declares it.
     pub(crate) window_types: BTreeMap<String, Shape>,
+    /// The tables and buffers of an object in Rust, by the name of the state that stores each.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tables: BTreeMap<String, DeclaredTable>,
     /// The class's methods, by the name under which their calls are stored.
     pub(crate) methods: BTreeMap<String, DeclaredMethod>,
 }
@@ -68,6 +71,13 @@ pub(crate) struct DeclaredField {
     pub(crate) topic: Option<String>,
     /// Whether the field is an entity of Home Assistant; `None` if an earlier version wrote the JSON.
     pub(crate) has_entity: Option<bool>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DeclaredTable {
+    /// The name of the constant.
+    pub(crate) name: String,
+    pub(crate) place: String,
 }
 
 #[derive(Serialize, Deserialize)]

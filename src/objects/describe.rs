@@ -6,9 +6,10 @@ use fogfun_core::admin::objects as for_operator;
 use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::{Map, Value, json};
 
-use crate::class::{Method, Parameter, Role};
+use crate::class::{Method, Parameter, Role, TableConstant};
 use crate::declarations::{
-    Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, Language, VERSION,
+    Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredParameter, DeclaredTable, Language,
+    VERSION,
 };
 use crate::fields::StoredField;
 use crate::served_class::ServedClass;
@@ -38,6 +39,7 @@ fn of_class(ServedClass { class, fields, .. }: &ServedClass) -> DeclaredClass {
         place: class.place.to_owned(),
         id: class.id.clone(),
         fields: fields.iter().map(|field| (field.state.to_string(), of_field(field))).collect(),
+        tables: class.tables.iter().map(of_table).collect(),
         methods: fields.iter().filter_map(of_setter).collect(),
         ..DeclaredClass::default()
     };
@@ -62,6 +64,10 @@ fn of_field(field: &StoredField) -> DeclaredField {
         topic: topic_of(field),
         has_entity: Some(!field.declared.entities.is_empty()),
     }
+}
+
+fn of_table(table: &TableConstant) -> (String, DeclaredTable) {
+    (table.state.to_string(), DeclaredTable { name: table.name.to_owned(), place: table.place.to_owned() })
 }
 
 fn of_setter(field: &StoredField) -> Option<(String, DeclaredMethod)> {
@@ -108,6 +114,7 @@ fn class_for_operator(served: &ServedClass) -> for_operator::Class {
     for_operator::Class {
         id,
         fields: served.fields.iter().map(field_for_operator).collect(),
+        tables: served.class.tables.iter().map(|table| table.state.to_string()).collect(),
         own_topics,
         other_topics,
     }

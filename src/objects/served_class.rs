@@ -160,9 +160,15 @@ impl ServedClass {
         self.fields.iter().map(|field| field.state.clone()).chain(others.map(SmolStr::new_static))
     }
 
+    /// Whether the object has a stored value, or an entry in one of its tables.
     pub(crate) fn exists(&self, context: &mut Context<'_>) -> Result<bool> {
         for state in self.states() {
             if context.stored(&state, |_| ())?.is_some() {
+                return Ok(true);
+            }
+        }
+        for table in &self.class.tables {
+            if context.had_entries(&table.state)? {
                 return Ok(true);
             }
         }
@@ -174,6 +180,9 @@ impl ServedClass {
     pub(crate) fn forget(&self, context: &mut Context<'_>) -> Result {
         for state in self.states() {
             context.store(&state, None)?;
+        }
+        for table in &self.class.tables {
+            context.clear_entries(&table.state)?;
         }
         for egress in self.own_egresses(Some(context.self_address().id())) {
             context.egress(

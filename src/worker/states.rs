@@ -318,6 +318,10 @@ impl StateAccess for StateView<'_> {
         })
     }
 
+    fn has_entries(&mut self, name: &str) -> Result<bool, FunctionError> {
+        Ok(self.states.state(name).table(self.address).has_entries(self.base, self.now_ms)?)
+    }
+
     fn last(&mut self, name: &str) -> Result<Option<Payload>, BaseError> {
         self.states.state(name).table(self.address).last(self.base)
     }

@@ -126,6 +126,19 @@ impl Table {
         Ok((whole.bytes <= account_bytes).then_some(whole.entries))
     }
 
+    /// Whether the table has an unexpired entry. It reads only up to the first one. A damaged entry counts,
+    /// so that the call which reads it reports the damage.
+    pub(super) fn has_entries(&self, base: &dyn BaseRead, now_ms: u64) -> Result<bool, BaseError> {
+        let mut is_found = self.in_memory().any(|(_, value)| !value.is_expired(now_ms));
+        if !is_found && self.copy.is_none() {
+            self.scan_unchanged(base, &mut |_, value| {
+                is_found = decode_state(value).is_none_or(|value| !value.is_expired(now_ms));
+                !is_found
+            })?;
+        }
+        Ok(is_found)
+    }
+
     /// Whether the part of the table that is in memory, deletes included, takes more than `bytes_max`.
     pub(super) fn is_known_to_exceed(&self, bytes_max: usize) -> bool {
         self.copy.as_ref().map_or(self.changes_bytes, |copy| copy.bytes) > bytes_max

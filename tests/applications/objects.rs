@@ -16,6 +16,7 @@ fn main() -> std::process::ExitCode {
         Ok("mixed") => App::new("fast").with::<Stock>(),
         Ok("desk") => App::new("hotel").port(port()).with::<Desk>(),
         Ok("visits") => App::new("city").zone("Europe/Berlin").with::<Visit>(),
+        Ok("gate") => App::new("city").with::<Gate>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         _ => App::new("city").with::<Meter>(),
@@ -166,6 +167,32 @@ impl Visit {
     #[on("in/{id}")]
     fn arrive(&mut self, cx: &mut Cx<Self>) {
         self.seen = Some(cx.now().timestamp());
+    }
+}
+
+/// Stores only a table.
+#[derive(Default, State)]
+struct Gate {}
+
+#[function("city/gate")]
+impl Gate {
+    const SEEN: PersistedTable<u8, bool> = PersistedTable::new("seen");
+    const REPORT: Output<String> = Output::new("out/{id}");
+
+    #[on("in/{id}")]
+    fn badge(&self, cx: &mut Cx<Self>, number: u8) -> Result {
+        Self::SEEN.set(cx, &number, true)?;
+        if number == u8::MAX {
+            cx.forget();
+        }
+        Ok(())
+    }
+
+    #[on_schedule(every = "1 s")]
+    fn report(&self, cx: &mut Cx<Self>) -> Result {
+        let seen = Self::SEEN.keys(cx)?;
+        cx.publish(Self::REPORT, format!("{seen:?}"));
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ mod inputs;
 mod nodes;
 mod questions;
 mod storage;
+mod tables;
 mod twins;
 
 use fogfun::compute::helper::Provider as _;

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::ID;
 use super::cells::{guarded, guarded_id, is_number, quoted};
 use crate::cli::arguments::StateExport;
-use crate::cli::{Exit, Failure, addresses, ask};
+use crate::cli::{Exit, Failure, addresses, ask, print_error};
 
 pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
     if arguments.json && arguments.decimal_comma {
@@ -36,6 +36,11 @@ pub(in crate::cli) fn export(arguments: &StateExport) -> Result<Exit, Failure> {
         })?
     };
     written(out.flush())?;
+    for table in class.iter().flat_map(|class| &class.tables) {
+        print_error(&format!(
+            "note: the export leaves out the table or buffer `{table}`. `fogfun state list` shows its entries"
+        ));
+    }
     ask::whole(&lacks, Exit::Done)
 }
 

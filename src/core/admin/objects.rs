@@ -106,6 +106,9 @@ pub struct Class {
     /// The object id that the class's topics and schedules have by default.
     pub id: Option<String>,
     pub fields: Vec<Field>,
+    /// The state names of the tables and buffers of an object in Rust.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<String>,
     /// The retained topics that are cleared when an object is removed; `other_topics` are those that cannot
     /// be. `{id}` stands for the object's id.
     pub own_topics: Vec<String>,

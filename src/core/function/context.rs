@@ -452,6 +452,18 @@ impl Context<'_> {
         )
     }
 
+    /// Whether a table or buffer had an entry before this invocation. This renews no expiration.
+    #[doc(hidden)]
+    pub fn had_entries(&mut self, name: &str) -> Result<bool, FunctionError> {
+        self.state.has_entries(name)
+    }
+
+    /// Removes all entries of a table or buffer.
+    #[doc(hidden)]
+    pub fn clear_entries(&mut self, name: &SmolStr) -> Result<(), FunctionError> {
+        self.stage(name, Change::Clear)
+    }
+
     /// Reads one entry, including this invocation's writes.
     pub(crate) fn read<T>(
         &mut self,

@@ -169,6 +169,14 @@ pub trait StateAccess {
     /// If storage cannot be read, or the entries do not fit in memory.
     fn entries(&mut self, name: &str) -> Result<BTreeMap<Payload, StateValue>, FunctionError>;
 
+    /// Whether a table or buffer has an entry.
+    ///
+    /// # Errors
+    /// As [`entries`](Self::entries).
+    fn has_entries(&mut self, name: &str) -> Result<bool, FunctionError> {
+        Ok(!self.entries(name)?.is_empty())
+    }
+
     /// An upper bound of a buffer's subkeys. `None` implies that the buffer is empty.
     ///
     /// # Errors

@@ -133,6 +133,13 @@ impl<K: TableKey, V: Value> PersistedTable<K, V> {
         context.stage(name, Change::Clear)
     }
 
+    /// The name under which the entries are stored.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn stored_name(&self) -> &SmolStr {
+        &self.name
+    }
+
     /// Returns the state's name. Fails if the function also uses that name for another kind of state.
     fn name(&self, context: &mut Context<'_>) -> Result<&SmolStr, FunctionError> {
         context.note_kind(&self.name, StateKind::Table)?;

@@ -35,6 +35,7 @@ fn bench(ear: &Ear) -> Bench {
                 ["get", key] => read.extend(TABLE.get(context, key)?),
                 ["values"] => read.extend(TABLE.values(context)?),
                 ["view"] => read.extend(BUFFER.view(context)?),
+                ["any", name] => read.push(context.had_entries(name)?.into()),
                 _ => unreachable!("{command}"),
             }
         }
@@ -86,6 +87,26 @@ fn large_tables_and_buffers_work_by_the_entry_and_refuse_the_rest() {
         }
         assert_eq!(stored(&mut bench), 2 * entries + 1);
     }
+}
+
+#[test]
+fn a_table_of_any_size_has_entries_until_they_are_removed_or_expire() {
+    let ear = Ear::default();
+    let mut bench = bench(&ear);
+    fill(&mut bench, 2_000);
+    run(&mut bench, "y", "put a 1");
+    bench.fold();
+    bench.restart(1);
+    ear.take();
+    run(&mut bench, "x", "any table,any buffer,any other");
+    run(&mut bench, "y", "any table,remove a");
+    run(&mut bench, "y", "any table,put b 1");
+    run(&mut bench, "y", "any table");
+    assert_eq!(ear.take(), ["x [1, 1, 0]", "y [1]", "y [0]", "y [1]"]);
+    bench.pass_time(Duration::from_millis(LIFE_MS));
+    run(&mut bench, "x", "any table");
+    run(&mut bench, "y", "any table");
+    assert_eq!(ear.take(), ["x [0]", "y [0]"]);
 }
 
 #[test]

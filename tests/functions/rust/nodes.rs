@@ -112,6 +112,19 @@ fn a_table_survives_a_spreadsheet() {
 }
 
 #[test]
+fn an_object_with_only_a_table_gets_its_ticks_and_an_export_names_the_table() {
+    let Some(home) = Home::new("#") else { return };
+    let mut node = node_of(&home);
+    start(&mut node, &[("OBJECTS", "gate")]);
+    ingress::send(home.broker.port, "in/north", "0", false);
+    wait_topic(&home.out, "out/north", "[0]");
+    expect(&node, "state export city/gate", 0, "leaves out the table or buffer `seen`");
+    // The call that removes the object writes to the table too.
+    ingress::send(home.broker.port, "in/north", "255", false);
+    wait_until("the table is gone", PATIENCE, || !run(&node, "state list city/gate").1.contains("north"));
+}
+
+#[test]
 fn an_operator_imports_a_local_time_and_gets_a_renamed_field_by_either_name() {
     let Some(home) = Home::new("#") else { return };
     let mut node = node_of(&home);
