@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 use types::Comparison;
 
-use crate::declarations::{Declarations, DeclaredClass, DeclaredField, DeclaredMethod, VERSION};
+use crate::declarations::{
+    Declarations, DeclaredClass, DeclaredField, DeclaredMethod, DeclaredTable, VERSION,
+};
 
 /// The `spec` of a rename in `module.yaml`.
 pub type Rename = BTreeMap<String, String>;
@@ -112,6 +114,9 @@ impl ClassEdit<'_> {
         for (state, is_reduced) in &self.before.windows {
             warnings.extend(self.of_windows(state, *is_reduced));
         }
+        for (state, table) in &self.before.tables {
+            warnings.extend(self.of_table(state, table));
+        }
         for (stored, method) in &self.before.methods {
             warnings.extend(self.of_method(stored, method));
         }
@@ -121,7 +126,7 @@ impl ClassEdit<'_> {
     fn of_id(&self) -> Option<String> {
         let Self { before, now, .. } = self;
         let id = before.id.as_ref()?;
-        if now.id.as_ref()? == id || before.fields.is_empty() {
+        if now.id.as_ref()? == id || before.fields.is_empty() && before.tables.is_empty() {
             return None;
         }
         let text = format!(
@@ -182,6 +187,21 @@ impl ClassEdit<'_> {
             _ => Vec::new(),
         };
         problems.iter().map(|problem| at(&class.place, problem)).collect()
+    }
+
+    fn of_table(&self, state: &str, table: &DeclaredTable) -> Option<String> {
+        let class = self.now;
+        if class.tables.contains_key(self.present_state(state)) {
+            return None;
+        }
+        let namesake = class.tables.values().find(|it| it.name == table.name);
+        let heir = namesake.or_else(|| only_new(&self.before.tables, &class.tables));
+        let text = format!(
+            "the table or buffer `{state}` of {} is gone, so its stored entries would not be read. {}",
+            class.name,
+            class.language.keep_table(state)
+        );
+        Some(at(heir.map_or(&class.place, |heir| &heir.place), &text))
     }
 
     fn of_method(&self, stored: &str, method: &DeclaredMethod) -> Vec<String> {

@@ -20,6 +20,9 @@ pub(crate) use tracer::Tracer;
 pub enum Shape {
     /// Any value, or a type that does not tell its form.
     Any,
+    /// An enum with `#[serde(tag)]`, which tells only that key. Its JSON is `["Any", key]`, which earlier
+    /// versions read as `Any`.
+    Tagged(String),
     /// A type without parts, such as a number or a time.
     Scalar(Kind),
     Optional(Box<Shape>),
@@ -67,7 +70,7 @@ impl Shape {
     /// Returns the kind that Python has for this type, in which all integers are `Int`.
     pub(crate) fn kind(&self) -> Kind {
         match self {
-            Self::Any => Kind::Any,
+            Self::Any | Self::Tagged(_) => Kind::Any,
             Self::Scalar(kind) if kind.integer_range().is_some() => Kind::Int,
             Self::Scalar(Kind::F32) => Kind::Float,
             Self::Scalar(Kind::CivilDateTime) => Kind::Timestamp,
@@ -94,7 +97,7 @@ impl From<Shape> for Value {
             Shape::Optional(item) | Shape::List(item) | Shape::Set(item) => list.push((*item).into()),
             Shape::Map(key, item) => list.extend([Self::from(*key), Self::from(*item)]),
             Shape::Tuple(parts) | Shape::Union(parts) => list.extend(parts.into_iter().map(Self::from)),
-            Shape::Struct(name) => list.push(name.into()),
+            Shape::Struct(name) | Shape::Tagged(name) => list.push(name.into()),
             Shape::Choice(values) => list.extend(values),
             Shape::Enum(members) => list.extend(members.into_iter().map(|member| json!(member))),
         }
@@ -111,6 +114,7 @@ impl From<Value> for Shape {
         let boxed = |part: &Value| Box::new(Self::from(part.clone()));
         let member = |pair: &Value| (pair[0].as_str().unwrap_or_default().to_owned(), pair[1].clone());
         match (Kind::deserialize(kind).unwrap_or_default(), parts) {
+            (Kind::Any, [Value::String(tag)]) => Self::Tagged(tag.clone()),
             (Kind::Any, _) => Self::Any,
             (Kind::Optional, [item]) => Self::Optional(boxed(item)),
             (Kind::List, [item]) => Self::List(boxed(item)),

@@ -37,6 +37,8 @@ impl<'a> Comparison<'a> {
         let inner = format!("{path}[…]");
         match (old, new) {
             (_, Shape::Any) => Vec::new(),
+            (_, Shape::Tagged(tag)) if self.may_have_key(old, tag) => Vec::new(),
+            (_, Shape::Tagged(_)) => vec![self.unfit(old, new, path)],
             (Shape::Enum(old), Shape::Enum(new)) if let Some(member) = changed_member(old, new) => {
                 vec![format!(
                     "the member `{member}` of {path} has another value, so stored values would change their \
@@ -70,6 +72,20 @@ impl<'a> Comparison<'a> {
             }
             _ if self.is_wider(old, new) => Vec::new(),
             _ => vec![self.unfit(old, new, path)],
+        }
+    }
+
+    /// Whether the stored values of `old` may all be JSON objects with this key. That includes `Any`, as
+    /// which earlier versions declared an enum with a tag.
+    fn may_have_key(&self, old: &Shape, key: &str) -> bool {
+        match old {
+            Shape::Any | Shape::Map(..) => true,
+            Shape::Tagged(tag) => tag == key,
+            Shape::Struct(name) => {
+                self.before.get(name).is_none_or(|attributes| attributes.contains_key(key))
+            }
+            Shape::Union(options) => options.iter().all(|option| self.may_have_key(option, key)),
+            _ => false,
         }
     }
 

@@ -49,6 +49,13 @@ impl Language {
         }
     }
 
+    pub(super) fn keep_table(self, state: &str) -> String {
+        match self {
+            Python => "A class in Python has no tables, so first move the entries into a field".to_owned(),
+            Rust => format!("If you have renamed it, give it the name \"{state}\" again"),
+        }
+    }
+
     pub(super) fn keep_method(self, stored: &str) -> String {
         match self {
             Python => format!("mark it with `@stored(name=\"{stored}\")`"),
@@ -100,6 +107,7 @@ impl Language {
             (_, Shape::Choice(values)) => self.choices_text(values.iter()),
             (_, Shape::Enum(members)) => self.choices_text(members.iter().map(|(_, value)| value)),
             (_, Shape::Union(options)) => all(options, " | "),
+            (_, Shape::Tagged(tag)) => format!("an enum with the tag \"{tag}\""),
             (Python, Shape::Any) => "Any".to_owned(),
             (Python, Shape::Scalar(kind)) => kind.to_string(),
             (Python, Shape::Optional(item)) => format!("{} | None", of(item)),

@@ -79,7 +79,7 @@ impl Walk<'_> {
         let found = (self.probe)(&self.path, None);
         let traced = match found.form {
             _ if self.path.len() > DEPTH_MAX => self.any(),
-            Form::Any => self.any(),
+            Form::Any => self.tagged().unwrap_or_else(|| self.any()),
             Form::Unit => sampled(Shape::Scalar(Kind::Unit), "null"),
             Form::Scalar(Kind::Text) => self.text(),
             Form::Scalar(kind @ Kind::CivilDateTime) => {
@@ -117,6 +117,15 @@ impl Walk<'_> {
     fn any(&self) -> TracedType {
         let sample = ["null", "1", "\"1\"", "{}", "[]"].into_iter().find(|it| self.refusal(it).is_none());
         TracedType { shape: Shape::Any, sample: sample.map(str::to_owned) }
+    }
+
+    /// Recognises an enum with `#[serde(tag)]` by serde's errors, which also name the tag.
+    fn tagged(&self) -> Option<TracedType> {
+        if !self.refusal("1")?.contains("expected internally tagged enum") {
+            return None;
+        }
+        let tag = quoted_after("missing field `", &self.refusal("{}")?)?;
+        Some(TracedType { shape: Shape::Tagged(tag), sample: None })
     }
 
     fn text(&self) -> TracedType {

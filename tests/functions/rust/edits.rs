@@ -339,8 +339,62 @@ fn of_windows() -> Vec<Case> {
     ]
 }
 
+fn of_tags() -> Vec<Case> {
+    macro_rules! tagged {
+        ($($keys:tt)*) => {
+            meter!({ mode: Option<Mode> }, #[derive(Serialize, Deserialize)] #[serde($($keys)*)] enum Mode {
+                Eco,
+                Hot { celsius: f64 },
+            })
+        };
+    }
+    let tagged = tagged!(tag = "type");
+    let released = tagged.replace(r#"["Any","type"]"#, r#"["Any"]"#);
+    assert_ne!(released, tagged);
+    let with_key =
+        meter!({ mode: Option<Mode> }, #[derive(Serialize, Deserialize)] struct Mode { r#type: String });
+    vec![
+        warns("Meter.mode was … is now `an enum with the tag \"type\"`").rust(
+            &mode!(Eco, Hot { celsius: f64 }),
+            tagged.clone(),
+            "Keep the old field",
+        ),
+        warns("was `Eco` and is now").rust(&mode!(Eco), tagged.clone(), ""),
+        warns("the tag \"type\" … the tag \"kind\"").rust(&tagged, tagged!(tag = "kind"), ""),
+        warns("was `an enum with the tag").rust(&tagged, mode!(Eco), "Keep the old field"),
+        warns("Meter.mode was `Eco`").rust(&mode!(Eco), tagged!(tag = "type", content = "value"), ""),
+        quiet().rust(&tagged, tagged.clone(), ""),
+        quiet().rust(&released, tagged.clone(), ""),
+        quiet().rust(&with_key, tagged, ""),
+    ]
+}
+
+fn of_tables() -> Vec<Case> {
+    let seen = meter!({} { const SEEN: PersistedTable<String, i64> = PersistedTable::new("seen"); });
+    let known = meter!({} { const SEEN: PersistedTable<String, i64> = PersistedTable::new("known"); });
+    let log = meter!({} { const LOG: PersistedAppendingBuffer<i64> = PersistedAppendingBuffer::new("log"); });
+    // The release 0d7a165 declared no tables.
+    let released = meter!({});
+    vec![
+        warns("`seen` of Meter is gone").rust(&seen, known.clone(), "edits.rs: … the name \"seen\""),
+        warns("`log` of Meter is gone").rust(&log, meter!({}), ""),
+        quiet().rust(
+            &seen,
+            meter!({} { const ALL: PersistedTable<String, i64> = PersistedTable::new("seen"); }),
+            "",
+        ),
+        quiet()
+            .renaming(json!({"function": "home/meter", "state": "known", "formerly": "seen"}))
+            .rust(&seen, known, ""),
+        quiet().rust(&released, seen, ""),
+    ]
+}
+
 fn cases() -> Vec<Case> {
-    [of_classes(), of_fields(), of_inner_types(), of_methods(), of_windows()].into_iter().flatten().collect()
+    [of_classes(), of_fields(), of_inner_types(), of_tags(), of_methods(), of_windows(), of_tables()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 #[test]
