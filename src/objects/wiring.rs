@@ -84,8 +84,9 @@ impl Wiring {
             }
             InputKind::Schedule(keys) => {
                 let mut entry = json!({"name": method.stored, "targets": [class.function_type.as_str()]});
-                let has_state =
-                    !served.fields.is_empty() || class.methods.iter().any(|it| it.windows().is_some());
+                let has_state = !served.fields.is_empty()
+                    || !class.tables.is_empty()
+                    || class.methods.iter().any(|it| it.windows().is_some());
                 match keys["id"].as_str().or(class.id.as_deref()) {
                     Some(id) => entry["id"] = id.into(),
                     None if has_state => entry["ids"] = "all".into(),
