@@ -11,12 +11,12 @@ use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnsw
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_core::{Address, Context, TypedValue};
-use jiff::Timestamp;
-use jiff::civil::DateTime;
+use serde_json::Value;
 
 use crate::Result;
 use crate::encoding::json_value;
 use crate::fields::{State, StoredField, announce_controls};
+use crate::lenient::Respeller;
 use crate::served_class::ServedClass;
 use crate::shape::{Kind, Shape};
 
@@ -153,8 +153,8 @@ impl<'a> BuiltInCall<'a, '_> {
     /// Reads a text as `fogfun state export` writes it, and returns the field's new JSON.
     fn assign(&mut self, index: usize, text: Option<&str>) -> Result<Vec<u8>> {
         let field = &self.served.fields[index];
-        let instant = text.and_then(|text| instant_of(text, field, self.context));
-        let text = instant.as_deref().or(text);
+        let zoned = text.and_then(|text| self.with_offsets(text, field));
+        let text = zoned.as_deref().or(text);
         let slot = self.object.slot(index);
         if let Some(key) = text.and_then(|text| slot.unknown_key(text)) {
             return Err(format!("`{}` has no field `{key}`", field.declared.name).into());
@@ -179,6 +179,19 @@ impl<'a> BuiltInCall<'a, '_> {
         self.json(index)
     }
 
+    /// Reads each `Timestamp` in a text as in a record, so a time without an offset is in the application's
+    /// zone. Returns `None` if the text needs no change.
+    fn with_offsets(&self, text: &str, field: &StoredField) -> Option<String> {
+        let parsed = if field.is_json { serde_json::from_str(text).ok() } else { None };
+        let json: Value = parsed.unwrap_or_else(|| text.into());
+        let respeller = Respeller::of_timestamps(&self.served.structs, self.context);
+        match respeller.respelled(json.clone(), &field.shape) {
+            unchanged if unchanged == json => None,
+            Value::String(time) => Some(time),
+            other => Some(other.to_string()),
+        }
+    }
+
     fn json(&mut self, index: usize) -> Result<Vec<u8>> {
         let mut json = Vec::new();
         self.served.fields[index].write(self.object.slot(index), &mut json)?;
@@ -192,18 +205,8 @@ impl<'a> BuiltInCall<'a, '_> {
     }
 }
 
-/// For a `Timestamp` field, reads a time without a UTC offset, as spreadsheets write it, in the application's
-/// time zone.
-fn instant_of(text: &str, field: &StoredField, context: &Context<'_>) -> Option<String> {
-    if *field.shape.present() != Shape::Scalar(Kind::Timestamp) || text.parse::<Timestamp>().is_ok() {
-        return None;
-    }
-    let local: DateTime = text.parse().ok()?;
-    Some(context.now().time_zone().to_timestamp(local).ok()?.to_string())
-}
-
 /// Compares two JSON texts by value, because equal hash maps may write their entries in different orders.
 fn is_same_json(one: &[u8], other: &[u8]) -> bool {
-    let parsed = |json| serde_json::from_slice::<serde_json::Value>(json).ok();
+    let parsed = |json| serde_json::from_slice::<Value>(json).ok();
     one == other || parsed(one).is_some_and(|one| Some(one) == parsed(other))
 }

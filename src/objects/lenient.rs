@@ -30,11 +30,23 @@ pub(crate) struct Respeller<'a> {
     structs: &'a Structs,
     /// The zone of a time without an offset.
     zone: TimeZone,
+    scope: Scope,
+}
+
+#[derive(PartialEq, Eq)]
+enum Scope {
+    Everything,
+    /// Only a `Timestamp` is rewritten, so that an operator's mistake in another value stays an error.
+    Timestamps,
 }
 
 impl<'a> Respeller<'a> {
     pub(crate) fn new(structs: &'a Structs, context: &Context<'_>) -> Self {
-        Self { structs, zone: context.now().time_zone().clone() }
+        Self { structs, zone: context.now().time_zone().clone(), scope: Scope::Everything }
+    }
+
+    pub(crate) fn of_timestamps(structs: &'a Structs, context: &Context<'_>) -> Self {
+        Self { scope: Scope::Timestamps, ..Self::new(structs, context) }
     }
 
     /// Returns the JSON in the spelling that a type of this shape accepts, as far as it has one.
@@ -45,7 +57,7 @@ impl<'a> Respeller<'a> {
 
     fn respell(&self, json: &mut Value, shape: &Shape) {
         match (shape, json) {
-            (Shape::Optional(inner), json) if is_no_value(json, inner) => *json = Value::Null,
+            (Shape::Optional(inner), json) if self.is_absent(json, inner) => *json = Value::Null,
             (Shape::Optional(inner), json) => self.respell(json, inner),
             (Shape::Struct(name), Value::Object(fields)) => self.respell_fields(fields, name),
             (Shape::List(shape) | Shape::Set(shape), Value::Array(items)) => {
@@ -71,7 +83,7 @@ impl<'a> Respeller<'a> {
         for (key, attribute) in self.structs.get(name).into_iter().flatten() {
             let Some(field) = fields.get_mut(key) else { continue };
             let has_default = !attribute.is_required && !attribute.shape.is_optional();
-            if has_default && is_no_value(field, &attribute.shape) {
+            if has_default && self.is_absent(field, &attribute.shape) {
                 fields.remove(key);
             } else {
                 self.respell(field, &attribute.shape);
@@ -79,8 +91,15 @@ impl<'a> Respeller<'a> {
         }
     }
 
+    fn is_absent(&self, json: &Value, shape: &Shape) -> bool {
+        self.scope == Scope::Everything && is_no_value(json, shape)
+    }
+
     /// Returns another spelling of a bool, a number, a text or a time; `None` if it needs or has none.
     fn scalar(&self, json: &Value, shape: &Shape) -> Option<Value> {
+        if self.scope == Scope::Timestamps && *shape != Shape::Scalar(Kind::Timestamp) {
+            return None;
+        }
         if *shape == Shape::Scalar(Kind::CivilDateTime) {
             let time = self.instant_of(json)?;
             return Some(self.zone.to_datetime(time).to_string().into());

@@ -160,6 +160,7 @@ impl Stock {
 struct Visit {
     #[stored("time")]
     seen: Option<Timestamp>,
+    planned: Vec<(Timestamp, Option<u8>)>,
 }
 
 #[function("city/visit")]

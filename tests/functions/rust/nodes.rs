@@ -134,6 +134,10 @@ fn an_operator_imports_a_local_time_and_gets_a_renamed_field_by_either_name() {
     for name in ["seen", "time"] {
         expect(&node, &format!("state get city/visit a {name}"), 0, "2026-12-31T09:00:00Z");
     }
+    expect(&node, "state set city/visit a seen 2026-07-01T10:00:00", 0, "2026-07-01T08:00:00Z");
+    expect(&node, "state set city/visit a seen 46387.5", 2, "`seen` cannot take this value");
+    expect(&node, r#"state set city/visit a planned [["2026-07-01T10:00",1]]"#, 0, "2026-07-01T08:00:00Z");
+    expect(&node, r#"state set city/visit a planned [["2026-07-01T10:00","NaN"]]"#, 2, "cannot take");
 }
 
 #[test]
