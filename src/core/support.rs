@@ -43,6 +43,8 @@ pub enum Feature {
     SharedOutboxes,
     /// The node's requests to objects to announce their entities, and the values that these send to egresses.
     Announcements,
+    /// An operator's call of an object's method.
+    Calls,
     /// A new feature goes before this variant.
     End,
 }

@@ -1,5 +1,6 @@
 //! Fills the parameters of a method from a record, a request, a call, a tick or a window.
 
+use fogfun_core::admin::objects::ArgumentTexts;
 use fogfun_core::value::json::is_plain;
 use fogfun_core::value::question::RawAnswer;
 use fogfun_core::{Context, FunctionError, Headers, Tick, TypedValue, Value as _, Window, Windows};
@@ -27,7 +28,7 @@ pub enum Stop {
     /// The method could not run, or one of its effects has failed. Unlike the method's own error, this never
     /// counts as a rejection of the call.
     Fault(FunctionError),
-    /// The message is skipped for this reason, such as an empty payload.
+    /// The message is skipped for this reason, such as an empty payload or an operator's wrong argument.
     Skipped(String),
     /// The message was a window timer, and the windows handled it without calling a method.
     NoCall,
@@ -49,6 +50,7 @@ pub(crate) enum Source<'a> {
     Request(&'a TypedValue),
     /// A call, and the answers if it is a continuation.
     Call(&'a StoredCall, Option<Vec<RawAnswer>>),
+    Operator(&'a ArgumentTexts),
     Tick(&'a TypedValue),
     Window(&'a TypedValue),
 }
@@ -75,9 +77,9 @@ impl<'a> Arguments<'a> {
             && self.method.payloads().any(|parameter| parameter.shape.present().kind() == Kind::Text)
     }
 
-    /// Whether the arguments are those of a message, a timer, a question or a continuation.
+    /// Whether the arguments are those of a message, a timer, a question, a continuation or an operator.
     pub(crate) fn is_call(&self) -> bool {
-        matches!(self.source, Source::Call(..))
+        matches!(self.source, Source::Call(..) | Source::Operator(_))
     }
 
     pub fn take<T: Argument>(&mut self, context: &Context<'_>) -> Result<T, Stop> {
@@ -110,8 +112,8 @@ impl<'a> Arguments<'a> {
         Err(self.unfit(parameter, &error))
     }
 
-    /// Returns what a record or a request has for a parameter. The arguments of a call are stored values, so
-    /// they stay strict.
+    /// Returns what a record, a request or an operator has for a parameter. The arguments of another object's
+    /// call are stored values, so they stay strict.
     fn given_by_device(&self, parameter: &Parameter) -> Option<Value> {
         let shape = &parameter.shape;
         match (&self.source, &parameter.capture) {
@@ -127,6 +129,7 @@ impl<'a> Arguments<'a> {
                     None => (self.method.parameters.len() == 1).then_some(whole),
                 }
             }
+            (Source::Operator(texts), _) => Some(json_of_text(texts.get(parameter.name)?, shape)),
             (Source::Call(..) | Source::Tick(_) | Source::Window(_), _) => None,
         }
     }
@@ -144,6 +147,9 @@ impl<'a> Arguments<'a> {
                 let position = self.filled - 1 - usize::from(answers.is_some());
                 let argument = call.args.get(position).or_else(|| call.kwargs.get(parameter.name));
                 argument.map_or_else(absent, |json| serde_json::from_str(json.get()))
+            }
+            (Source::Operator(texts), _) => {
+                texts.get(parameter.name).map_or_else(absent, |text| decode_text(text, &parameter.shape))
             }
             (Source::Tick(_) | Source::Window(_), _) => absent(),
         }
@@ -200,6 +206,7 @@ impl<'a> Arguments<'a> {
         let reason = format!("{method} cannot read `{name}`: {error}{remedy}");
         match self.source {
             Source::Request(_) => Stop::Error(rejection(reason)),
+            Source::Operator(_) => Stop::Skipped(reason),
             _ => Stop::Fault(FunctionError::terminal(reason)),
         }
     }

@@ -1,8 +1,8 @@
 //! The built-in messages, by which an operator corrects, checks, refreshes and removes an object.
 //!
 //! docs/internals/protocols/objects.md is the protocol. Each message gets one answer. A message that fails
-//! changes nothing, and no message runs a method. A message reads only the fields that it names, so a field
-//! whose stored value no longer fits its type can be corrected.
+//! changes nothing. A message reads only the fields that it names, so a field whose stored value no longer
+//! fits its type can be corrected. An operator's call of a method is left to `dispatch`.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::objects::{FieldTexts, OBJECT_ANSWER_TYPENAME, ObjectAnswer, ObjectRequest};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::value::json::JSON_TYPENAME;
-use fogfun_core::{Address, Context, TypedValue};
+use fogfun_core::{Address, Context};
 use serde_json::Value;
 
 use crate::Result;
@@ -33,12 +33,12 @@ pub(crate) fn handle(
     context: &mut Context<'_>,
     served: &ServedClass,
     ticket: &str,
-    message: &TypedValue,
+    request: ObjectRequest,
 ) -> Result {
     let answer =
         ObjectAnswer { ticket: ticket.parse()?, is_new: !served.exists(context)?, ..ObjectAnswer::default() };
     let mut call = BuiltInCall { context, served, object: (served.make)(), answer };
-    let outcome = call.run(serde_json::from_slice(message.bytes())?);
+    let outcome = call.run(request);
     let mut answer = call.answer;
     if let Err(error) = outcome {
         context.forget_effects();
@@ -64,6 +64,7 @@ impl<'a> BuiltInCall<'a, '_> {
             ObjectRequest::Refresh { states } => states.iter().try_for_each(|state| self.refresh(state)),
             ObjectRequest::Announce { states } => self.announce(&states),
             ObjectRequest::Remove {} => self.served.forget(self.context),
+            ObjectRequest::Call(_) => unreachable!("the dispatcher runs an operator's calls"),
         }
     }
 

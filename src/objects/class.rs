@@ -253,6 +253,11 @@ impl Method {
         self.inputs.iter().any(|input| matches!(input.kind, InputKind::Message))
     }
 
+    /// Whether another object, and so an operator, can call it: it takes no answer, tick or window.
+    pub(crate) fn is_callable(&self) -> bool {
+        self.parameters.iter().all(|parameter| matches!(parameter.role, Role::Value(_)))
+    }
+
     /// The name of the state that stores the windows, if this method handles closed windows.
     pub(crate) fn windows(&self) -> Option<&'static str> {
         match self.parameters.first()?.role {

@@ -117,6 +117,20 @@ fn class_for_operator(served: &ServedClass) -> for_operator::Class {
         tables: served.class.tables.iter().map(|table| table.state.to_string()).collect(),
         own_topics,
         other_topics,
+        methods: Some(
+            served.class.methods.iter().filter(|it| it.is_callable()).map(method_for_operator).collect(),
+        ),
+    }
+}
+
+fn method_for_operator(method: &Method) -> for_operator::Method {
+    let parameter = |parameter: &Parameter| for_operator::Parameter {
+        name: parameter.name.to_owned(),
+        is_required: !parameter.shape.is_optional(),
+    };
+    for_operator::Method {
+        name: method.name.to_owned(),
+        parameters: method.parameters.iter().map(parameter).collect(),
     }
 }
 

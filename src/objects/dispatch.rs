@@ -5,7 +5,7 @@
 //! |---|---|
 //! | a record with the header `method` | that one, or the setter of a field |
 //! | a tick | the one that the schedule is named after |
-//! | a call with the header `operator` | none: see `built_in` |
+//! | a call with the header `operator` | the one that `fogfun.call` names, or else none: see `built_in` |
 //! | a call from a function or a timer | the one that its value names |
 //! | a question, or a continuation | the asked one, or the one that the question has named |
 //! | an answer, a timeout, or the outcome of a task | none: see `questions` |
@@ -17,7 +17,9 @@
 
 use std::sync::Arc;
 
-use fogfun_core::admin::objects::OPERATOR_HEADER;
+use fogfun_core::admin::objects::{
+    ArgumentTexts, OPERATOR_HEADER, ObjectAnswer, ObjectRequest, OperatorCall,
+};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, TIMEOUT_TYPENAME};
 use fogfun_core::connector::REPLY_TYPE;
 use fogfun_core::function::{OperationResult, WINDOWS_TYPENAME, windows_of};
@@ -167,7 +169,10 @@ impl Dispatcher {
                 return self.on_tick(context, schedule, message);
             }
             if let Some(ticket) = headers.text(OPERATOR_HEADER) {
-                return Ok(built_in::handle(context, &self.served, ticket, message)?);
+                return match parse(message)? {
+                    ObjectRequest::Call(call) => self.on_operator_call(context, ticket, call, message),
+                    request => Ok(built_in::handle(context, &self.served, ticket, request)?),
+                };
             }
         }
         match context.caller() {
@@ -297,6 +302,46 @@ impl Dispatcher {
                 Ok(reply.send_failure(context, &error.to_string(), true)?)
             }
             other => other,
+        }
+    }
+
+    /// Runs the method that an operator has called. The operator waits, so any error is an answer at once.
+    fn on_operator_call(
+        &mut self,
+        context: &mut Context<'_>,
+        ticket: &str,
+        OperatorCall { name, arguments, may_create }: OperatorCall,
+        message: &TypedValue,
+    ) -> HandlerResult {
+        let reply = ReplyTo::operator(context, ticket);
+        let refusal = |error: String| ObjectAnswer { error: Some(error), ..ObjectAnswer::default() };
+        let answer = match self.callable(&name, &arguments) {
+            Err(error) => ObjectAnswer { is_invalid: true, ..refusal(error) },
+            Ok(_) if !may_create && !self.served.exists(context)? => {
+                ObjectAnswer { is_new: true, ..refusal("the object has no state".to_owned()) }
+            }
+            Ok(index) => {
+                match self.call(context, index, message, Source::Operator(&arguments), Some(reply.clone())) {
+                    Ok(()) | Err(Stop::NoCall) => return Ok(()),
+                    Err(Stop::Skipped(error)) => ObjectAnswer { is_invalid: true, ..refusal(error) },
+                    Err(Stop::Error(error) | Stop::Fault(error)) => refusal(error.to_string()),
+                }
+            }
+        };
+        context.forget_effects();
+        Ok(reply.send_to_operator(context, answer)?)
+    }
+
+    /// Finds the method that an operator has named, if it has a parameter for each of the arguments.
+    fn callable(&self, name: &str, arguments: &ArgumentTexts) -> Result<usize, String> {
+        let title = self.served.class.title;
+        let index = self.position(|method| method.name == name && method.is_callable());
+        let index =
+            index.ok_or_else(|| format!("{title} has no method `{name}` that an operator can call"))?;
+        let parameters = &self.served.class.methods[index].parameters;
+        match arguments.keys().find(|given| parameters.iter().all(|parameter| parameter.name != *given)) {
+            Some(unknown) => Err(format!("{title}::{name} has no parameter `{unknown}`")),
+            None => Ok(index),
         }
     }
 

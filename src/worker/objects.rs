@@ -4,6 +4,7 @@
 //! - The reply to the operator waits for the commit of what the objects have done.
 //! - A message that is reported as unanswered is withdrawn in the epoch that the reply waits for. So the
 //!   operator can edit the states directly, and no late call undoes that.
+//! - A call whose method has run is never reported as unanswered, however late its reply is.
 //! - A failed built-in message does not become a dead letter while its operator still waits for the answer.
 //!
 //! docs/internals/protocols/objects.md has the protocol and its crash and race scenarios.
@@ -30,9 +31,18 @@ pub(super) struct OpenRequests(Vec<OpenRequest>);
 struct OpenRequest {
     number: u64,
     deadline: Instant,
-    /// The address and the arrival number of each message that has no answer yet.
-    messages: Vec<(Address, u64)>,
+    /// Whether the operator calls a method, rather than only correcting or removing objects.
+    is_call: bool,
+    /// The messages that have no final answer yet.
+    messages: Vec<OpenMessage>,
     answers: Vec<ObjectAnswer>,
+}
+
+struct OpenMessage {
+    address: Address,
+    arrival: u64,
+    /// Whether the called method has run, and has left its reply to a continuation.
+    is_deferred: bool,
 }
 
 impl OpenRequests {
@@ -50,8 +60,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         function_type: &TypeName,
         asks: &[ObjectAsk],
     ) {
-        let deadline = now + ANSWER_TIME_MAX;
-        let mut request = OpenRequest { number, deadline, messages: Vec::new(), answers: Vec::new() };
+        let is_call = asks.iter().any(|ask| matches!(ask.request, ObjectRequest::Call(_)));
+        let deadline = now + if is_call { CALL_TIME_MAX } else { ANSWER_TIME_MAX };
+        let mut request =
+            OpenRequest { number, deadline, is_call, messages: Vec::new(), answers: Vec::new() };
         for ask in asks {
             if self.config.placement.owner_of(&ask.id) != self.config.index {
                 continue;
@@ -75,6 +87,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     fn why_not_asked(&self, function_type: &TypeName, request: &ObjectRequest) -> Option<&'static str> {
         let needed = match request {
             ObjectRequest::Announce { .. } => Feature::Announcements,
+            ObjectRequest::Call(_) => Feature::Calls,
             _ => Feature::Objects,
         };
         let application = &self.config.application;
@@ -98,7 +111,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         now: Instant,
         function_type: &TypeName,
         ask: &ObjectAsk,
-    ) -> Result<(Address, u64), String> {
+    ) -> Result<OpenMessage, String> {
         let address = Address::new(function_type.clone(), &ask.id).map_err(|error| error.to_string())?;
         let call = serde_json::to_vec(&ask.request).map_err(|error| error.to_string())?;
         self.config
@@ -121,7 +134,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let envelope = Envelope { caller: None, value: TypedValue::new(CALL_TYPENAME, call), headers };
         let index = self.instances.find_or_insert(&address);
         self.instances.enqueue(now, index, arrival, envelope);
-        Ok((address, arrival))
+        Ok(OpenMessage { address, arrival, is_deferred: false })
     }
 
     /// Handles an object's answer to an operator's message. After a restart no request waits for it, so it is
@@ -145,13 +158,17 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 
     fn take_answer(&mut self, now: Instant, answer: ObjectAnswer) -> bool {
         let is_it =
-            |(address, arrival): &(Address, u64)| *arrival == answer.ticket && address.id() == answer.id;
+            |message: &OpenMessage| message.arrival == answer.ticket && message.address.id() == answer.id;
         let Some(position) = self.open_requests.0.iter().position(|it| it.messages.iter().any(is_it)) else {
             return false;
         };
         let mut request = self.open_requests.0.swap_remove(position);
-        request.messages.retain(|message| !is_it(message));
-        request.answers.push(answer);
+        if !answer.is_deferred() {
+            request.messages.retain(|message| !is_it(message));
+            request.answers.push(answer);
+        } else if let Some(message) = request.messages.iter_mut().find(|message| is_it(message)) {
+            message.is_deferred = true;
+        }
         self.epochs.mark_dirty(now);
         self.reply_if_complete(now, request);
         true
@@ -169,11 +186,18 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     pub(super) fn withdraw_late_requests(&mut self, now: Instant) {
         let late: Vec<_> = self.open_requests.0.extract_if(.., |request| request.deadline <= now).collect();
         for mut request in late {
-            for (address, arrival) in std::mem::take(&mut request.messages) {
-                let withdrawn = self.instances.find(&address).map(|index| self.withdraw(now, index, arrival));
+            for OpenMessage { address, arrival, is_deferred } in std::mem::take(&mut request.messages) {
                 let mut answer = ObjectAnswer { id: address.id().to_owned(), ..ObjectAnswer::default() };
+                if is_deferred {
+                    request.answers.push(ObjectAnswer { has_run: true, ..answer });
+                    continue;
+                }
+                let withdrawn = self.instances.find(&address).map(|index| self.withdraw(now, index, arrival));
                 match withdrawn {
+                    Some(Ok(())) if request.is_call => answer.unanswered = Some(CALL_UNANSWERED.to_owned()),
                     Some(Ok(())) => answer.unanswered = Some(UNANSWERED.to_owned()),
+                    // An error would mean that the call has no effect, but a moved message can still run.
+                    _ if request.is_call => {}
                     _ => answer.error = Some(NOT_WITHDRAWN.to_owned()),
                 }
                 request.answers.push(answer);
@@ -209,6 +233,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
 /// waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const UNANSWERED: &str = "the object did not answer within 5 s";
+/// How long to wait for the answer to a call. Chosen: a method may ask a web service, and the admin socket's
+/// client gives up after 30 s.
+const CALL_TIME_MAX: Duration = Duration::from_secs(20);
+const CALL_UNANSWERED: &str = "the object did not answer within 20 s";
 const NOT_WITHDRAWN: &str = "the object did not answer, and your request was dropped or moved from its queue";
 
 // In the tests, this module stands in for `fogfun::objects`: see the end of `lib.rs`.

@@ -41,7 +41,22 @@ pub enum ObjectRequest {
     Announce { states: BTreeMap<String, Vec<String>> },
     #[serde(rename = "fogfun.remove")]
     Remove {},
+    #[serde(rename = "fogfun.call")]
+    Call(OperatorCall),
 }
+
+/// Runs a method as a question of another object does.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct OperatorCall {
+    /// The method's name in the source code.
+    pub name: String,
+    pub arguments: ArgumentTexts,
+    /// Whether the method also runs if the object has no state.
+    pub may_create: bool,
+}
+
+/// The arguments of a call as an operator has typed them, keyed by the names of the parameters.
+pub type ArgumentTexts = BTreeMap<String, String>;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ObjectAsk {
@@ -57,7 +72,7 @@ pub struct ObjectAnswer {
     pub ticket: u64,
     /// Why the request was not delivered to the object. It will not be delivered later either.
     pub unanswered: Option<String>,
-    /// Why the object refused the request. A refused request changes nothing.
+    /// Why the object refused the request. A refused request changes nothing, unless it `has_run`.
     pub error: Option<String>,
     /// The state that the error is about. For a `Check` request, `row` says in which row.
     pub state: Option<String>,
@@ -68,6 +83,22 @@ pub struct ObjectAnswer {
     pub is_new: bool,
     /// The names of the object's states whose value an import changed.
     pub changed: Vec<String>,
+    /// The JSON of what a called method has returned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// Whether a called method has run, and its effects stay even if there is an `error`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_run: bool,
+    /// Whether the error is about the name or the arguments of a call.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_invalid: bool,
+}
+
+impl ObjectAnswer {
+    /// Whether a called method has left its reply to the continuation of a question.
+    pub fn is_deferred(&self) -> bool {
+        self.has_run && self.value.is_none() && self.error.is_none()
+    }
 }
 
 /// The header that marks a message as an operator's request to an object. Its value is the ticket that
@@ -113,6 +144,22 @@ pub struct Class {
     /// be. `{id}` stands for the object's id.
     pub own_topics: Vec<String>,
     pub other_topics: Vec<String>,
+    /// The methods that an operator can call; `None` if an earlier version has written the declarations.
+    pub methods: Option<Vec<Method>>,
+}
+
+#[derive(Serialize, Deserialize, Debug, Default, Clone)]
+#[serde(default)]
+pub struct Method {
+    pub name: String,
+    pub parameters: Vec<Parameter>,
+}
+
+#[derive(Serialize, Deserialize, Debug, Default, Clone)]
+#[serde(default)]
+pub struct Parameter {
+    pub name: String,
+    pub is_required: bool,
 }
 
 #[derive(Serialize, Deserialize, Debug, Default, Clone)]

@@ -19,6 +19,11 @@ fn text_of_built_in(call: &Value) -> Option<String> {
         "refresh" => "publish fields again".to_owned(),
         "announce" => "announce entities".to_owned(),
         "remove" => "remove the object".to_owned(),
+        "call" => {
+            let arguments = call["kwargs"]["arguments"].as_object()?.iter();
+            let texts = arguments.map(|(name, text)| Some(format!("{name}={}", text.as_str()?)));
+            format!("call {}({})", argument("name")?, texts.collect::<Option<Vec<_>>>()?.join(", "))
+        }
         _ => return None,
     })
 }

@@ -46,6 +46,9 @@ pub(crate) fn ask(context: &mut Context<'_>, egresses: &Egresses, question: Ques
     if timeout.is_zero() {
         return Err(FunctionError::terminal("the timeout of a question must be above zero"));
     }
+    if let Some(reply) = &reply {
+        reply.note_deferred(context)?;
+    }
     let answers = parts.iter().map(|_| None).collect();
     let open = StoredQuestion { then, answers, is_list, reply };
     if parts.is_empty() {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_core::admin::objects::{OBJECT_ANSWER_TYPENAME, ObjectAnswer};
 use fogfun_core::admin::questions::{CONTINUATION_TYPENAME, STATE_TYPENAME};
 use fogfun_core::connector::{FAILURE_TYPENAME, REFUSAL_TYPENAME, REPLY_TYPE};
 use fogfun_core::value::question::RawAnswer;
@@ -38,7 +39,7 @@ pub(crate) struct StoredQuestion {
     pub(crate) reply: Option<ReplyTo>,
 }
 
-/// The object or the HTTP client that waits for what a method returns.
+/// The object, the HTTP client or the operator that waits for what a method returns.
 #[derive(Serialize, Deserialize, Clone)]
 pub(crate) struct ReplyTo {
     /// The caller's function type and id.
@@ -89,11 +90,39 @@ impl ReplyTo {
         Self { to, ticket: answer.ticket, question: answer.question }
     }
 
+    /// An operator has the function type of an HTTP client, but also a ticket.
+    pub(crate) fn operator(context: &Context<'_>, ticket: &str) -> Self {
+        let to = [REPLY_TYPE.as_str().into(), context.self_address().id().into()];
+        Self { to, ticket: ticket.to_owned(), question: String::new() }
+    }
+
     pub(crate) fn is_client(&self) -> bool {
-        self.to[0] == REPLY_TYPE.as_str()
+        self.to[0] == REPLY_TYPE.as_str() && self.ticket.is_empty()
+    }
+
+    fn is_operator(&self) -> bool {
+        self.to[0] == REPLY_TYPE.as_str() && !self.ticket.is_empty()
+    }
+
+    pub(crate) fn send_to_operator(self, context: &mut Context<'_>, answer: ObjectAnswer) -> Result {
+        let answer = ObjectAnswer { ticket: self.ticket.parse()?, ..answer };
+        self.send(context, json_value(OBJECT_ANSWER_TYPENAME, &serde_json::to_vec(&answer)?))
+    }
+
+    /// Tells an operator that the method has run, and that a continuation will reply.
+    pub(super) fn note_deferred(&self, context: &mut Context<'_>) -> Result {
+        if !self.is_operator() {
+            return Ok(());
+        }
+        self.clone().send_to_operator(context, ObjectAnswer { has_run: true, ..ObjectAnswer::default() })
     }
 
     pub(crate) fn send_value(self, context: &mut Context<'_>, json: Box<RawValue>) -> Result {
+        if self.is_operator() {
+            let value = Some(json.get().to_owned());
+            return self
+                .send_to_operator(context, ObjectAnswer { value, has_run: true, ..ObjectAnswer::default() });
+        }
         let value = if self.is_client() {
             pack(json.get().as_bytes())
         } else {
@@ -107,9 +136,16 @@ impl ReplyTo {
         self.send(context, json_value(REFUSAL_TYPENAME, reason.as_bytes()))
     }
 
-    /// Tells the caller that the method failed. An object gets the reason. An HTTP client gets only the
-    /// status 500, because the reason may quote another service.
+    /// Tells the caller that the method failed. An object or an operator gets the reason. An HTTP client
+    /// gets only the status 500, because the reason may quote another service.
     pub(crate) fn send_failure(self, context: &mut Context<'_>, reason: &str, is_rejected: bool) -> Result {
+        if self.is_operator() {
+            let error = Some(reason.to_owned());
+            return self.send_to_operator(
+                context,
+                ObjectAnswer { error, has_run: !is_rejected, ..ObjectAnswer::default() },
+            );
+        }
         let value = if self.is_client() {
             json_value(FAILURE_TYPENAME, b"")
         } else {

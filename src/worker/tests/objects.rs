@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::objects::{FORGET_TOKEN, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall};
 use fogfun_core::admin::{AdminReply, AdminRequest, StateFilter, TimerEntry};
 use fogfun_core::function::{Context, FunctionError, PersistedValue};
-use fogfun_core::support::Features;
+use fogfun_core::support::{Feature, Features};
 
 use super::bench::*;
 
@@ -150,4 +150,19 @@ fn no_message_is_stored_while_a_board_may_not_know_it() {
     let reply = bench.ask_all(removal());
     assert!(answer_of(Some(reply)).unanswered.unwrap().contains("older FogFun"));
     assert_eq!(bench.workers[0].instances.held().envelopes, 0);
+}
+
+#[test]
+fn no_call_is_stored_while_a_board_knows_only_corrections() {
+    let mut bench = bench(&Ear::default());
+    bench.tell_features(0, Features::before(Feature::Calls));
+    let call = OperatorCall { name: "reset".to_owned(), arguments: [].into(), may_create: true };
+    let asks = vec![ObjectAsk { id: "x".to_owned(), request: ObjectRequest::Call(call) }];
+    let reply = bench.ask_all(AdminRequest::Objects { function_type: "program/a".to_owned(), asks });
+    assert!(answer_of(Some(reply)).unanswered.unwrap().contains("older FogFun"));
+    assert_eq!(bench.workers[0].instances.held().envelopes, 0);
+
+    assert_eq!(bench.ask("x", removal()), None);
+    bench.live();
+    assert_eq!(bench.calls.len(), 1);
 }

@@ -1,7 +1,7 @@
 """The built-in messages, by which an operator corrects, checks, refreshes and removes an object.
 
 docs/internals/protocols/objects.md is the protocol. Each message gets one answer. One that fails changes
-nothing, and none runs a method of the class.
+nothing, and none runs a method of the class. `operator_call` has the one message that does.
 """
 
 from __future__ import annotations
@@ -16,15 +16,12 @@ from .._calls.effects import encode_record, encode_timer
 from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.operator_texts import read_text
-from .._questions.answers import CLIENT
-from .._values.json import read_json
-from .._values.plain import message_json
-from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, LazyMessage, Value, ValueParts
+from .._questions.answers import operator_of, send_to_operator
+from .._values.typed import CONTENT, HAS_VALUE, LazyEgressMessage, Value, ValueParts
 
 OPERATOR = "operator"
 """The header of a built-in message, which only the node writes. Its value is the ticket."""
 
-_ANSWER = "fogfun.types/object-answer"
 _CLEAR_TOPIC = Value("fogfun.types/forget", False, b"")
 
 
@@ -59,9 +56,10 @@ class BuiltInCall:
         self._members = members
         self._instance = instance
         self._context: CallContext = instance.context
-        self._answer: dict[str, Any] = {"ticket": int(ticket), "is_new": is_new(self._context)}
+        self._operator = operator_of(self._context, ticket)
+        self._answer: dict[str, Any] = {"is_new": is_new(self._context)}
 
-    def run(self) -> None:
+    def run(self, call: dict[str, Any]) -> None:
         methods: dict[str, Callable[..., None]] = {
             "fogfun.correct": self._correct,
             "fogfun.import": self._import,
@@ -70,7 +68,6 @@ class BuiltInCall:
             "fogfun.announce": self._announce,
             "fogfun.remove": self._remove,
         }
-        call = read_json(self._context.argument[CONTENT])
         undo = self._context.prepare_undo()
         try:
             methods[call["method"]](**call["kwargs"])
@@ -79,8 +76,7 @@ class BuiltInCall:
         except Exception as error:
             undo()
             self._answer["error"] = str(error)
-        answer = Value(_ANSWER, True, message_json(self._answer))
-        self._context.send(LazyMessage(CLIENT, self._context.address.id, answer))
+        send_to_operator(self._context, self._operator, self._answer)
 
     def _correct(self, state: str, text: str, expected: str | None = None) -> None:
         field = self._field(state)

@@ -3,7 +3,7 @@
     message                                       method
     a record with the header `method`             that one
     a tick                                        the one that the schedule is named after
-    a call with the header `operator`             none: see `built_in`
+    a call with the header `operator`             the one that `fogfun.call` names, or none: see `built_in`
     a call from a function or a timer             the one that its value names
     a question, an answer or a timeout            the asked one, or the continuation: see `_questions`
     a record from Kafka or an earlier module      each whose topic matches
@@ -36,11 +36,12 @@ from .._values.json import read_json
 from .._values.typed import CONTENT, TYPENAME
 from .._windows import Windows
 from .built_in import OPERATOR, BuiltInCall, announce_controls, exists, is_new
+from .operator_call import OPERATOR_CALL, run_call
 
 # What `_route` returns for a message that `Answers` handles. No other message pays for that check.
 _OF_QUESTION = object()
-# What it returns for a built-in message, after which no default is stored or published.
-_BUILT_IN = object()
+# What it returns for an operator's message, after which no default is stored or published.
+_OF_OPERATOR = object()
 # Each message would bind these methods anew.
 _new_object = object.__new__
 _set_running = RUNNING.set
@@ -89,13 +90,24 @@ class Dispatcher:
                 return result
             if result is _OF_QUESTION:
                 return self._answers.handle(context)
-            if result is _BUILT_IN:
-                return None
+            if result is _OF_OPERATOR:
+                return self._handle_operator(instance, context)
             if inspect.isawaitable(result):
                 return self._finish_later(instance, result)
         if self._needs_finish:
             self._finish(instance)
         return result
+
+    def _handle_operator(self, instance: Any, context: CallContext) -> Any:
+        ticket = find_header(context.headers, OPERATOR) or ""
+        request = read_json(context.argument[CONTENT])
+        outer = _set_running(instance)
+        try:
+            if request["method"] == OPERATOR_CALL:
+                return run_call(self.members, self._answers, context, ticket, request["kwargs"])
+            return BuiltInCall(self.members, instance, ticket).run(request)
+        finally:
+            _reset_running(outer)
 
     async def _finish_later(self, instance: Any, awaitable: Awaitable[Any]) -> Any:
         outer = _set_running(instance)
@@ -120,12 +132,12 @@ class Dispatcher:
             instance.__dict__[ASKING].finish()
 
     def _has_only_read(self, instance: Any, context: CallContext) -> bool:
-        """Whether a question, an HTTP request or the clearing of a topic has sent nothing but its reply."""
+        """Whether a caller that waits, or the clearing of a topic, has caused nothing but a reply."""
         if len(context.sent) > 1 or ASKING in instance.__dict__:
             return False
         method = self._methods.get(find_header(context.headers, "method") or "")
         if method is None:
-            return bool(context.argument[TYPENAME] == QUESTION)
+            return bool(context.argument[TYPENAME] == QUESTION or find_header(context.headers, OPERATOR))
         if method.is_request and not find_header(context.headers, "qos"):
             return len(context.sent) == (1 if context.caller else 0)
         return not context.sent and not context.argument[CONTENT] and method.reader.takes_text
@@ -140,9 +152,8 @@ class Dispatcher:
             return _OF_QUESTION
         if name := find_header(headers, "method"):
             return _pass_record(self._named(name), instance, context)
-        if typename == CALL.typename and (ticket := find_header(headers, OPERATOR)):
-            BuiltInCall(self.members, instance, ticket).run()
-            return _BUILT_IN
+        if typename == CALL.typename and find_header(headers, OPERATOR):
+            return _OF_OPERATOR
         if due := tick(context.new_message()):
             method = self._named(due.schedule)
             if self._is_for_all_ids(method) and not exists(context) and not find_header(headers, "directed"):

@@ -21,6 +21,7 @@ import json
 from typing import Any, Dict
 
 from .._application.app import App, classes_of, settings_of
+from .._application.operator_call import callable_methods
 from .._classes.fields import StoredField
 from .._classes.members import Members
 from .._classes.methods import Method
@@ -55,7 +56,13 @@ def _for_operator(members: Members) -> Declared:
         "fields": [_field_for_operator(field) for field in members.fields.values()],
         "own_topics": own,
         "other_topics": [topic for topic in kept if topic not in own],
+        "methods": [_method_for_operator(name, method) for name, method in callable_methods(members).items()],
     }
+
+
+def _method_for_operator(name: str, method: Method) -> Declared:
+    parameters = [{"name": it.name, "is_required": it.default is it.empty} for it in method.parameters]
+    return {"name": name, "parameters": parameters}
 
 
 def _field_for_operator(field: StoredField) -> Declared:

@@ -21,12 +21,12 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
-from .._calls.errors import Reject, Skipped
+from .._calls.errors import Reject, Skipped, report
 from .._calls.sending import send
 from .._classes.members import Members
-from .._classes.methods import Method
+from .._classes.methods import Arguments, Method
 from .._values.json import read_json
-from .._values.plain import state_json
+from .._values.plain import message_json, state_json
 from .._values.sent import Continued, question_of
 from .._values.typed import CONTENT, TYPENAME, LazyMessage, Value
 from .asking import QUESTION, TIMEOUT, TOKEN_PREFIX, call_text
@@ -45,6 +45,7 @@ TIMED_OUT = "the timeout has passed"
 
 # The HTTP ingress answers this with the status 500.
 _REQUEST_FAILED = Value("fogfun.types/request-failed", True, b"")
+_OBJECT_ANSWER = "fogfun.types/object-answer"
 # The node repeats no more of a question either.
 _QUOTE_CHARACTERS_MAX = 120
 
@@ -86,6 +87,20 @@ class Answers:
             return reply_with(method, context, reply, method.function(instance, *args, **kwargs))
 
         return self._attempt(context, body, reply, _raise, undoes_all=True)
+
+    def run_for_operator(
+        self, context: Any, method: Method, arguments: Arguments, reply: dict[str, Any]
+    ) -> Any:
+        """Runs a method as for a question, but answers any exception instead of leaving it to the node."""
+        args, kwargs = arguments
+
+        def body(instance: Any, _: None) -> Any:
+            return reply_with(method, context, reply, method.function(instance, *args, **kwargs))
+
+        def on_error(error: Exception) -> None:
+            send_to_operator(context, reply, {"error": report(error).decode()})
+
+        return self._attempt(context, body, reply, on_error, undoes_all=True)
 
     def _on_answer(self, context: Any, answer: Answer) -> Any:
         ticket, _, number = answer.pop("ticket").rpartition(".")
@@ -158,7 +173,7 @@ class Answers:
 
         def recover(error: Exception) -> None:
             undo()
-            if isinstance(error, Reject) and reply and reply["to"][0] != CLIENT:
+            if isinstance(error, Reject) and reply and not _is_client(reply):
                 _send_answer(context, reply, {"failure": str(error), "rejected": undoes_all})
             else:
                 on_error(error.args[0] if isinstance(error, _NotRun) else error)
@@ -177,21 +192,23 @@ class _NotRun(Exception):
 def reply_with(
     method: Method, context: Any, reply: dict[str, Any], result: Any, received: Sequence[Any] = ()
 ) -> Any:
-    """Passes what a method has returned to the object or the HTTP client that waits for it.
+    """Passes what a method has returned to the object, the HTTP client or the operator that waits for it.
 
     `received` has the answers that a continuation has got.
     """
     if inspect.isawaitable(result):
         return _reply_later(method, context, reply, result, received)
-    if isinstance(result, Failed) and any(result is answer for answer in received):
-        # The method that has asked keeps its effects.
+    if isinstance(result, Failed) and (_is_operator(reply) or any(result is answer for answer in received)):
+        # The method that has asked keeps its effects, and so does one that returns its failure.
         result = dataclasses.replace(result, rejected=False)
     if isinstance(result, Continued):
         question_of(result)["reply"] = reply
-    elif reply["to"][0] == CLIENT and isinstance(result, Failed):
+        if _is_operator(reply):
+            send_to_operator(context, reply, {"has_run": True})
+    elif _is_client(reply) and isinstance(result, Failed):
         # Its reason and body may be those of a service, which the client is not meant to read.
         context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
-    elif reply["to"][0] == CLIENT:
+    elif _is_client(reply):
         send(context, CLIENT, reply["to"][1], method.encode_reply(result))
     else:
         _send_answer(context, reply, answer_of(method, result))
@@ -207,8 +224,31 @@ async def _reply_later(
 
 
 def _send_answer(context: Any, reply: dict[str, Any], answer: Answer) -> None:
-    content = state_json({"ticket": reply["ticket"], "question": reply["question"], **answer})
-    context.send(LazyMessage(reply["to"][0], reply["to"][1], Value(ANSWER, True, content)))
+    if not _is_operator(reply):
+        content = state_json({"ticket": reply["ticket"], "question": reply["question"], **answer})
+        context.send(LazyMessage(reply["to"][0], reply["to"][1], Value(ANSWER, True, content)))
+    elif "failure" in answer:
+        send_to_operator(context, reply, {"error": answer["failure"], "has_run": not answer["rejected"]})
+    else:
+        send_to_operator(context, reply, {"value": state_json(answer["value"]).decode(), "has_run": True})
+
+
+def operator_of(context: Any, ticket: str) -> dict[str, Any]:
+    """Returns the `reply` for the operator whose message has this ticket."""
+    return {"to": [CLIENT, context.address.id], "ticket": ticket}
+
+
+def send_to_operator(context: Any, reply: dict[str, Any], answer: dict[str, Any]) -> None:
+    content = message_json({"ticket": int(reply["ticket"]), **answer})
+    context.send(LazyMessage(CLIENT, reply["to"][1], Value(_OBJECT_ANSWER, True, content)))
+
+
+def _is_client(reply: dict[str, Any]) -> bool:
+    return reply["to"][0] == CLIENT and "ticket" not in reply
+
+
+def _is_operator(reply: dict[str, Any]) -> bool:
+    return reply["to"][0] == CLIENT and "ticket" in reply
 
 
 def _send_continuation(context: Any, question: dict[str, Any], error: Exception) -> None:
@@ -219,9 +259,9 @@ def _send_continuation(context: Any, question: dict[str, Any], error: Exception)
         largest = max(range(len(answers)), key=lambda number: len(state_json(answers[number])))
         answers[largest] = too_large(answers[largest])
     context.send(LazyMessage(own.typename, own.id, Value(CONTINUATION, True, state_json(question))))
-    to = question["reply"]["to"] if "reply" in question else None
-    if to and to[0] == CLIENT and isinstance(error, Reject):
-        context.send(LazyMessage(CLIENT, to[1], _REQUEST_FAILED))
+    reply = question.get("reply")
+    if reply and _is_client(reply) and isinstance(error, Reject):
+        context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
 
 
 def _raise(error: Exception) -> None:

@@ -111,6 +111,12 @@ def may_continue(method: Method) -> bool:
         return True
 
 
+def is_continuation(method: Method) -> bool:
+    """Whether the first parameter names `Failed`, so that only an answer is meant to fill it."""
+    first = _answer_parameter(method.parameters)
+    return first is not None and Failed in _answer_options(first.annotation, method.globals)
+
+
 def answer_of(method: Method, result: Any) -> Answer:
     """Encodes what an asked method, or its continuation, has returned."""
     if isinstance(result, Failed):

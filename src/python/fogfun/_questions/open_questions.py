@@ -3,7 +3,8 @@
     then       the continuation, as a call without its first argument
     answers    one entry for each object or service that was asked; `null` until it has answered
     is_list    present after `ask_all`
-    reply      present if what the continuation returns is itself an answer: `to` has type and id
+    reply      present if what the continuation returns is itself an answer: `to` has type and id.
+               An operator has the type of an HTTP client, but also a `ticket`
 
 The state is JSON with one question in each line, and a tab for each answer that the question waits for. JSON
 has neither character elsewhere. So a call reads and writes only its own question, however many are open.
