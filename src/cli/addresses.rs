@@ -11,17 +11,14 @@ use super::{ask, print_error};
 /// The subcommand of `timers` that cancels a timer. It cannot be a function type, because it has no slash.
 pub(super) const CANCEL: &str = "cancel";
 
-/// Splits an argument `TYPE/ID`, as `status` prints it, into the separate type and id that `state`, `timers`
-/// and `messages drop` expect. Other commands are left unchanged; `why` parses both forms itself.
+/// Splits an argument `TYPE/ID`, as `status` prints it, into the separate type and id that `state`, `call`,
+/// `timers` and `messages drop` expect. Other commands are left unchanged; `why` parses both forms itself.
 pub(super) fn with_address_split<'w>(words: &[&'w str]) -> Vec<&'w str> {
     let (first, id_option) = match words {
         ["state", "get" | "set" | "delete", ..] | ["timers", CANCEL, ..] => (2, None),
         ["state", "list", ..] | ["messages", "drop", ..] => (2, Some("--id")),
-        ["timers", ..] => (1, None),
+        ["timers" | "call", ..] => (1, None),
         _ => return words.to_vec(),
-    };
-    let takes_value = |word: &str| {
-        word.starts_with("--") && !["--", "--json", "--yes", "--all-ids", "--all-objects"].contains(&word)
     };
     let is_positional = |at: &usize| !words[*at].starts_with('-') && !takes_value(words[at - 1]);
     let mut split = words.to_vec();
@@ -32,6 +29,11 @@ pub(super) fn with_address_split<'w>(words: &[&'w str]) -> Vec<&'w str> {
         split.splice(at..=at, [function_type].into_iter().chain(id_option).chain([id]));
     }
     split
+}
+
+/// Whether the word is an option with a value, in the commands that take an address.
+pub(super) fn takes_value(word: &str) -> bool {
+    word.starts_with("--") && !["--", "--json", "--yes", "--all-ids", "--all-objects"].contains(&word)
 }
 
 pub(super) fn class_of(data: &Path, function_type: &str) -> Option<Class> {
@@ -80,6 +82,7 @@ mod tests {
             ("state delete --yes a/f/x", "state delete --yes a/f x"),
             ("messages drop a/f/x --yes", "messages drop a/f --id x --yes"),
             ("timers cancel a/f/x off", "timers cancel a/f x off"),
+            ("call a/f/x move b/c/d", "call a/f x move b/c/d"),
             ("timers a/f/x", "timers a/f x"),
             ("state import a/f b/c/d.csv", "state import a/f b/c/d.csv"),
         ] {

@@ -13,7 +13,7 @@ use fogfun_core::admin::{Action, AdminRequest, Migration};
 use super::addresses::{class_of, warn_of_unknown_type};
 use super::arguments::StateDelete;
 use super::data::with_data;
-use super::objects::ask_objects;
+use super::objects::{ASKS_MAX, ask_objects};
 use super::{Exit, Failure, ask, migrate, print, table, timers};
 
 pub(super) fn remove(arguments: StateDelete) -> Result<Exit, Failure> {
@@ -110,6 +110,4 @@ fn ask_to_remove<'i>(
     Ok(ids)
 }
 
-/// The objects in one request. Chosen: a small board answers them well within the request's 5 s.
-const ASKS_MAX: usize = 100;
 const TIMERS_IN_PAGE: u32 = 1_000;

@@ -33,6 +33,7 @@ pub(super) enum Command {
     Check(Check),
     Demo(Demo),
     State(State),
+    Call(Call),
     Dlq(Dlq),
     Messages(Messages),
     Cluster(Cluster),

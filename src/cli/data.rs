@@ -126,6 +126,10 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
             StateCommand::Import(import) => (&mut import.data, Use::Destroys),
             StateCommand::Rename(rename) => (&mut rename.data, Use::Destroys),
         },
+        Command::Call(call) => {
+            let only_counts = call.all_ids && !call.yes;
+            (&mut call.data, if only_counts { Use::Keeps } else { Use::Destroys })
+        }
         Command::Dlq(dlq) => match &mut dlq.command {
             DlqCommand::List(list) => (&mut list.data, Use::Keeps),
             DlqCommand::Show(show) => (&mut show.data, Use::Keeps),
@@ -188,7 +192,12 @@ mod tests {
             assert_eq!(takes(line), Ok(false), "{line}");
         }
         let of_data = ["state set a/b c d 1", "state delete a/b c d", "dlq drop a/b/c", "messages drop a/b"];
-        for line in of_data.into_iter().chain(["doctor --accept", "cluster recover", "cluster remove a b"]) {
+        for line in of_data.into_iter().chain([
+            "call a/b c d",
+            "doctor --accept",
+            "cluster recover",
+            "cluster remove a b",
+        ]) {
             assert!(takes(line).unwrap_err().contains("cannot be undone"), "{line}");
         }
     }

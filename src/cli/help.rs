@@ -4,6 +4,7 @@
 use argh::{EarlyExit, FromArgs, SubCommands};
 use fogfun_core::value::suggest;
 
+use super::addresses::takes_value;
 use super::arguments::{Command, Program, STANDARD_STREAM};
 
 /// Returns the command, or the help or error to print. `name` is that of the running program.
@@ -47,15 +48,27 @@ fn with_dash_as_file<'w>(words: &[&'w str]) -> Vec<&'w str> {
     words
 }
 
-/// Moves a negative value of `state set` behind a `--`, because the parser would read it as an option.
+/// Moves a negative value of `state set` or `call` behind a `--`, because the parser would read it as an
+/// option. The values after it move too, and so keep their order.
 fn with_negative_value(mut words: Vec<&str>) -> Vec<&str> {
     let is_negative = |word: &&str| word.strip_prefix('-').is_some_and(|rest| rest.parse::<f64>().is_ok());
     if let Some(at) = words.iter().position(is_negative)
-        && words.starts_with(&["state", "set"])
+        && (words.starts_with(&["state", "set"]) || words.starts_with(&["call"]))
         && !words.contains(&"--")
     {
-        let value = words.remove(at);
-        words.extend(["--", value]);
+        let mut values = vec!["--"];
+        let mut rest = words.split_off(at).into_iter();
+        while let Some(word) = rest.next() {
+            if takes_value(word) {
+                words.push(word);
+                words.extend(rest.next());
+            } else if word.starts_with('-') && !is_negative(&word) {
+                words.push(word);
+            } else {
+                values.push(word);
+            }
+        }
+        words.extend(values);
     }
     words
 }
@@ -103,7 +116,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Build an application", &["new", "dev", "check", "demo"]),
     ("Run it", &["run", "replica", "deploy", "install", "uninstall"]),
     ("See what it does", &["status", "sites", "logs", "why", "replay", "top", "timers", "doctor"]),
-    ("Manage its data", &["state", "dlq", "messages", "snapshot"]),
+    ("Manage its data", &["state", "call", "dlq", "messages", "snapshot"]),
     ("Add users and boards", &["passwd", "cluster"]),
     ("Move to Flink", &["flink", "serve"]),
 ];
@@ -158,6 +171,16 @@ mod tests {
         }
         for unchanged in [["snapshot", "create", "--data", "-"], ["timers", "--json", "--id", "-"]] {
             assert_eq!(with_dash_as_file(&unchanged), unchanged);
+        }
+    }
+
+    #[test]
+    fn negative_values_keep_their_order_and_options_their_values() {
+        for (given, expected) in [
+            ("call a/b c move 1 -2 --data d 3 -4 --yes", "call a/b c move 1 --data d --yes -- -2 3 -4"),
+            ("state set a/b c n -5 --type long", "state set a/b c n --type long -- -5"),
+        ] {
+            assert_eq!(with_negative_value(given.split(' ').collect()).join(" "), expected);
         }
     }
 

@@ -13,6 +13,7 @@ mod all_objects;
 mod arguments;
 mod ask;
 mod board;
+mod call;
 mod cargo;
 mod check_result;
 mod cluster;
@@ -216,6 +217,7 @@ fn main(binary: Binary, module: Module, arguments: &[String]) -> Exit {
         #[cfg(feature = "tools")]
         Command::Demo(demo) => demo::demo(&demo),
         Command::State(state) => state::state(state.command),
+        Command::Call(arguments) => call::call(&arguments),
         Command::Dlq(dlq) => dlq::dlq(dlq.command),
         Command::Messages(messages) => messages::messages(messages.command),
         Command::Cluster(cluster) => cluster::cluster(&cluster.command),

@@ -244,5 +244,7 @@ impl Preview {
     }
 }
 
+/// The objects in one request. Chosen: a small board answers them well within the request's 5 s.
+pub(super) const ASKS_MAX: usize = 100;
 /// The most states and timers that a preview lists. The removal deletes all of them.
 const LISTED_MAX: u32 = 200;

@@ -1,8 +1,33 @@
-//! The options of `state`, `dlq` and `messages`, the commands that read and change stored data.
+//! The options of `state`, `call`, `dlq` and `messages`, the commands that read and change stored data.
 
 use std::path::PathBuf;
 
 use argh::FromArgs;
+
+/// Call a method of an object, and print its answer.
+#[derive(FromArgs)]
+#[argh(
+    subcommand,
+    name = "call",
+    example = "{command_name} home/pump cellar clear_fault\n{command_name} home/tank roof refill litres=50\n{command_name} home/meter reset --all-ids --yes"
+)]
+pub(crate) struct Call {
+    /// function type, namespace/name
+    #[argh(positional)]
+    pub(crate) function_type: String,
+    /// the id, the method, and its arguments in order or as NAME=VALUE
+    #[argh(positional)]
+    pub(crate) words: Vec<String>,
+    /// call each object that has a state, instead of one id
+    #[argh(switch)]
+    pub(crate) all_ids: bool,
+    /// confirm --all-ids, or an id that has no state
+    #[argh(switch)]
+    pub(crate) yes: bool,
+    /// the data directory (default: ./data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(crate) data: PathBuf,
+}
 
 /// Show or change the state of functions.
 #[derive(FromArgs)]

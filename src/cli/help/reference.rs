@@ -16,7 +16,7 @@ const COMMON_OPTIONS: [&str; 2] = ["--data", "--help, help"];
 const MEANING_COLUMN: usize = 20;
 
 /// Where the reference says more about a command.
-const DETAILS: [(&str, &str); 22] = [
+const DETAILS: [(&str, &str); 23] = [
     ("dev", "[What `dev` does](#what-dev-does)"),
     ("run", "[Signals](#signals), [Three boards](cluster.md) and [Metrics](metrics.md)"),
     ("replica", "[Replicas](compute.md#replicas)"),
@@ -29,6 +29,7 @@ const DETAILS: [(&str, &str); 22] = [
     ("doctor", "[What `doctor` checks](#what-doctor-checks)"),
     ("state set", "[Changing a state](#changing-a-state)"),
     ("state rename", "[Renaming and deleting for all ids](#renaming-and-deleting-for-all-ids)"),
+    ("call", "[Calling a method](objects.md#calling-a-method)"),
     ("dlq list", "[the kinds of reason](alarms.md#functions-and-dead-letters)"),
     ("snapshot create", "[Snapshots](snapshots.md)"),
     ("snapshot restore", "[After a restore](snapshots.md#after-a-restore)"),

@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod alarms;
+pub mod calls;
 pub mod declarations;
 pub mod metrics;
 #[cfg(feature = "page")]

@@ -337,6 +337,12 @@ fn on_is_an_option_unless_it_is_a_value() {
     assert_eq!(on::split(&["why", "--on", "attic", "a/b"]), Some(("attic", vec!["why", "a/b"])));
     assert_eq!(on::split(&["timers", "--id", "--on", "a/b"]), None);
     assert_eq!(on::split(&["why", "--", "--on", "x"]), None);
+
+    let (board, words) = on::split(&["call", "a/b", "c", "add", "-5", "--on", "attic", "6"]).unwrap();
+    assert_eq!((board, words.join(" ").as_str()), ("attic", "call a/b c add -5 6"));
+    let mut call = crate::cli::help::parse("fogfun", &on::with_data_of_service(&words)).unwrap().command;
+    assert!(crate::cli::data::uses_data(&mut call));
+    assert_eq!(on::Target::of(&call).unwrap(), on::Target::Active);
 }
 
 #[test]
