@@ -90,7 +90,7 @@ pub fn id(
 
 pub fn class(class: &Class, units: &Units) -> Value {
     let field = |field| columns::field(field, units);
-    json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics })
+    json!({ "fields": class.fields.iter().map(field).collect::<Vec<_>>(), "topics": class.own_topics, "methods": class.methods })
 }
 
 /// Lists the cluster's boards as JSON, or only this board if it runs alone. `own` is this board's name.

@@ -21,7 +21,7 @@ export const get = (path, query, signal, msMax) => ask(urlOf(path, query), {}, s
 
 /** Moves an id from the path into the query, because Home Assistant's proxy decodes the path. */
 function urlOf(path, query) {
-    const [, route = path, rest] = path.match(/^(messages|state|why)\/(.*)/) ?? [];
+    const [, route = path, rest] = path.match(/^(calls|messages|state|why)\/(.*)/) ?? [];
     const known = Object.entries({ path: rest, ...query }).filter(([, value]) => value != null && value !== "");
     return `v1/${route}${known.length ? `?${new URLSearchParams(known)}` : ""}`;
 }
@@ -35,12 +35,12 @@ let token;
  * Sends a change: `change("PUT", "state/…/count", { text: "42" })`. Retries once with a new token, because
  * the token changes when the node restarts.
  */
-export async function change(method, path, body) {
+export async function change(method, path, body, msMax) {
     for (let attempt = 0; ; attempt += 1) {
         token ??= (await get("me")).token;
         try {
             const headers = { "content-type": "application/json", "fogfun-token": token };
-            return await ask(urlOf(path), { method, headers, body: JSON.stringify(body) });
+            return await ask(urlOf(path), { method, headers, body: JSON.stringify(body) }, null, msMax);
         } catch (error) {
             if (error.status !== 403 || 0 < attempt) throw error;
             token = undefined;

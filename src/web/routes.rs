@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use fogfun_core::admin::objects::OperatorCall;
 use fogfun_core::admin::{AdminRequest, AdminValue, CallQuery, DeadLetterFilter, StateFilter};
 use fogfun_core::value::TypeName;
 use fogfun_core::value::json::{JSON_TYPENAME, is_plain};
@@ -11,7 +12,7 @@ use fogfun_http::server::request::form::fields_of;
 use fogfun_http::server::request::{Refusal, percent_decoded};
 use fogfun_mqtt::topic::check_topic_name;
 use hyper::{Method, StatusCode, Uri};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::files::{self, PageFile};
 use super::sorted_ids::SortedQuery;
@@ -47,6 +48,11 @@ pub enum Route {
     RemoveObject {
         function_type: String,
         id: String,
+    },
+    Call {
+        function_type: String,
+        id: String,
+        call: OperatorCall,
     },
 }
 
@@ -146,6 +152,11 @@ impl Route {
                 id: (*id).to_owned(),
                 value: message(body)?,
             }),
+            ("POST", ["calls", namespace, name, id]) => Self::Call {
+                function_type: format!("{namespace}/{name}"),
+                id: (*id).to_owned(),
+                call: call(body)?,
+            },
             ("POST", ["records"]) => Self::Question(record(body)?),
             ("POST", ["timers", "cancel"]) => Self::Question(timer_cancellation(body)?),
             ("GET", ["dead-letters"]) => Self::DeadLetters,
@@ -199,6 +210,16 @@ fn message(body: &[u8]) -> Result<AdminValue, Refusal> {
         return Err(bad(format!("the message is not JSON: {error}")));
     }
     AdminValue::read(text, typename).map_err(|error| bad(error.to_string()))
+}
+
+fn call(body: &[u8]) -> Result<OperatorCall, Refusal> {
+    let mut body = object(body)?;
+    let arguments = body.get_mut("arguments").map_or_else(|| Value::Object(Map::new()), Value::take);
+    let (Some(name), Ok(arguments)) = (body["method"].as_str(), serde_json::from_value(arguments)) else {
+        let example = r#"{"method": "refill", "arguments": {"litres": "5"}}"#;
+        return Err(bad(format!("the body needs a method, and each argument as a text: {example}")));
+    };
+    Ok(OperatorCall { name: name.to_owned(), arguments, may_create: body["may_create"] == true })
 }
 
 fn record(body: &[u8]) -> Result<AdminRequest, Refusal> {

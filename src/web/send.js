@@ -1,8 +1,9 @@
-// The form that sends a test message to a topic, or straight to a function.
+// The form that sends a test message to a topic or straight to a function, or that calls a method.
 
 import { change, get, pathOf } from "./api.js";
 import { h } from "./dom.js";
-import { typeName, way } from "./words.js";
+import { inFull } from "./values.js";
+import { saySentence, sentence, typeName, way } from "./words.js";
 
 const JSON_TYPE = "fogfun.types/json";
 /** The types that an ingress gives its records, by the names of the formats. */
@@ -21,11 +22,14 @@ const TYPES = new Map([
 ]);
 /** The node shows an operation's result as a sentence, which cannot be sent. */
 const OPERATION_RESULT = "fogfun.types/operation-result";
+/** The node waits 20 s for the answer of a method. */
+const CALL_MS_MAX = 30_000;
+const DESTINATIONS = new Map([["topic", "A topic"], ["function", "A function"], ["method", "A method"]]);
 
 /**
  * The open form, or null. `place` is the route at which it was opened, `calls` are recent calls that serve as
- * examples, `topics` are those of the ingresses, and `outcome` is `{ type, id }` after a message was sent or
- * `{ error }` after a failure.
+ * examples, `topics` are those of the ingresses, and `classes` have the methods. `outcome` is `{ type, id }`
+ * after a message was sent, with `value` or `warning` after a call, or `{ error, isNew }` after a failure.
  */
 let form = null;
 
@@ -33,6 +37,10 @@ const placeOf = (page) => way("ids", page.type, page.id);
 
 const functionsOf = (page) =>
     page.now.flow.places.filter(({ key }) => key.startsWith("fn:")).map(({ key }) => key.slice("fn:".length));
+
+const methodsOf = (type) => form.classes[type]?.methods ?? [];
+
+const chosenMethod = () => methodsOf(form.type).find(({ name }) => name === form.method);
 
 /** The button that opens the form, or the form. On the view of one id, the message goes to that id. */
 export function testMessage(page) {
@@ -50,10 +58,13 @@ export function testMessage(page) {
         page.draw();
         document.querySelector(".send button")?.focus();
     };
+    const isCall = form.destination === "method";
     return h("form.send", { key: "send", "aria-label": "Test message", onsubmit: submit },
-        h("div.fields", form.topics.length > 0 && destinationField(page),
-            form.isRecord ? topicField() : [page.id == null && addressFields(page), typeField()]),
-        h("textarea", {
+        h("div.fields", destinationField(page),
+            form.destination === "topic" ? topicField() : page.id == null && addressFields(page),
+            form.destination === "function" && typeField(),
+            isCall && methodField(page)),
+        isCall ? argumentFields() : h("textarea", {
             key: `example ${form.type}`,
             rows: 2,
             value: form.text,
@@ -62,20 +73,54 @@ export function testMessage(page) {
             oninput: (event) => { form.text = event.target.value; },
         }),
         h("div.row",
-            h("button.main", { disabled: form.isSending }, "Send"),
+            h("button.main", { disabled: form.isSending }, isCall ? "Call" : "Send"),
             h("button", { type: "button", onclick: close }, "Close"),
             h("small.soft", "The message is real: it changes state, and results go out.")),
-        h("p.small", { role: "status" }, outcomeOf(form.outcome)));
+        h("p.small", { role: "status" }, outcomeOf(form.outcome, page)));
 }
 
 function destinationField(page) {
+    const types = page.id == null ? functionsOf(page) : [form.type];
+    const withMethods = types.find((type) => methodsOf(type).length > 0);
+    const isOffered = { topic: form.topics.length > 0, function: true, method: withMethods != null };
+    const offered = [...DESTINATIONS].filter(([key]) => isOffered[key]);
+    if (offered.length === 1) return null;
     const choose = (event) => {
-        form.isRecord = event.target.value === "topic";
+        form.destination = event.target.value;
+        form.outcome = null;
+        if (form.destination === "method" && !chosenMethod()) chooseType(withMethods, page);
         page.draw();
     };
     return h("label", { key: "destination" }, "Send to",
-        h("select", { "aria-label": "Send to", value: form.isRecord ? "topic" : "function", onchange: choose },
-            h("option", { value: "topic" }, "A topic"), h("option", { value: "function" }, "A function")));
+        h("select", { "aria-label": "Send to", value: form.destination, onchange: choose },
+            offered.map(([key, words]) => h("option", { value: key }, words))));
+}
+
+function methodField(page) {
+    const choose = (event) => {
+        chooseMethod(event.target.value);
+        page.draw();
+    };
+    return h("label", { key: "method" }, "Method",
+        h("select", { "aria-label": "Method", value: form.method, onchange: choose },
+            methodsOf(form.type).map(({ name }) => h("option", { value: name }, name))));
+}
+
+const argumentFields = () => h("div.fields", { key: `arguments ${form.type} ${form.method}` },
+    chosenMethod().parameters.map(({ name, is_required: isRequired }) => h("label", name,
+        h("input", {
+            value: form.arguments.get(name),
+            placeholder: !isRequired && "optional",
+            autocomplete: "off",
+            spellcheck: "false",
+            "aria-label": name,
+            oninput: (event) => { form.arguments.set(name, event.target.value); },
+        }))));
+
+function chooseMethod(name) {
+    form.method = name;
+    form.arguments = new Map();
+    form.outcome = null;
 }
 
 const topicField = () => h("label.topic", { key: "topic" }, "Topic",
@@ -90,11 +135,11 @@ const topicField = () => h("label.topic", { key: "topic" }, "Topic",
 
 function addressFields(page) {
     const choose = (event) => {
-        form.type = event.target.value;
-        takeExample(page);
+        chooseType(event.target.value, page);
         page.draw();
     };
-    const types = [...new Set([...functionsOf(page), form.type])];
+    const types = [...new Set([...functionsOf(page), form.type])]
+        .filter((type) => form.destination !== "method" || methodsOf(type).length > 0);
     return [
         h("label", "Function",
             h("select", { "aria-label": "Receiving function", value: form.type, onchange: choose },
@@ -122,10 +167,18 @@ function typeField() {
             types.map((type) => h("option", { value: type }, FORMATS.get(type) ?? TYPES.get(type) ?? type))));
 }
 
-function outcomeOf(outcome) {
+function outcomeOf(outcome, page) {
     if (!outcome) return null;
-    if (outcome.error) return h("span.need", outcome.error);
-    return ["Sent. ", h("a", { href: way("why", outcome.type, outcome.id) }, "See what it did")];
+    const { type, id, value, warning, error, isNew } = outcome;
+    if (isNew) {
+        return [h("span.need", "This id has no state, so the method was not called. "),
+            h("button.plain", { type: "button", onclick: () => send(page, id) }, "Call it anyway")];
+    }
+    if (error) return h("span.need", saySentence(sentence(error)));
+    const link = h("a", { href: way("why", type, id) }, "See what it did");
+    if (warning) return [h("span.need", saySentence(sentence(warning)), " "), link];
+    if (!value) return ["Sent. ", link];
+    return value.text === "null" ? ["Done. ", link] : ["Answer: ", h("code", inFull(value)), " ", link];
 }
 
 const examplesOf = (type) => form.calls.filter((call) => call.type === type);
@@ -137,11 +190,19 @@ async function open(page) {
     // The form also works without examples.
     const { calls } = await get("why").catch(() => ({ calls: [] }));
     const { topics } = await get("topics").catch(() => ({ topics: [] }));
+    const { classes } = await get("ids", { max: 1 }).catch(() => ({ classes: {} }));
     const type = page.type ?? calls.find(({ from }) => from.topic != null)?.type ?? functionsOf(page)[0] ?? "";
-    form = { place, type, topics, isRecord: topics.length > 0, calls: calls.filter(canBeSent), isSending: false, outcome: null };
-    takeExample(page);
+    const destination = topics.length > 0 ? "topic" : "function";
+    form = { place, topics, classes, destination, calls: calls.filter(canBeSent), isSending: false };
+    chooseType(type, page);
     page.draw();
     document.querySelector(".send textarea")?.focus();
+}
+
+function chooseType(type, page) {
+    form.type = type;
+    chooseMethod(methodsOf(type)[0]?.name);
+    takeExample(page);
 }
 
 /** Fills the form with the function's last record, or else with its last message. */
@@ -158,14 +219,17 @@ function takeExample(page) {
     form.valueType = example?.message.type ?? JSON_TYPE;
 }
 
-async function send(page) {
+/** `confirmedId` is an id without a state that the user wants to call anyway. */
+async function send(page, confirmedId) {
     const sent = form;
     const { type, id, text, valueType } = sent;
     sent.isSending = true;
     sent.outcome = null;
     page.draw();
     try {
-        if (sent.isRecord) {
+        if (sent.destination === "method") {
+            sent.outcome = await call(id === confirmedId);
+        } else if (sent.destination === "topic") {
             const { count } = await change("POST", "records", { topic: sent.topic, payload: text });
             const topics = sent.topics.map(({ topic }) => topic).join(", ");
             sent.outcome = count ? {} : { error: `No ingress subscribes to this topic. The topics are ${topics}.` };
@@ -181,4 +245,18 @@ async function send(page) {
     }
     sent.isSending = false;
     page.draw();
+}
+
+/** Calls the chosen method, and returns the outcome. An empty optional argument is left out. */
+async function call(mayCreate) {
+    const { type, id, method } = form;
+    const given = chosenMethod().parameters.filter(({ name, is_required: isRequired }) => isRequired || form.arguments.get(name));
+    const texts = Object.fromEntries(given.map(({ name }) => [name, form.arguments.get(name) ?? ""]));
+    const body = { method, arguments: texts, may_create: mayCreate };
+    try {
+        return { type, id, ...await change("POST", `calls/${pathOf(type, id)}`, body, CALL_MS_MAX) };
+    } catch (error) {
+        if (error.status === 404) return { id, isNew: true };
+        throw error;
+    }
 }

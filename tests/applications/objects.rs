@@ -17,6 +17,7 @@ fn main() -> std::process::ExitCode {
         Ok("desk") => App::new("hotel").port(port()).with::<Desk>(),
         Ok("visits") => App::new("city").zone("Europe/Berlin").with::<Visit>(),
         Ok("gate") => App::new("city").with::<Gate>(),
+        Ok("pump") => App::new("plant").zone("Europe/Berlin").port(port()).with::<Pump>(),
         Ok("counter") => App::new("bench").with::<Counter>(),
         Ok("handlers") => return fogfun::run(Module::new().bind(Counter::NAME, count)),
         _ => App::new("city").with::<Meter>(),
@@ -226,6 +227,81 @@ impl Desk {
     #[then]
     fn printed(&self, receipt: Answer<String>) -> Result<String> {
         Ok(receipt?)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Step {
+    litres: i64,
+}
+
+#[derive(Default, State)]
+struct Pump {
+    #[publish("out/{id}/litres")]
+    litres: i64,
+    inputs: u32,
+}
+
+#[function("plant/pump")]
+impl Pump {
+    const DEPOT: Service<String, String> = Service::post("plant/depot", "${DEPOT}");
+
+    #[on("in/{id}")]
+    fn reading(&mut self) {
+        self.inputs += 1;
+    }
+
+    #[on_request]
+    fn ping(&mut self) {
+        self.inputs += 1;
+    }
+
+    #[on_message]
+    fn other(&mut self) {
+        self.inputs += 1;
+    }
+
+    fn refill(&mut self, litres: i64, note: Option<String>) -> Result<String> {
+        self.litres += litres;
+        if self.litres > 100 {
+            return reject("it would overflow");
+        }
+        Ok(format!("{}{}", self.litres, note.unwrap_or_default()))
+    }
+
+    fn level(&self) -> i64 {
+        self.litres
+    }
+
+    fn plan(&self, steps: Vec<Step>, start: Timestamp, is_urgent: bool) -> (i64, i64, bool) {
+        (steps.into_iter().map(|step| step.litres).sum(), start.as_second(), is_urgent)
+    }
+
+    fn share(&mut self, parts: i64) {
+        self.litres += 1;
+        self.litres /= parts;
+    }
+
+    fn burst(&mut self) -> Result {
+        self.litres += 1;
+        Err("the pipe has burst".into())
+    }
+
+    fn lend(&mut self, cx: &mut Cx<Self>, other: String, litres: i64) -> Reply<String> {
+        self.litres += 1;
+        cx.ask_and_reply(Self::of(other).refill(litres, None), HOUR, cx.me().answered())
+    }
+
+    fn order(&mut self, cx: &mut Cx<Self>) -> Reply<String> {
+        self.litres += 1;
+        cx.ask_and_reply(Self::DEPOT.with("water".to_owned()), HOUR, cx.me().answered())
+    }
+
+    #[then]
+    fn answered(&mut self, answer: Answer<String>) -> Result<String> {
+        let text = answer.or_else(|failed| reject(failed.to_string()))?;
+        self.litres += 10;
+        Ok(text)
     }
 }
 

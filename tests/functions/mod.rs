@@ -1,6 +1,7 @@
 //! Functions in other processes, `fogfun dev`, the examples and the demo.
 
 mod agreement;
+mod calls;
 mod classes;
 mod clocks;
 mod cores;

@@ -44,6 +44,8 @@ class Board {
         this.sites = null;
         /** The test messages that have arrived. */
         this.sent = [];
+        /** The `classes` of `/v1/ids`. */
+        this.classes = {};
         /** Calls that replace those of the scenario, and the journal's gaps, both newest first. */
         this.journal = null;
         this.gaps = day === "trouble" ? [{ from_ms: Date.now() - 9 * HOUR, to_ms: Date.now() - 8 * HOUR, cause: "the node crashed, was a standby, or could not record its function calls" }] : [];
@@ -176,6 +178,12 @@ class Board {
             if (body.type === "io.statefun.types/double" && Number.isNaN(Number(body.text))) throw refusal(400, `\`${body.text}\` is not a valid ${body.type}`);
             this.sent.push({ to: rest, ...body });
             return { count: 1 };
+        }
+        if (what === "calls" && method === "POST") {
+            if (!body.may_create && !this.ids.has(rest.join("/"))) throw refusal(404, "the object has no state");
+            if (body.arguments.celsius === "warm") throw refusal(400, "`celsius` must be a number");
+            this.sent.push({ to: rest, ...body });
+            return { value: textOf(`<b>${body.method}</b>`) };
         }
         if (what === "dead-letters") {
             const key = body.group ?? body.letter.split(".")[0];

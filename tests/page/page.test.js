@@ -196,6 +196,30 @@ promise("a test message goes to the chosen id, and a wrong one is explained", { 
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth));
 });
 
+promise("a test message calls a method, and asks before it creates an object", { day: "first", viewport: PHONE, prefix: "/proxy" }, async ({ board, page, open }) => {
+    const parameters = [{ name: "celsius", is_required: true }, { name: "note", is_required: false }];
+    board.classes = { "home/fridge": { fields: [], topics: [], methods: [{ name: "defrost", parameters: [] }, { name: "cool", parameters }] } };
+    await open("#ids");
+    await page.getByRole("button", { name: "Send a test message" }).click();
+    await page.getByLabel("Send to").selectOption("method");
+    await page.getByLabel("Receiving id").fill("shed/left");
+    await page.getByLabel("Method", { exact: true }).selectOption("cool");
+    await page.getByLabel("celsius").fill("4");
+    const call = page.getByRole("button", { name: "Call", exact: true });
+    await call.click();
+    await page.getByRole("button", { name: "Call it anyway" }).click();
+    await sees(page, "Answer: <b>cool</b>");
+    assert.deepEqual(board.sent, [{ to: ["home", "fridge", "shed/left"], method: "cool", arguments: { celsius: "4" }, may_create: true }]);
+    const { faint, nameless } = await page.evaluate(faults, CONTRAST_MIN);
+    assert.deepEqual([faint, nameless], [[], []]);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth));
+
+    board.add("home/fridge", "shed/left", 5000, {});
+    await page.getByLabel("celsius").fill("warm");
+    await call.click();
+    await sees(page, "must be a number");
+});
+
 promise("what fails is found, mended and sent again", { day: "trouble" }, async ({ page, open }) => {
     await open();
     await sees(page, "Running, but 2 problems need attention");

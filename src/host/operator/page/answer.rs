@@ -108,6 +108,10 @@ async fn serve(
             json!({ "was": answers::held(&before) })
         }
         Route::RemoveObject { function_type, id } => shared.remove(function_type, id).await?,
+        Route::Call { function_type, id, call } => {
+            let (status, value) = shared.call(&function_type, &id, call).await?;
+            return Ok(json_answer(status, &value));
+        }
     };
     Ok(json_answer(StatusCode::OK, &value))
 }

@@ -1,10 +1,12 @@
 //! The web page's changes to the states of one function instance (an object). If the function is a class, the
 //! object applies the changes itself. If it does not answer, the request to it is withdrawn, and its states
-//! are edited directly.
+//! are edited directly. Only an object can run a call of its method.
 
 use fogfun_advice::table::{default_of, direct_reset_of, reset_of};
 use fogfun_advice::value::{shown, text_of};
-use fogfun_core::admin::objects::{Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::objects::{
+    Declarations, Field, ObjectAnswer, ObjectAsk, ObjectRequest, OperatorCall,
+};
 use fogfun_core::admin::{AdminReply, AdminRequest, AdminValue, StateEntry};
 use fogfun_http::server::request::Refusal;
 use fogfun_web::routes::{StateChange, StatePlace};
@@ -12,6 +14,7 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use super::{Shared, unexpected};
+use crate::operator::calls::{self, Outcome};
 use crate::operator::declarations;
 
 type Answer = (StatusCode, Value);
@@ -127,6 +130,33 @@ impl Shared {
             AdminReply::Error { text } => Err(bad(text)),
             _ => Ok(json!({ "warning": warning })),
         }
+    }
+
+    pub(super) async fn call(
+        &self,
+        function_type: &str,
+        id: &str,
+        mut call: OperatorCall,
+    ) -> Result<Answer, Refusal> {
+        let class = self.declarations().await.objects.remove(function_type);
+        let class = class.ok_or_else(|| bad(calls::no_class(function_type)))?;
+        let method = calls::method_of(function_type, &class, &call.name).map_err(bad)?;
+        calls::check_arguments(method, &call.arguments).map_err(bad)?;
+        call.may_create = calls::may_create(function_type, &class, id, call.may_create).map_err(bad)?;
+        let answer = self.ask_object(function_type, id, ObjectRequest::Call(call)).await?;
+        let outcome = Outcome::of(answer);
+        let status = match &outcome {
+            Outcome::Returned(value) => return Ok((StatusCode::OK, json!({ "value": shown(value) }))),
+            Outcome::Deferred => {
+                return Ok((StatusCode::ACCEPTED, json!({ "warning": outcome.to_string() })));
+            }
+            Outcome::NoObject => StatusCode::NOT_FOUND,
+            Outcome::Invalid(_) => StatusCode::BAD_REQUEST,
+            Outcome::Failed(_) | Outcome::FailedLater(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Outcome::NotDelivered(_) => StatusCode::CONFLICT,
+            Outcome::Unknown => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Err(Refusal::new(status, outcome.to_string()))
     }
 
     async fn ask_object(
