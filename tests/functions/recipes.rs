@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use super::objects::{expect, run};
 use super::stage::python;
 use crate::support::mosquitto::{Mosquitto, Tuning};
 use crate::support::node::{Node, PATIENCE};
@@ -167,4 +168,27 @@ fn the_target_that_the_user_has_set_outlives_the_node() {
     recipe.send("zigbee2mqtt/bath/sensor", r#"{"temperature": 22}"#);
     recipe.start(FILTER);
     recipe.expect("zigbee2mqtt/bath/heater/set", &[r#"{"state": "ON"}"#]);
+}
+
+#[test]
+fn the_total_goes_on_after_a_plug_is_replaced_although_the_node_was_killed() {
+    const FILTER: &str = "zigbee2mqtt/+/plug";
+    let Some(mut recipe) = Recipe::new("A new device with the old history") else { return };
+    let calls: Vec<&str> = PAGE.lines().filter(|line| line.starts_with("fogfun call home/plug")).collect();
+    let assign = |recipe: &Recipe, id: &str, line: &str| {
+        let has_reported = || run(&recipe.node, &format!("state get home/plug {id}")).0 == Some(0);
+        wait_until("the plug has reported", PATIENCE, has_reported);
+        expect(&recipe.node, line.trim_start_matches("fogfun "), 0, "done");
+    };
+    recipe.start(FILTER);
+    recipe.send("zigbee2mqtt/0xa1/plug", r#"{"energy": 10}"#);
+    assign(&recipe, "0xa1", calls[0]);
+    recipe.send("zigbee2mqtt/0xa1/plug", r#"{"energy": 12}"#);
+    recipe.expect("home/fridge/total", &["0", "2"]);
+    recipe.send("zigbee2mqtt/0xb2/plug", r#"{"energy": 0.25}"#);
+    assign(&recipe, "0xb2", calls[1]);
+    recipe.node.kill();
+    recipe.start(FILTER);
+    recipe.send("zigbee2mqtt/0xb2/plug", r#"{"energy": 0.75}"#);
+    recipe.expect("home/fridge/total", &["0", "2", "2.5"]);
 }

@@ -83,6 +83,19 @@ class Recipes(unittest.TestCase):
             *_, last = filter(None, published("Energy per day", steps))
             self.assertEqual(last, [expected], readings)
 
+    def test_only_the_assigned_plug_adds_to_the_total(self) -> None:
+        harness = harness_of("A new device with the old history")
+
+        def report(plug: str, *readings: float) -> list[float]:
+            effects = (harness.publish(f"zigbee2mqtt/{plug}/plug", {"energy": kwh}) for kwh in readings)
+            return [total for each in effects for total in values(each)]
+
+        self.assertEqual(report("old", 9, 10), [])
+        harness.call("home/plug", "old", "assign", "fridge")
+        self.assertEqual(report("old", 11, 0, 12), [1, 2])
+        harness.call("home/plug", "new", "assign", "fridge")
+        self.assertEqual(report("old", 20) + report("new", 0.25, 0.75), [2.5])
+
     def test_a_record_without_a_reading_adds_no_energy(self):
         steps = [{"energy": 10}, *without_a_reading("energy"), {"energy": 10.5}]
         self.assertEqual(published("Energy per day", steps), [[0]] + [[]] * (len(steps) - 2) + [[0.5]])
