@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fogfun_core::admin::objects::{Class, Field, ObjectRequest};
+use fogfun_core::admin::objects::{Class, Field, Kind, ObjectRequest};
 use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
 use fogfun_core::value::Builtin;
 use serde_json::value::RawValue;
@@ -101,7 +101,8 @@ impl<'a> RowReader<'a> {
                 cells.insert(name.clone(), cell);
             }
         }
-        for field in self.class.iter().flat_map(|class| &class.fields).filter(|field| field.kind == "Decimal")
+        for field in
+            self.class.iter().flat_map(|class| &class.fields).filter(|field| field.kind == Kind::Decimal)
         {
             cells.entry(field.state.clone()).and_modify(Cell::unquote);
         }

@@ -65,8 +65,6 @@ pub use object::Object;
 pub use outputs::{FilledOutput, Output, Request, Service, Task};
 pub use questions::{Answer, Ask};
 pub use rejection::reject;
-#[doc(hidden)]
-pub use shape::Kind;
 
 /// What a method or a task returns if it can fail.
 pub type Result<T = (), E = FunctionError> = std::result::Result<T, E>;

@@ -3,14 +3,12 @@
 //! In JSON a shape is a list of its kind and its parts, such as `["list", ["int"]]`. A struct is only named,
 //! and a table of [`Structs`] has its attributes. So a struct may contain itself.
 
-#[doc(hidden)]
-mod kind;
 mod probe;
 mod tracer;
 
 use std::collections::BTreeMap;
 
-pub use kind::Kind;
+pub(crate) use fogfun_core::admin::objects::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub(crate) use tracer::Tracer;
@@ -113,7 +111,7 @@ impl From<Value> for Shape {
         let shapes = || parts.iter().cloned().map(Self::from).collect();
         let boxed = |part: &Value| Box::new(Self::from(part.clone()));
         let member = |pair: &Value| (pair[0].as_str().unwrap_or_default().to_owned(), pair[1].clone());
-        match (Kind::deserialize(kind).unwrap_or_default(), parts) {
+        match (Kind::deserialize(kind).unwrap_or(Kind::Any), parts) {
             (Kind::Any, [Value::String(tag)]) => Self::Tagged(tag.clone()),
             (Kind::Any, _) => Self::Any,
             (Kind::Optional, [item]) => Self::Optional(boxed(item)),

@@ -4,6 +4,8 @@
 
 use std::borrow::Cow;
 
+use fogfun_core::admin::objects::Kind;
+
 /// The decimal mark of a CSV file, or of one of its cells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Decimals {
@@ -61,25 +63,25 @@ fn is_rounded(id: &str) -> bool {
 }
 
 /// Returns the text for a field of this kind, or `None` if the cell is empty.
-pub(super) fn text_of(cell: &str, kind: &str, decimals: Decimals) -> Result<Option<String>, String> {
+pub(super) fn text_of(cell: &str, kind: &Kind, decimals: Decimals) -> Result<Option<String>, String> {
     let trimmed = cell.trim();
-    if cell.is_empty() || trimmed.is_empty() && kind != "str" {
+    if cell.is_empty() || trimmed.is_empty() && *kind != Kind::Text {
         return Ok(None);
     }
     Ok(Some(match kind {
         // An integer has no decimals, so `12.000` is more likely twelve thousand in any file.
-        "int" => number_of(unguarded(trimmed), Decimals::Unknown)?,
+        Kind::Int => number_of(unguarded(trimmed), Decimals::Unknown)?,
         _ if is_number(kind) => number_of(unguarded(trimmed), decimals)?,
-        "date" | "datetime" => date_of(trimmed)?,
-        "time" if let Some(time) = of_twelve_hours(trimmed) => time,
-        "bool" if TRUE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "true".to_owned(),
-        "bool" if FALSE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "false".to_owned(),
+        Kind::Date | Kind::Timestamp => date_of(trimmed)?,
+        Kind::Time if let Some(time) = of_twelve_hours(trimmed) => time,
+        Kind::Bool if TRUE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "true".to_owned(),
+        Kind::Bool if FALSE_WORDS.iter().any(|word| trimmed.eq_ignore_ascii_case(word)) => "false".to_owned(),
         _ => unguarded(cell).to_owned(),
     }))
 }
 
-pub(super) fn is_number(kind: &str) -> bool {
-    matches!(kind, "int" | "float" | "Decimal" | "timedelta")
+pub(super) fn is_number(kind: &Kind) -> bool {
+    matches!(kind, Kind::Int | Kind::Float | Kind::Decimal | Kind::Timedelta)
 }
 
 /// Returns the decimal mark that a number shows beyond doubt. Both `0,35` and `1.000.000` show a comma.
@@ -181,43 +183,43 @@ mod tests {
     #[test]
     fn numbers_and_dates_are_read_as_spreadsheets_write_them() {
         for (cell, kind, decimals, expected) in [
-            ("12,50", "Decimal", Comma, "12.50"),
-            ("12,50", "Decimal", Point, "12.50"),
-            ("1,234", "float", Comma, "1.234"),
-            ("1.234", "float", Point, "1.234"),
-            ("0.125", "float", Comma, "0.125"),
-            ("-1.234,5", "float", Comma, "-1234.5"),
-            ("1,234.5", "float", Unknown, "1234.5"),
-            ("1.234.567", "int", Comma, "1234567"),
-            ("1\u{a0}234", "int", Comma, "1234"),
-            ("1,5E-07", "float", Comma, "1.5E-07"),
-            ("1.2.3", "float", Point, "1.2.3"),
-            ("1,234", "str", Point, "1,234"),
-            ("3.2.2026", "date", Comma, "2026-02-03"),
-            ("2026/2/3 7:05", "datetime", Point, "2026-02-03 07:05"),
-            ("3.2.2026 07:05:00", "datetime", Comma, "2026-02-03 07:05:00"),
-            ("2026-02-03T07:05:00+01:00", "datetime", Point, "2026-02-03T07:05:00+01:00"),
-            ("2026-02-03 5:30 PM", "datetime", Point, "2026-02-03 17:30"),
-            ("12:05:00 AM", "time", Point, "00:05:00"),
-            ("12:00:00 PM", "time", Point, "12:00:00"),
-            ("WAHR", "bool", Point, "true"),
+            ("12,50", Kind::Decimal, Comma, "12.50"),
+            ("12,50", Kind::Decimal, Point, "12.50"),
+            ("1,234", Kind::Float, Comma, "1.234"),
+            ("1.234", Kind::Float, Point, "1.234"),
+            ("0.125", Kind::Float, Comma, "0.125"),
+            ("-1.234,5", Kind::Float, Comma, "-1234.5"),
+            ("1,234.5", Kind::Float, Unknown, "1234.5"),
+            ("1.234.567", Kind::Int, Comma, "1234567"),
+            ("1\u{a0}234", Kind::Int, Comma, "1234"),
+            ("1,5E-07", Kind::Float, Comma, "1.5E-07"),
+            ("1.2.3", Kind::Float, Point, "1.2.3"),
+            ("1,234", Kind::Text, Point, "1,234"),
+            ("3.2.2026", Kind::Date, Comma, "2026-02-03"),
+            ("2026/2/3 7:05", Kind::Timestamp, Point, "2026-02-03 07:05"),
+            ("3.2.2026 07:05:00", Kind::Timestamp, Comma, "2026-02-03 07:05:00"),
+            ("2026-02-03T07:05:00+01:00", Kind::Timestamp, Point, "2026-02-03T07:05:00+01:00"),
+            ("2026-02-03 5:30 PM", Kind::Timestamp, Point, "2026-02-03 17:30"),
+            ("12:05:00 AM", Kind::Time, Point, "00:05:00"),
+            ("12:00:00 PM", Kind::Time, Point, "12:00:00"),
+            ("WAHR", Kind::Bool, Point, "true"),
         ] {
-            assert_eq!(text_of(cell, kind, decimals), Ok(Some(expected.to_owned())), "{cell}");
+            assert_eq!(text_of(cell, &kind, decimals), Ok(Some(expected.to_owned())), "{cell}");
         }
     }
 
     #[test]
     fn an_ambiguous_cell_is_refused() {
         for (cell, kind, decimals) in [
-            ("1.234", "float", Comma),
-            ("1,234", "int", Point),
-            ("12.000", "int", Point),
-            ("12,000", "int", Comma),
-            ("1,234", "float", Unknown),
-            ("01/02/2026", "date", Point),
-            ("01.02.26", "date", Comma),
+            ("1.234", Kind::Float, Comma),
+            ("1,234", Kind::Int, Point),
+            ("12.000", Kind::Int, Point),
+            ("12,000", Kind::Int, Comma),
+            ("1,234", Kind::Float, Unknown),
+            ("01/02/2026", Kind::Date, Point),
+            ("01.02.26", Kind::Date, Comma),
         ] {
-            assert!(text_of(cell, kind, decimals).unwrap_err().contains("is ambiguous, because"), "{cell}");
+            assert!(text_of(cell, &kind, decimals).unwrap_err().contains("is ambiguous, because"), "{cell}");
         }
         assert!(id_of("1,23E+15").unwrap_err().contains("rounded"));
         assert_eq!(id_of(" 007 "), Ok("007"));
@@ -248,7 +250,7 @@ mod tests {
             let cell = guarded(&text);
             prop_assert!(!cell.starts_with(['=', '@', '\t']));
             prop_assert!(!cell.starts_with(['+', '-']) || cell.parse::<f64>().is_ok());
-            prop_assert_eq!(text_of(&cell, "str", Point), Ok(Some(text.clone())));
+            prop_assert_eq!(text_of(&cell, &Kind::Text, Point), Ok(Some(text.clone())));
             let id = guarded_id(&text);
             prop_assert_eq!(id_of(&id), Ok(&*text));
         }

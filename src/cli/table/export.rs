@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fogfun_advice::table::{Cell, Row, RowReader, cell_of, default_of};
 use fogfun_core::admin::AdminReply;
-use fogfun_core::admin::objects::{Class, Field};
+use fogfun_core::admin::objects::{Class, Field, Kind};
 use serde_json::Value;
 
 use super::ID;
@@ -125,13 +125,12 @@ impl Csv {
     }
 }
 
-/// Writes a cell that looks like a number for a spreadsheet with decimal commas. The kind is empty for a
-/// function without a class.
-fn for_decimal_commas(cell: &Cell, kind: &str) -> String {
+/// Writes a cell that looks like a number for a spreadsheet with decimal commas.
+fn for_decimal_commas(cell: &Cell, kind: &Kind) -> String {
     let has_three_decimals = cell.text.split_once('.').is_some_and(|(_, decimals)| {
         decimals.len() == 3 && decimals.bytes().all(|byte| byte.is_ascii_digit())
     });
-    if is_number(kind) || kind.is_empty() && cell.is_json {
+    if is_number(kind) || *kind == Kind::Undeclared && cell.is_json {
         cell.text.replace('.', ",")
     } else if cell.is_json && has_three_decimals {
         // A field such as a union would read `0,004` as a text, so its number keeps the point. With a fourth
@@ -157,19 +156,19 @@ mod tests {
     #[test]
     fn only_numbers_get_a_decimal_comma() {
         for (text, is_json, kind, expected) in [
-            ("0.004", false, "Decimal", "a;\"0,004\""),
-            ("-1.5", true, "float", "a;\"-1,5\""),
-            ("-inf", false, "float", "a;'-inf"),
-            ("12000", true, "int", "a;12000"),
-            ("1.5", true, "", "a;\"1,5\""),
-            ("1.5", false, "", "a;1.5"),
-            ("0.004", false, "str", "a;0.004"),
-            ("0.004", true, "union", "a;0.0040"),
-            ("[0.5]", true, "list", "a;[0.5]"),
+            ("0.004", false, Kind::Decimal, "a;\"0,004\""),
+            ("-1.5", true, Kind::Float, "a;\"-1,5\""),
+            ("-inf", false, Kind::Float, "a;'-inf"),
+            ("12000", true, Kind::Int, "a;12000"),
+            ("1.5", true, Kind::Undeclared, "a;\"1,5\""),
+            ("1.5", false, Kind::Undeclared, "a;1.5"),
+            ("0.004", false, Kind::Text, "a;0.004"),
+            ("0.004", true, Kind::Union, "a;0.0040"),
+            ("[0.5]", true, Kind::List, "a;[0.5]"),
         ] {
             let cell = Cell { text: text.to_owned(), is_json };
             let row = Row { id: "a".to_owned(), cells: [(String::new(), cell)].into() };
-            let column = Field { kind: kind.to_owned(), ..Field::default() };
+            let column = Field { kind, ..Field::default() };
             assert_eq!(Csv::DecimalComma.row(&row, &[column]), expected);
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use csv::{ReaderBuilder, StringRecord};
-use fogfun_core::admin::objects::{Class, Field, FieldTexts};
+use fogfun_core::admin::objects::{Class, Field, FieldTexts, Kind};
 use fogfun_core::value::json::JSON_TYPENAME;
 use serde_json::value::RawValue;
 
@@ -93,7 +93,7 @@ impl Numbers {
         Self { decimals, contradiction }
     }
 
-    fn text_of(&self, cell: &str, kind: &str) -> Result<Option<String>, String> {
+    fn text_of(&self, cell: &str, kind: &Kind) -> Result<Option<String>, String> {
         text_of(cell, kind, self.decimals).map_err(|error| match &self.contradiction {
             Some((line, number)) if is_number(kind) => {
                 format!(
@@ -239,14 +239,14 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Vec<String>, String> {
-        let field = |name: &str, kind: &str| Field {
+        let field = |name: &str, kind: Kind| Field {
             name: name.into(),
             state: name.into(),
-            kind: kind.into(),
+            kind,
             ..Field::default()
         };
         let class = Class {
-            fields: vec![field("tariff", "Decimal"), field("street_name", "str")],
+            fields: vec![field("tariff", Kind::Decimal), field("street_name", Kind::Text)],
             ..Class::default()
         };
         let shown = |row: Row| {

@@ -9,15 +9,16 @@
 //! | `0.30`, as a `Decimal` | `0.3` | keeps what the field holds |
 //! | `2026-12-31T10:00:00.123456` | `2026-12-31T10:00:00.123` | keeps what the field holds |
 
+use fogfun_core::admin::objects::Kind;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 
 /// Returns the text to import for a field of this kind, which holds `held`.
-pub(super) fn unrounded<'a>(text: &'a str, held: Option<&'a str>, kind: &str) -> Result<&'a str, String> {
+pub(super) fn unrounded<'a>(text: &'a str, held: Option<&'a str>, kind: &Kind) -> Result<&'a str, String> {
     let held = held.unwrap_or_default();
     let is_held = match kind {
         _ if text == held => true,
-        "str" | "int" => match Scientific::parse(text.trim()) {
+        Kind::Text | Kind::Int => match Scientific::parse(text.trim()) {
             Some(number) if number.equals(held) => true,
             Some(_) => {
                 return Err(format!(
@@ -27,12 +28,14 @@ pub(super) fn unrounded<'a>(text: &'a str, held: Option<&'a str>, kind: &str) ->
             }
             None => false,
         },
-        "Decimal" if is_without_trailing_zeros(text, held) => true,
-        "float" | "Decimal" | "timedelta" | "union" | "Any" => {
+        Kind::Decimal if is_without_trailing_zeros(text, held) => true,
+        Kind::Float | Kind::Decimal | Kind::Timedelta | Kind::Union | Kind::Any => {
             is_rounded_number(text, held) || is_rounded_mantissa(text, held)
         }
-        "datetime" => is_rounded_time(text, held, DATETIME_STEP_NS),
-        "time" => is_rounded_time(&format!("2000-01-01T{text}"), &format!("2000-01-01T{held}"), TIME_STEP_NS),
+        Kind::Timestamp => is_rounded_time(text, held, DATETIME_STEP_NS),
+        Kind::Time => {
+            is_rounded_time(&format!("2000-01-01T{text}"), &format!("2000-01-01T{held}"), TIME_STEP_NS)
+        }
         _ => false,
     };
     Ok(if is_held { held } else { text })
@@ -123,10 +126,10 @@ mod tests {
 
     #[test]
     fn a_rounded_serial_number_is_refused() {
-        for kind in ["str", "int"] {
+        for kind in [Kind::Text, Kind::Int] {
             for text in ["8.94902E+018", "8,94902000001235E+018", "8.94902e18", "1E+11", "-1.5E+12"] {
                 for held in [None, Some("8949020000012345678"), Some("1000000000000")] {
-                    assert!(unrounded(text, held, kind).unwrap_err().contains("has rounded"), "{text}");
+                    assert!(unrounded(text, held, &kind).unwrap_err().contains("has rounded"), "{text}");
                 }
             }
         }
@@ -135,44 +138,44 @@ mod tests {
     #[test]
     fn a_field_keeps_the_value_that_a_cell_only_rounds() {
         for (text, held, kind) in [
-            ("8.94902E+018", "8.94902E+018", "str"),
-            ("8,94902E+018", "8949020000000000000", "str"),
-            ("-1.00E+11", "-100000000000", "int"),
-            ("0.3", "0.30000000000000004", "float"),
-            ("5.95E-10", "5.948084951086057e-10", "float"),
-            ("-1,13E-07", "-1.125e-7", "union"),
-            ("1.00E+21", "1E+21", "Decimal"),
-            ("0.3", "0.30", "Decimal"),
-            ("120", "120.00", "Decimal"),
-            ("1.00000000000001", "1.0000000000000051", "float"),
-            ("-1.23456789012346E-05", "-0.00001234567890123456789", "Decimal"),
-            ("2026-12-31T10:00:00,124", "2026-12-31T10:00:00.123656", "datetime"),
-            ("2026-12-31T10:00:00", "2026-12-31T10:00:00.000400", "datetime"),
-            ("17:30:00.12", "17:30:00.123456", "time"),
+            ("8.94902E+018", "8.94902E+018", Kind::Text),
+            ("8,94902E+018", "8949020000000000000", Kind::Text),
+            ("-1.00E+11", "-100000000000", Kind::Int),
+            ("0.3", "0.30000000000000004", Kind::Float),
+            ("5.95E-10", "5.948084951086057e-10", Kind::Float),
+            ("-1,13E-07", "-1.125e-7", Kind::Union),
+            ("1.00E+21", "1E+21", Kind::Decimal),
+            ("0.3", "0.30", Kind::Decimal),
+            ("120", "120.00", Kind::Decimal),
+            ("1.00000000000001", "1.0000000000000051", Kind::Float),
+            ("-1.23456789012346E-05", "-0.00001234567890123456789", Kind::Decimal),
+            ("2026-12-31T10:00:00,124", "2026-12-31T10:00:00.123656", Kind::Timestamp),
+            ("2026-12-31T10:00:00", "2026-12-31T10:00:00.000400", Kind::Timestamp),
+            ("17:30:00.12", "17:30:00.123456", Kind::Time),
         ] {
-            assert_eq!(unrounded(text, Some(held), kind), Ok(held));
+            assert_eq!(unrounded(text, Some(held), &kind), Ok(held));
         }
     }
 
     #[test]
     fn any_other_cell_replaces_the_value() {
         for (text, held, kind) in [
-            ("1E+10", "5", "int"),
-            ("12e345", "5", "str"),
-            ("12e34", "5", "str"),
-            ("8.94902E+018", "5", "float"),
-            ("0.31", "0.30000000000000004", "float"),
-            ("0.30000000000000001", "0.30000000000000004", "Decimal"),
-            ("5.94E-10", "5.948084951086057e-10", "float"),
-            ("6E-10", "5.948084951086057e-10", "float"),
-            ("0.30", "0.3", "Decimal"),
-            ("12", "120", "Decimal"),
-            ("12", "120.0", "Decimal"),
-            ("1234567890123450", "1234567890123451", "Decimal"),
-            ("2026-12-31T10:00:00", "2026-12-31T10:00:00.123456", "datetime"),
-            ("2026-12-31T10:00:00.123+01:00", "2026-12-31T10:00:00.123456", "datetime"),
+            ("1E+10", "5", Kind::Int),
+            ("12e345", "5", Kind::Text),
+            ("12e34", "5", Kind::Text),
+            ("8.94902E+018", "5", Kind::Float),
+            ("0.31", "0.30000000000000004", Kind::Float),
+            ("0.30000000000000001", "0.30000000000000004", Kind::Decimal),
+            ("5.94E-10", "5.948084951086057e-10", Kind::Float),
+            ("6E-10", "5.948084951086057e-10", Kind::Float),
+            ("0.30", "0.3", Kind::Decimal),
+            ("12", "120", Kind::Decimal),
+            ("12", "120.0", Kind::Decimal),
+            ("1234567890123450", "1234567890123451", Kind::Decimal),
+            ("2026-12-31T10:00:00", "2026-12-31T10:00:00.123456", Kind::Timestamp),
+            ("2026-12-31T10:00:00.123+01:00", "2026-12-31T10:00:00.123456", Kind::Timestamp),
         ] {
-            assert_eq!(unrounded(text, Some(held), kind), Ok(text));
+            assert_eq!(unrounded(text, Some(held), &kind), Ok(text));
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use fogfun_core::admin::objects::{Class, Field, FieldTexts, ObjectAnswer};
+use fogfun_core::admin::objects::{Class, Field, FieldTexts, Kind, ObjectAnswer};
 use fogfun_core::admin::wording::count;
 use fogfun_core::value::json::JSON_TYPENAME;
 use fogfun_process::logger::printable;
@@ -102,18 +102,24 @@ impl Tally {
 /// Whether a field that an export writes as `old` would read `new` as that value.
 fn is_same(old: Option<&str>, new: Option<&str>, field: &Field) -> bool {
     let is_json = field.typename == JSON_TYPENAME;
-    if field.kind == "str" && !is_json {
+    if field.kind == Kind::Text && !is_json {
         return old == new;
     }
     let old = old.unwrap_or("null");
     let new = new.unwrap_or("null");
-    match field.kind.as_str() {
+    match field.kind {
         _ if old == new => true,
-        "bool" if old == "true" => ["true", "on", "yes", "1"].contains(&new.trim().to_lowercase().as_str()),
-        "bool" if old == "false" => ["false", "off", "no", "0"].contains(&new.trim().to_lowercase().as_str()),
-        "int" if let Ok(new) = new.parse::<i128>() => old.parse() == Ok(new),
-        "int" | "float" | "timedelta" => new.parse::<f64>().is_ok_and(|new| old.parse() == Ok(new)),
-        "datetime" if let Some(new) = naive_time(new) => naive_time(old) == Some(new),
+        Kind::Bool if old == "true" => {
+            ["true", "on", "yes", "1"].contains(&new.trim().to_lowercase().as_str())
+        }
+        Kind::Bool if old == "false" => {
+            ["false", "off", "no", "0"].contains(&new.trim().to_lowercase().as_str())
+        }
+        Kind::Int if let Ok(new) = new.parse::<i128>() => old.parse() == Ok(new),
+        Kind::Int | Kind::Float | Kind::Timedelta => {
+            new.parse::<f64>().is_ok_and(|new| old.parse() == Ok(new))
+        }
+        Kind::Timestamp if let Some(new) = naive_time(new) => naive_time(old) == Some(new),
         _ => is_json && json_of(old) == json_of(new),
     }
 }
@@ -146,18 +152,18 @@ mod tests {
     #[test]
     fn a_dry_run_compares_values_and_not_their_spelling() {
         for (kind, typename, old, same, other) in [
-            ("int", "", "9007199254740993", "+9007199254740993", "9007199254740992"),
-            ("int", "", "12", "12.0", "13.0"),
-            ("float", "", "0.00000015", "1.50E-07", "15"),
-            ("bool", "", "true", "TRUE", "off"),
-            ("bool", "", "false", "No", "1"),
-            ("str", "", "007", "007", "7"),
-            ("Decimal", "", "0.30", "0.30", "0.3"),
-            ("datetime", "", "2026-12-31T10:00:00", "2026-12-31 10:00", "2026-12-31T10:00:00+01:00"),
-            ("list", JSON_TYPENAME, "[1, 2]", "[1,2]", "[2,1]"),
-            ("str", JSON_TYPENAME, "\"a\"", "a", "null"),
+            (Kind::Int, "", "9007199254740993", "+9007199254740993", "9007199254740992"),
+            (Kind::Int, "", "12", "12.0", "13.0"),
+            (Kind::Float, "", "0.00000015", "1.50E-07", "15"),
+            (Kind::Bool, "", "true", "TRUE", "off"),
+            (Kind::Bool, "", "false", "No", "1"),
+            (Kind::Text, "", "007", "007", "7"),
+            (Kind::Decimal, "", "0.30", "0.30", "0.3"),
+            (Kind::Timestamp, "", "2026-12-31T10:00:00", "2026-12-31 10:00", "2026-12-31T10:00:00+01:00"),
+            (Kind::List, JSON_TYPENAME, "[1, 2]", "[1,2]", "[2,1]"),
+            (Kind::Text, JSON_TYPENAME, "\"a\"", "a", "null"),
         ] {
-            let field = Field { kind: kind.to_owned(), typename: typename.to_owned(), ..Field::default() };
+            let field = Field { kind, typename: typename.to_owned(), ..Field::default() };
             assert!(is_same(Some(old), Some(same), &field), "{same}");
             assert!(!is_same(Some(old), Some(other), &field), "{other}");
             assert!(!is_same(Some(old), None, &field) && !is_same(None, Some(old), &field), "{old}");

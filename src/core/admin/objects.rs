@@ -2,9 +2,13 @@
 //!
 //! docs/internals/protocols/objects.md is the protocol.
 
+mod kind;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+pub use self::kind::Kind;
 
 /// New values, as text, for some fields of an object, keyed by the fields' state names. `None` empties a
 /// field.
@@ -169,8 +173,8 @@ pub struct Field {
     pub state: String,
     /// The type of the stored value.
     pub typename: String,
-    /// The kind of the field's declared type, such as `int`, `Decimal` or `date`.
-    pub kind: String,
+    /// The kind of the field's declared type, or of the type within its `Option`.
+    pub kind: Kind,
     /// The stored bytes of the field's default in base64; `None` if the field is empty by default.
     pub default: Option<String>,
     pub topic: Option<String>,
@@ -215,7 +219,7 @@ impl Field {
     /// Validates the text for a field that is edited directly in storage, without calling the class. Only a
     /// `Decimal` needs this, because it is stored as plain text.
     pub fn check_text(&self, text: &str) -> Result<(), String> {
-        if self.kind == "Decimal" && text.parse::<f64>().is_err() {
+        if self.kind == Kind::Decimal && text.parse::<f64>().is_err() {
             return Err(format!("`{}` must be a `Decimal`, such as 12.50", self.name));
         }
         Ok(())

@@ -12,7 +12,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
+    /// The state of a function without a class.
     #[default]
+    #[serde(rename = "")]
+    Undeclared,
     #[serde(rename = "Any")]
     Any,
     #[serde(rename = "None")]
@@ -98,5 +101,28 @@ impl Kind {
 impl fmt::Display for Kind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(formatter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_released_spelling_is_known_and_written_back() {
+        let of_python = "Any None bool int float Decimal str bytes base64 date time datetime timedelta optional \
+                         list set dict tuple union dataclass choice enum";
+        let of_rust = "i8 i16 i32 i128 u8 u16 u32 u64 u128 f32 char DateTime Span IpAddr Uuid";
+        for spelling in of_python.split(' ').chain(of_rust.split(' ')).chain(["parsed text"]) {
+            let kind: Kind = serde_json::from_value(spelling.into()).unwrap();
+            assert!(!matches!(kind, Kind::Other(_)), "{spelling}");
+            assert_eq!(kind.to_string(), spelling);
+        }
+    }
+
+    #[test]
+    fn the_kind_of_a_later_version_keeps_its_spelling() {
+        let kind: Kind = serde_json::from_str(r#""Fraction""#).unwrap();
+        assert_eq!(kind.to_string(), "Fraction");
     }
 }
