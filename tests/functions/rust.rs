@@ -1,5 +1,6 @@
 //! Promise: objects in Rust do what classes in Python do, and store the same.
 
+mod crates;
 mod edits;
 mod inputs;
 mod nodes;

@@ -13,9 +13,9 @@ use crate::value::ValueError;
 /// bounded number of times, then its message becomes a dead letter. After a [terminal](Self::terminal) error
 /// there is no other attempt.
 ///
-/// `?` converts text, this library's errors, those of I/O, parsing, `serde_json` and `jiff`, and a boxed
-/// error. [`context`](ErrorContext::context) converts any other error. `Display` prints the whole message,
-/// and [`source`](Error::source) returns the cause.
+/// `?` converts text, this library's errors, those of I/O, parsing, `serde_json`, `jiff` and `anyhow`, and a
+/// boxed error. [`context`](ErrorContext::context) converts any other error. `Display` prints the whole
+/// message, and [`source`](Error::source) returns the cause.
 ///
 /// ```
 /// # use fogfun_core as fogfun;
@@ -146,6 +146,26 @@ impl From<&str> for FunctionError {
 impl From<String> for FunctionError {
     fn from(text: String) -> Self {
         Self::new(text)
+    }
+}
+
+/// The text has each context of the error. A terminal error stays terminal under them.
+impl From<anyhow::Error> for FunctionError {
+    fn from(error: anyhow::Error) -> Self {
+        let mut text = String::new();
+        let mut is_terminal = false;
+        for cause in error.chain() {
+            if !text.is_empty() {
+                text.push_str(": ");
+            }
+            text.push_str(&cause.to_string());
+            // The text of a `FunctionError` already has its causes.
+            if let Some(own) = cause.downcast_ref::<Self>() {
+                is_terminal = own.is_terminal();
+                break;
+            }
+        }
+        Self(Box::new(Inner { text, source: Some(error.into()), is_terminal }))
     }
 }
 
