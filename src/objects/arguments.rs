@@ -102,10 +102,14 @@ impl<'a> Arguments<'a> {
         let respeller = Respeller::new(&self.served.structs, context);
         if let Some(given) = self.given_by_device(parameter) {
             let respelled = respeller.respelled(given.clone(), &parameter.shape);
-            match T::deserialize(&respelled) {
+            match serde_path_to_error::deserialize(&respelled) {
                 Ok(value) => return Ok(value),
+                Err(remaining) if remaining.path().iter().next().is_some() => {
+                    error =
+                        serde::de::Error::custom(format!("{} in `{}`", remaining.inner(), remaining.path()));
+                }
                 // The first error names a spelling that is now accepted.
-                Err(remaining) if respelled != given => error = remaining,
+                Err(remaining) if respelled != given => error = remaining.into_inner(),
                 Err(_) => {}
             }
         }

@@ -164,7 +164,7 @@ impl<'a> BuiltInCall<'a, '_> {
             None => slot.load(JSON_TYPENAME, b"null"),
             // As a number of JSON, a decimal would pass through a float, and lose digits.
             Some(text)
-                if field.is_decimal
+                if *field.shape.present() == Shape::AnyNumber
                     && slot.assign_payload(&text.into(), &Shape::Scalar(Kind::Text)).is_ok() =>
             {
                 Ok(())

@@ -147,7 +147,7 @@ fn field_for_operator(field: &StoredField) -> for_operator::Field {
         name: field.declared.name.to_owned(),
         state: field.state.to_string(),
         typename: typename.to_owned(),
-        kind: if field.is_decimal { Kind::Decimal } else { shape.kind() },
+        kind: if *shape == Shape::AnyNumber { Kind::Decimal } else { shape.kind() },
         default: field.default.as_ref().map(|default| BASE64_STANDARD.encode(default.bytes())),
         topic: topic_of(field),
         has_broker: field.declared.topic.as_ref().is_some_and(|(_, keys)| !keys["broker"].is_null()),

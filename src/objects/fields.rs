@@ -45,8 +45,6 @@ pub(crate) struct StoredField {
     /// Whether even a scalar is stored as JSON, which is needed if the field can be `None` and that is not
     /// its default.
     pub(crate) is_json: bool,
-    /// Whether the type is a decimal number that has no shape, such as that of the crate `rust_decimal`.
-    pub(crate) is_decimal: bool,
     /// Whether the default is `None`, for which the state is absent.
     pub(crate) is_none_absent: bool,
     /// The stored form of the default.

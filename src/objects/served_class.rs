@@ -57,16 +57,14 @@ impl ServedClass {
         }
         let mut json = Vec::new();
         let written = slot.write(&mut json);
-        let is_none_absent = json == b"null" && (shape.is_optional() || shape == Shape::Any);
+        let is_none_absent = json == b"null" && (shape.is_optional() || shape.kind() == Kind::Any);
         let is_json = shape.is_optional() && !is_none_absent || !is_scalar(shape.present());
-        let is_decimal = *shape.present() == Shape::Any && reads_only_decimals(slot);
         let state = SmolStr::new_static(declared.state);
         let mut field = StoredField {
             declared,
             state,
             shape,
             is_json,
-            is_decimal,
             is_none_absent,
             default: None,
             egress: None,
@@ -196,12 +194,6 @@ impl ServedClass {
 
 fn is_scalar(shape: &Shape) -> bool {
     matches!(shape, Shape::Scalar(_) | Shape::Choice(_)) && shape.kind() != Kind::Unit
-}
-
-/// Whether a field reads a number with or without quotes, but no other text.
-fn reads_only_decimals(slot: &dyn Slot) -> bool {
-    let reads = |json: &str| slot.check(json.as_bytes()).is_ok();
-    reads("1.5") && reads(r#""1.5""#) && !reads(r#""any text""#)
 }
 
 fn prepare(method: &mut Method, tracer: &mut Tracer) {

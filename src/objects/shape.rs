@@ -21,6 +21,9 @@ pub enum Shape {
     /// An enum with `#[serde(tag)]`, which tells only that key. Its JSON is `["Any", key]`, which earlier
     /// versions read as `Any`.
     Tagged(String),
+    /// A type that does not tell its form, but reads only numbers, with or without quotes. The `Decimal` of
+    /// the crate `rust_decimal` is one. It is declared as `Any`.
+    AnyNumber,
     /// A type without parts, such as a number or a time.
     Scalar(Kind),
     Optional(Box<Shape>),
@@ -68,7 +71,7 @@ impl Shape {
     /// Returns the kind that Python has for this type, in which all integers are `Int`.
     pub(crate) fn kind(&self) -> Kind {
         match self {
-            Self::Any | Self::Tagged(_) => Kind::Any,
+            Self::Any | Self::AnyNumber | Self::Tagged(_) => Kind::Any,
             Self::Scalar(kind) if kind.integer_range().is_some() => Kind::Int,
             Self::Scalar(Kind::F32) => Kind::Float,
             Self::Scalar(Kind::CivilDateTime) => Kind::Timestamp,
@@ -90,7 +93,7 @@ impl From<Shape> for Value {
     fn from(shape: Shape) -> Self {
         let mut list = vec![json!(shape.kind())];
         match shape {
-            Shape::Any => {}
+            Shape::Any | Shape::AnyNumber => {}
             Shape::Scalar(kind) => return json!([kind]),
             Shape::Optional(item) | Shape::List(item) | Shape::Set(item) => list.push((*item).into()),
             Shape::Map(key, item) => list.extend([Self::from(*key), Self::from(*item)]),

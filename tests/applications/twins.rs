@@ -31,12 +31,11 @@ struct Phase {
 struct Decimal(String);
 
 impl TryFrom<serde_json::Value> for Decimal {
-    type Error = std::num::ParseFloatError;
+    type Error = &'static str;
 
     fn try_from(json: serde_json::Value) -> Result<Self, Self::Error> {
         let text = json.as_str().map_or_else(|| json.to_string(), str::to_owned);
-        text.parse::<f64>()?;
-        Ok(Self(text))
+        if text.parse().is_ok_and(f64::is_finite) { Ok(Self(text)) } else { Err("invalid decimal") }
     }
 }
 
@@ -166,6 +165,12 @@ impl Probe {
     fn read_json_optional_mode(&mut self, json: Keyed<Option<Mode>>) {
         self.mode = json.v;
         self.got_none = json.v.is_none();
+    }
+
+    #[on("in/json-optional-price/{id}")]
+    fn read_json_optional_price(&mut self, json: Keyed<Option<Decimal>>) {
+        self.got_none = json.v.is_none();
+        self.price = json.v;
     }
 
     #[on("in/json-time/{id}")]

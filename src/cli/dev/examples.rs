@@ -12,6 +12,10 @@ pub(super) fn record(subscription: &Subscription) -> String {
     if subscription.format == Format::Number && may_be_whole(subscription.value_type.as_deref()) {
         return format!("{topic} 21");
     }
+    // A method may take its text as a bool or as an optional number, and `1` fits those too.
+    if subscription.format == Format::Text && subscription.method.is_some() {
+        return format!("{topic} 1");
+    }
     format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
 }
 
@@ -104,6 +108,14 @@ mod tests {
             let line = record(&module.at_brokers[0].subscriptions()[0]);
             assert!(line.ends_with(expected), "{line}");
         }
+    }
+
+    #[test]
+    fn the_text_for_a_method_fits_a_number_and_a_bool() {
+        let yaml = "kind: fogfun.mqtt.v1/ingress\nspec: {id: a/in, address: 'mqtt://b', \
+                    topics: [{topic: 'in/{id}', format: text, method: level, targets: [a/f]}]}";
+        let module = fogfun_module::Specification::parse("m", yaml, &|_| None).unwrap();
+        assert_eq!(record(&module.at_brokers[0].subscriptions()[0]), "in/kitchen 1");
     }
 
     #[test]

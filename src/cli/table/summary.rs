@@ -115,6 +115,7 @@ fn is_same(old: Option<&str>, new: Option<&str>, field: &Field) -> bool {
         Kind::Bool if old == "false" => {
             ["false", "off", "no", "0"].contains(&new.trim().to_lowercase().as_str())
         }
+        Kind::Decimal => old == new.trim_matches('"'),
         Kind::Int if let Ok(new) = new.parse::<i128>() => old.parse() == Ok(new),
         Kind::Int | Kind::Float | Kind::Timedelta => {
             new.parse::<f64>().is_ok_and(|new| old.parse() == Ok(new))
@@ -159,6 +160,7 @@ mod tests {
             (Kind::Bool, "", "false", "No", "1"),
             (Kind::Text, "", "007", "007", "7"),
             (Kind::Decimal, "", "0.30", "0.30", "0.3"),
+            (Kind::Decimal, JSON_TYPENAME, "12.5", "\"12.5\"", "12.50"),
             (Kind::Timestamp, "", "2026-12-31T10:00:00", "2026-12-31 10:00", "2026-12-31T10:00:00+01:00"),
             (Kind::List, JSON_TYPENAME, "[1, 2]", "[1,2]", "[2,1]"),
             (Kind::Text, JSON_TYPENAME, "\"a\"", "a", "null"),

@@ -116,7 +116,10 @@ impl Walk<'_> {
 
     fn any(&self) -> TracedType {
         let sample = ["null", "1", "\"1\"", "{}", "[]"].into_iter().find(|it| self.refusal(it).is_none());
-        TracedType { shape: Shape::Any, sample: sample.map(str::to_owned) }
+        let reads = |json| self.refusal(json).is_none();
+        let is_number = reads("1.5") && reads(r#""1.5""#) && !reads(r#""any text""#);
+        let shape = if is_number { Shape::AnyNumber } else { Shape::Any };
+        TracedType { shape, sample: sample.map(str::to_owned) }
     }
 
     /// Recognises an enum with `#[serde(tag)]` by serde's errors, which also name the tag.
@@ -140,7 +143,7 @@ impl Walk<'_> {
     /// no key type, and so counts as `Any`.
     fn map(&mut self) -> TracedType {
         match self.part(Step::Key) {
-            TracedType { shape: key, sample: Some(sample) } if key != Shape::Any => {
+            TracedType { shape: key, sample: Some(sample) } if key.kind() != Kind::Any => {
                 sampled(Shape::Map(key.into(), self.part(Step::Entry(sample)).shape.into()), "{}")
             }
             _ => self.any(),

@@ -115,6 +115,11 @@ class Probe(Function, app=app):
         self.mode = v
         self.got_none = v is None
 
+    @on("in/json-optional-price/{id}")
+    def read_json_optional_price(self, *, v: Decimal | None = None) -> None:
+        self.price = v
+        self.got_none = v is None
+
     @on("in/json-time/{id}")
     def read_json_time(self, *, v: datetime) -> None:
         self.time = v

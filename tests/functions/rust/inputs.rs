@@ -432,7 +432,10 @@ fn nested_values_of_records_and_requests_are_read_leniently_but_not_those_of_mes
     let echo = ("gauge/a/echo", r#"2026-05-28T22:26:40 {"a": (true, 7)}"#);
     assert_eq!(harness.publish("sample/a", sample)?.published[0], echo);
     assert_eq!(harness.request("/home/gauge/a/sample", sample)?.published[0], echo);
-    assert_says(&failure(harness.publish("sample/a", sample.replace("7.0", "256"))), "integer `256`");
+    assert_says(
+        &failure(harness.publish("sample/a", sample.replace("7.0", "256"))),
+        "integer `256`, expected u8 in `phases.a[1]`",
+    );
 
     let message = Call::<()>::to("home/gauge", "a", "divide").with("4");
     assert_says(&failure(harness.send(message)), "cannot read `divisor`");
