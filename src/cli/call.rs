@@ -95,11 +95,14 @@ fn call_one(command: &Call, class: &Class, id: &str, call: OperatorCall) -> Resu
     })
 }
 
-/// Fails if the node refuses even a read, as a standby does. After that, an error means that a call may have
-/// been stored.
+/// Fails if the node is stopped, or if it refuses even a read, as a standby does. After that, an error means
+/// that a call may have been stored.
 fn check_node(Call { function_type, data, .. }: &Call) -> Result<(), Failure> {
     let states = StateFilter { function_type: Some(function_type.clone()), ..StateFilter::default() };
     let read = AdminRequest::StateList { states, after: None, entries_max: 1 };
+    if ask::running(data, &read)?.is_none() {
+        return Err(Outcome::NotDelivered("the node is stopped".to_owned()).to_string().into());
+    }
     ask::part(data, &read, &mut ask::Lacks::default()).map(drop)
 }
 
@@ -121,6 +124,7 @@ fn call_all(command: &Call, call: &OperatorCall) -> Result<Exit, Failure> {
         print(&format!("found: {objects}\nadd --yes to call `{}` of each", call.name));
         return ask::whole(&lacks, Exit::Done);
     }
+    check_node(command)?;
     let mut answered = 0;
     let mut rest = &ids[..];
     while !rest.is_empty() {

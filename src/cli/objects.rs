@@ -5,13 +5,15 @@
 
 use std::path::Path;
 
-use fogfun_advice::table::{default_of, direct_reset_of, reset_of};
-use fogfun_core::admin::objects::{Class, Field, ObjectAnswer, ObjectAsk, ObjectRequest};
+use fogfun_advice::table::{cell_of, default_of, direct_reset_of, reset_of};
+use fogfun_core::admin::objects::{Class, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::count;
 use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, DeadLetterFilter, StateEntry, StateFilter, TimerEntry,
 };
+use jiff::Timestamp;
+use jiff::civil::DateTime;
 
 use super::addresses::{class_of, warn_of_unknown_type};
 use super::{Exit, Failure, ask, decode, print, print_error, timers};
@@ -79,7 +81,17 @@ pub(super) fn correct(
         return Ok(answer.unanswered);
     }
     let shown = |value: Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
-    let now = shown(held(data, address, field)?);
+    let after = held(data, address, field)?;
+    if field.kind == Kind::Timestamp
+        && has_offset(before.as_ref()) == Some(true)
+        && has_offset(after.as_ref()) == Some(false)
+    {
+        print_error(
+            "warning: this time has no zone, unlike the one before, so Python cannot compare it with \
+             `self.now`. Add an offset, or write a blank in place of the `T`",
+        );
+    }
+    let now = shown(after);
     if answer.is_new {
         print(&format!("set to {now}; {} is a new object", address.join("/")));
     } else {
@@ -89,6 +101,13 @@ pub(super) fn correct(
         print(&format!("published to {topic}"));
     }
     Ok(None)
+}
+
+/// Whether a stored time has an offset; `None` if there is no time.
+fn has_offset(value: Option<&AdminValue>) -> Option<bool> {
+    let text = cell_of(value?).text;
+    let time = text.trim_matches('"');
+    if time.parse::<Timestamp>().is_ok() { Some(true) } else { time.parse::<DateTime>().ok().map(|_| false) }
 }
 
 /// Deletes the value of a published field, and has its object publish the default.

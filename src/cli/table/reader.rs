@@ -96,9 +96,8 @@ impl Numbers {
     fn text_of(&self, cell: &str, kind: &Kind) -> Result<Option<String>, String> {
         text_of(cell, kind, self.decimals).map_err(|error| match &self.contradiction {
             Some((line, number)) if is_number(kind) => {
-                format!(
-                    "{error}. The column separator does not decide it, because line {line} has `{number}`"
-                )
+                let separators = if decimals_of(number) == Decimals::Comma { "semicolons" } else { "commas" };
+                format!("{error}. Or save the table with {separators} between its cells, because line {line} has `{number}`")
             }
             _ => error,
         })
@@ -277,15 +276,17 @@ mod tests {
 
     #[test]
     fn a_number_with_the_other_decimal_mark_makes_any_row_ambiguous() {
-        for (text, other) in
-            [("id,tariff\n1,1.250\n2,\"0,35\"", "0,35"), ("id;tariff\n1;1,250\n2;0.35", "0.35")]
-        {
+        for (text, other, separators) in [
+            ("id,tariff\n1,1.250\n2,\"0,35\"", "0,35", "semicolons"),
+            ("id;tariff\n1;1,250\n2;0.35", "0.35", "commas"),
+        ] {
             let error = read(text).unwrap_err();
             assert!(
                 error.starts_with("line 2, column `tariff`") && error.contains("is ambiguous"),
                 "{error}"
             );
-            assert!(error.ends_with(&format!("line 3 has `{other}`")), "{error}");
+            let remedy = format!("with {separators} between its cells, because line 3 has `{other}`");
+            assert!(error.ends_with(&remedy), "{error}");
         }
     }
 

@@ -3,6 +3,7 @@
 //! | the field holds | the spreadsheet saves | the import |
 //! |---|---|---|
 //! | `8949020000012345678`, as a text or an integer | `8.94902E+018` | refuses the cell |
+//! | `894902000000000123`, as a text or an integer | `894902000000000000` | refuses the cell |
 //! | `100000000000`, as a text or an integer | `1E+11` | keeps what the field holds |
 //! | `0.30000000000000004` | `0.3` | keeps what the field holds |
 //! | `5.948084951086057e-10` | `5.95E-10` | keeps what the field holds |
@@ -20,13 +21,13 @@ pub(super) fn unrounded<'a>(text: &'a str, held: Option<&'a str>, kind: &Kind) -
         _ if text == held => true,
         Kind::Text | Kind::Int => match Scientific::parse(text.trim()) {
             Some(number) if number.equals(held) => true,
-            Some(_) => {
+            None if !is_rounded_integer(text, held) => false,
+            _ => {
                 return Err(format!(
                     "`{text}` looks like a long number that the spreadsheet has rounded: open that column as \
                      text, and fill it again. If the value is right, import it as JSON Lines"
                 ));
             }
-            None => false,
         },
         Kind::Decimal if is_without_trailing_zeros(text, held) => true,
         Kind::Float | Kind::Decimal | Kind::Timedelta | Kind::Union | Kind::Any => {
@@ -64,6 +65,14 @@ impl Scientific {
     fn equals(&self, integer: &str) -> bool {
         integer.len() == self.length && integer.trim_end_matches('0') == self.digits.trim_end_matches('0')
     }
+}
+
+/// Whether `text` is the integer `held` with zeros in place of the digits that a spreadsheet cannot keep.
+fn is_rounded_integer(text: &str, held: &str) -> bool {
+    let (Ok(number), Ok(exact)) = (text.parse::<u128>(), held.parse::<u128>()) else { return false };
+    let lost_digits = digits_in(held).saturating_sub(DIGITS_MAX);
+    let step: u128 = std::iter::repeat_n(10, lost_digits).product();
+    number != exact && number.is_multiple_of(step) && number.abs_diff(exact) < step
 }
 
 fn is_without_trailing_zeros(text: &str, held: &str) -> bool {
@@ -133,6 +142,20 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_serial_number_that_has_lost_its_last_digits_is_refused() {
+        let held = Some("894902000000000723");
+        for kind in [Kind::Text, Kind::Int] {
+            for text in ["894902000000000000", "894902000000001000"] {
+                assert!(unrounded(text, held, &kind).unwrap_err().contains("has rounded"), "{text}");
+            }
+            for text in ["894902000000000724", "894902000000002000", "0"] {
+                assert_eq!(unrounded(text, held, &kind), Ok(text));
+            }
+        }
+        assert_eq!(unrounded("007", Some("7"), &Kind::Text), Ok("007"));
     }
 
     #[test]

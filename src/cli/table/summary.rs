@@ -58,6 +58,7 @@ impl Summary {
             let Some(new) = row.values.get(&field.state).map(Option::as_deref) else { continue };
             let old = held.get(&field.state).and_then(Option::as_deref);
             if !is_same(old, new, field) {
+                let new = new.map(|text| as_read(text, &field.kind));
                 let example = format!("{}: {} -> {}", row.id, shown(old), shown(new));
                 self.changed.entry(field.state.clone()).or_default().add(example);
             }
@@ -125,6 +126,16 @@ fn is_same(old: Option<&str>, new: Option<&str>, field: &Field) -> bool {
     }
 }
 
+/// Removes the trailing zeros of a float, because a reader can take `12.000` for twelve thousand.
+fn as_read<'a>(text: &'a str, kind: &Kind) -> &'a str {
+    let has_fraction = text.contains('.') && !text.contains(['e', 'E']);
+    if has_fraction && matches!(kind, Kind::Float | Kind::Timedelta) {
+        text.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        text
+    }
+}
+
 /// A text needs no quotes in a field that is stored as JSON.
 fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| text.into())
@@ -149,6 +160,13 @@ const SHOWN_CHARS_MAX: usize = 60;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dry_run_shows_a_float_as_it_is_read() {
+        let floats = ["12.000", "120", "100.250", "1.50E+10"].map(|text| as_read(text, &Kind::Float));
+        assert_eq!(floats, ["12", "120", "100.25", "1.50E+10"]);
+        assert_eq!(as_read("12.000", &Kind::Decimal), "12.000");
+    }
 
     #[test]
     fn a_dry_run_compares_values_and_not_their_spelling() {
