@@ -52,8 +52,8 @@
 //! # fn main() { an_open_door_raises_an_alert().unwrap() }
 //! ```
 //!
-//! [The guide](guide) continues from here, and [`Cx`](objects::Cx) shows what a method can do. The rest of this
-//! page is about StateFun's model, on which [`objects`] build.
+//! [The guide](guide) continues from here, and [`Cx`](objects::Cx) shows what a method can do. The rest of
+//! this page is about StateFun's model, on which [`objects`] build.
 //!
 //! # An application of handlers
 //!

@@ -11,8 +11,8 @@ use crate::Result;
 /// gets the reason, and `status` raises no alarm. Any other message becomes a dead letter at once.
 ///
 /// **In a `#[then]` method, `reject` undoes nothing.** Its changes and messages take effect, and it makes no
-/// dead letter, because it must be able to clean up after the method that has asked. So check before you change
-/// a field, and take back by hand what must not stay.
+/// dead letter, because it must be able to clean up after the method that has asked. So check before you
+/// change a field, and take back by hand what must not stay.
 ///
 /// ```no_run,standalone_crate
 /// # extern crate self as fogfun;

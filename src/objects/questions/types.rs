@@ -170,8 +170,8 @@ impl<T: DeserializeOwned> Answers for Vec<Answer<T>> {
     }
 }
 
-/// Reads a service's response body as a payload is read. `()` accepts any body. Returns `None` for a text, and
-/// for a body that does not fit.
+/// Reads a service's response body as a payload is read. `()` accepts any body. Returns `None` for a text,
+/// and for a body that does not fit.
 fn read_body<T: DeserializeOwned>(answer: &RawAnswer, context: &Context<'_>) -> Option<T> {
     if size_of::<T>() == 0 {
         return T::deserialize(Value::Null).ok();

@@ -1,15 +1,15 @@
-//! The same application in Python and in Rust gets the same records on real nodes, and gives the same results.
+//! One application in Python and in Rust gets the same records on real nodes, and gives the same results.
 //!
 //! Each line of `tests/golden/languages.jsonl` is a case. It has the outcome in `both` languages, or marks a
 //! difference with `python` and `rust`. docs/reference/rust-objects.md lists the differences.
 //!
 //! | input | outcome |
 //! |---|---|
-//! | a `payload` for a parameter of a `type`, or one that is `set` on a field | the published value, `None`, `skipped` or `dead letter` |
-//! | a `cell` of CSV for a field | the published value, or `refused` |
+//! | a `payload` for a parameter, or one `set` on a field | the value, `None`, `skipped` or `dead letter` |
+//! | a `cell` of CSV for a field | the value, or `refused` |
 //! | `readings` with their times | each closed window's start, count, first, last, mean and weighted mean |
 //!
-//! `state export` must have each published value as its cell, unless the case says what is `exported`.
+//! `state export` must have the published value as its cell, unless the case says what is `exported`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
