@@ -13,7 +13,9 @@ use std::process::Stdio;
 
 use fogfun_module::{App, BuiltIn};
 
-pub(super) use self::project::{Project, binary_name};
+pub(super) use self::project::Project;
+#[cfg(feature = "tools")]
+pub(super) use self::project::binary_name;
 use super::arguments::Command;
 use super::load::module_text;
 use super::{Exit, print_error};
