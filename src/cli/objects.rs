@@ -83,8 +83,8 @@ pub(super) fn correct(
     let shown = |value: Option<AdminValue>| value.as_ref().map_or_else(|| "none".to_owned(), decode::show);
     let after = held(data, address, field)?;
     if field.kind == Kind::Timestamp
-        && has_offset(before.as_ref()) == Some(true)
-        && has_offset(after.as_ref()) == Some(false)
+        && let (Some(before), Some(after)) = (&before, &after)
+        && has_lost_zone(before, after)
     {
         print_error(
             "warning: this time has no zone, unlike the one before, so Python cannot compare it with \
@@ -103,11 +103,11 @@ pub(super) fn correct(
     Ok(None)
 }
 
-/// Whether a stored time has an offset; `None` if there is no time.
-fn has_offset(value: Option<&AdminValue>) -> Option<bool> {
-    let text = cell_of(value?).text;
-    let time = text.trim_matches('"');
-    if time.parse::<Timestamp>().is_ok() { Some(true) } else { time.parse::<DateTime>().ok().map(|_| false) }
+/// Whether a time without an offset has replaced one with an offset.
+fn has_lost_zone(before: &AdminValue, after: &AdminValue) -> bool {
+    let text_of = |value| cell_of(value).text.trim_matches('"').to_owned();
+    let has_offset = |value| text_of(value).parse::<Timestamp>().is_ok();
+    has_offset(before) && !has_offset(after) && text_of(after).parse::<DateTime>().is_ok()
 }
 
 /// Deletes the value of a published field, and has its object publish the default.

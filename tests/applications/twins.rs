@@ -214,8 +214,8 @@ impl Meter {
         let start = hour.start.strftime("%H:%M%z");
         let summary = &hour.value;
         let weighted = hour.weighted_mean.unwrap_or_default();
-        let (count, first, last) = (summary.count, summary.first, summary.last);
-        self.report += &format!("[{start} {count} {first} {last} {:.1} {weighted:.1}]", summary.mean());
+        let readings = format!("{} {} {}", summary.count, summary.first, summary.last);
+        self.report += &format!("[{start} {readings} {:.1} {weighted:.1}]", summary.mean());
     }
 }
 
