@@ -239,7 +239,7 @@ pub mod testing {
 #[cfg(any(doc, doctest))]
 pub mod guide {}
 
-#[doc = include_str!("../docs/reference/rust.md")]
+#[doc = include_str!("../docs/reference/rust-handlers.md")]
 #[cfg(any(doc, doctest))]
 pub mod reference {}
 
