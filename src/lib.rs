@@ -247,7 +247,7 @@ pub mod reference {}
 #[cfg(any(doc, doctest))]
 pub mod guide_to_handlers {}
 
-#[doc = include_str!("../docs/reference/rust-objects.md")]
+#[doc = include_str!("../docs/reference/rust.md")]
 #[cfg(any(doc, doctest))]
 pub mod reference_of_objects {}
 

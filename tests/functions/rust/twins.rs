@@ -1,7 +1,7 @@
 //! One application in Python and in Rust gets the same records on real nodes, and gives the same results.
 //!
 //! Each line of `tests/golden/languages.jsonl` is a case. It has the outcome in `both` languages, or marks a
-//! difference with `python` and `rust`. docs/reference/rust-objects.md lists the differences.
+//! difference with `python` and `rust`. docs/reference/rust.md lists the differences.
 //!
 //! | input | outcome |
 //! |---|---|
