@@ -176,9 +176,9 @@
 //! | leave out Kafka, the live page or other parts | [the features](mod@reference#features) |
 //! | run a node inside a program with its own command line | [`Node`] |
 //!
-//! [A guide](guide_to_handlers) builds a program of handlers, and [the reference](mod@reference) has the
-//! details. The kinds of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which links
-//! to their keys.
+//! [A guide](guide_to_handlers) builds a program of handlers, and [the reference](reference_of_handlers) has
+//! the details. The kinds of `module.yaml` are in the crate's file `docs/reference/module-yaml.md`, which
+//! links to their keys.
 
 // The demo includes the functions of an example, which refer to this crate by its name.
 extern crate self as fogfun;
@@ -239,7 +239,7 @@ pub mod testing {
 #[cfg(any(doc, doctest))]
 pub mod guide {}
 
-#[doc = include_str!("../docs/reference/rust-handlers.md")]
+#[doc = include_str!("../docs/reference/rust.md")]
 #[cfg(any(doc, doctest))]
 pub mod reference {}
 
@@ -247,9 +247,9 @@ pub mod reference {}
 #[cfg(any(doc, doctest))]
 pub mod guide_to_handlers {}
 
-#[doc = include_str!("../docs/reference/rust.md")]
+#[doc = include_str!("../docs/reference/rust-handlers.md")]
 #[cfg(any(doc, doctest))]
-pub mod reference_of_objects {}
+pub mod reference_of_handlers {}
 
 // Deprecated paths. `tests/released/6b05614` checks that programs which use them still compile.
 

@@ -234,7 +234,7 @@ explain! {
     }
 
     "Build the program with a feature":
-    "The program was built without a [feature](rust-handlers.md#features) that has stored data here. The node keeps \
+    "The program was built without a [feature](rust.md#features) that has stored data here. The node keeps \
      that data. Add the feature if you still need it." {
         FeatureMissing =>
             "The data directory has Kafka's offsets, or the data of a move to Flink, which this program \

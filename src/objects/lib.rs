@@ -1,6 +1,6 @@
 //! Objects: a struct is a function, its fields are states, and its methods are messages.
 //!
-//! `fogfun::guide` builds an application of objects, and `fogfun::reference_of_objects` has the details.
+//! `fogfun::guide` builds an application of objects, and `fogfun::reference` has the details.
 //! Begin with `use fogfun::objects::prelude::*`.
 //!
 //! | to | see |

@@ -57,7 +57,7 @@ const TIME_MS_MIN: i64 = 978_307_200_000;
 ///
 /// The handler added with [`Handlers::on_window`](crate::Handlers::on_window) gets each window once, when it
 /// closes. `A` is what a window holds: a [`Summary`] of numbers, or a serde type of your own for
-/// [`reduce`](Self::reduce). `fogfun::reference` has the rules.
+/// [`reduce`](Self::reduce). `fogfun::reference_of_handlers` has the rules.
 ///
 /// ```
 /// # use fogfun_core as fogfun;
