@@ -251,6 +251,10 @@ pub mod guide_to_handlers {}
 #[cfg(any(doc, doctest))]
 pub mod reference_of_handlers {}
 
+/// Another name for [the reference](mod@reference).
+#[cfg(doc)]
+pub mod reference_of_objects {}
+
 // Deprecated paths. `tests/released/6b05614` checks that programs which use them still compile.
 
 #[doc(hidden)]
