@@ -148,9 +148,9 @@ pub(super) fn choose(boards: &[Facts]) -> Result<(&Facts, Candidate), String> {
         return Err(OTHER_BINARY.to_owned());
     }
     let lacks_program = |board: &&Facts| {
-        let candidates = board.deployed.versions.candidates();
-        let mut versions = candidates.iter().map(|kept| &kept.version).chain(&board.version);
-        !versions.any(|version| *version == kept.version)
+        let keeps_it =
+            all.iter().any(|(owner, other)| owner.login == board.login && other.version == kept.version);
+        !keeps_it && board.version.as_ref() != Some(&kept.version)
     };
     if has_binary(Binary::Compatible)
         && let Some(board) = boards.iter().find(lacks_program)

@@ -101,8 +101,9 @@ survey_versions() {
     list_versions
 }
 
-# Prints what each slot of versions.rs holds.
+# Prints what each slot of versions.rs holds. Slots often share a program, which is then started only once.
 list_versions() {
+    local -A formats
     for slot in back previous current new; do
         kept=$(directory_of $slot)
         [ -d "$kept" ] || continue
@@ -111,10 +112,14 @@ list_versions() {
         fact "kept $slot serial" "$(content "$kept/serial")"
         fact "kept $slot successor" "$(content "$kept/successor")"
         [ ! -e "$kept/returning" ] || fact "kept $slot returning" yes
-        [ ! -f "$kept/fogfun" ] || fact "kept $slot checksum" "$(cksum <"$kept/fogfun")"
+        [ -f "$kept/fogfun" ] || continue
+        checksum=$(cksum <"$kept/fogfun")
+        fact "kept $slot checksum" "$checksum"
         is_rust "$kept" || continue
         fact "kept $slot rust" yes
-        fact "kept $slot formats" "$(timeout 20 "$kept/fogfun" describe-formats 2>/dev/null </dev/null | grep '^fogfun ')"
+        [ "${formats[$checksum]}" ] ||
+            formats[$checksum]=$(timeout 20 "$kept/fogfun" describe-formats 2>/dev/null </dev/null | grep '^fogfun ')
+        fact "kept $slot formats" "${formats[$checksum]}"
     done
     for mark in "$home"/unproven/*; do
         [ ! -f "$mark" ] || fact unproven-version "${mark##*/}"
