@@ -47,7 +47,7 @@ use self::back::PackedVersion;
 use self::board::facts::Facts;
 use self::board::ssh::{Ssh, SshError};
 use self::checks::Checks;
-use self::rollout::plan::{Plan, Step, SwarmAction};
+use self::rollout::plan::{Phase, Plan, Step};
 use self::rollout::{Halt, Rollout};
 use self::service::Service;
 use self::settings::Settings;
@@ -85,19 +85,13 @@ pub(crate) trait Backend {
     fn mistake(&self, settings: &Settings, arguments: &Deploy) -> Option<&'static str>;
 
     /// Asks a board for further facts that could not be requested before its first survey was read.
-    fn complete_survey(&self, _ssh: &Ssh, _board: &mut Facts) -> Result<(), SshError> {
-        Ok(())
-    }
+    fn complete_survey(&self, ssh: &Ssh, board: &mut Facts) -> Result<(), SshError>;
 
     /// Returns a problem that is reported alone, because it would make the advice of all other checks wrong.
-    fn refusal(&self, _boards: &[Facts]) -> Option<String> {
-        None
-    }
+    fn refusal(&self, boards: &[Facts]) -> Option<String>;
 
     /// Fails for a value that [`Self::encode_variable`] cannot write.
-    fn check_variables(&self, _variables: &Variables) -> Result<(), String> {
-        Ok(())
-    }
+    fn check_variables(&self, variables: &Variables) -> Result<(), String>;
 
     /// Returns a line of the bundle's file `variables`.
     fn encode_variable(&self, name: &str, value: &str) -> String;
@@ -106,26 +100,17 @@ pub(crate) trait Backend {
 
     /// Adds the settings that depend on the boards, such as the peers. `before` has the values with which the
     /// boards ran so far.
-    fn complete(
-        &self,
-        _application: &mut Application,
-        _settings: &Settings,
-        _before: &Values,
-        _boards: &[Facts],
-    ) {
-    }
+    fn complete(&self, application: &mut Application, settings: &Settings, before: &Values, boards: &[Facts]);
 
     /// Undoes [`Self::pack`], for a version that comes from a board.
     fn unpack(
         &self,
-        _packed: &PackedVersion,
-        _application: &mut Application,
-        _settings: &Settings,
-        _before: &Values,
-        _boards: &[Facts],
-    ) -> io::Result<()> {
-        Ok(())
-    }
+        packed: &PackedVersion,
+        application: &mut Application,
+        settings: &Settings,
+        before: &Values,
+        boards: &[Facts],
+    ) -> io::Result<()>;
 
     /// Returns the build (time and commit) of the FogFun package or image `file`, or `None` if this back end
     /// does not need that file for `architecture`.
@@ -143,35 +128,25 @@ pub(crate) trait Backend {
         boards: &[Facts],
     ) -> Result<(), Failure>;
 
-    /// Returns the steps that come before all others.
-    fn first_steps(&self, _plan: &Plan<'_>) -> Vec<Step> {
-        Vec::new()
-    }
-
-    /// Returns the steps to run before starting the new boards that replace lost members.
-    fn steps_for_newcomers(&self, _plan: &Plan<'_>) -> Vec<Step> {
-        Vec::new()
-    }
-
-    /// Returns the steps to run before the existing cluster members switch to the new version.
-    fn steps_for_members(&self, _plan: &Plan<'_>) -> Vec<Step> {
-        Vec::new()
-    }
-
-    /// Returns the steps to run before the boards are rolled back to the old version.
-    fn steps_for_return(&self, _plan: &Plan<'_>) -> Vec<Step> {
-        Vec::new()
-    }
-
-    /// Runs one of the back end's own steps on a board.
-    fn take(&self, _action: SwarmAction, _rollout: &Rollout<'_>, _board: &Facts) -> Result<(), Halt> {
-        Ok(())
-    }
+    /// Returns the steps that this back end adds to the plan in that phase.
+    fn steps(&self, phase: Phase, plan: &Plan<'_>) -> Vec<Step>;
 
     /// Returns a warning if the snapshot directory `place` may cause trouble on this board.
-    fn warning_of_place(&self, _place: &str, _board: &Facts) -> Option<String> {
-        None
-    }
+    fn warning_of_place(&self, place: &str, board: &Facts) -> Option<String>;
+}
+
+/// An action that only one back end has.
+pub(crate) trait BackendAction: Sync {
+    /// Returns the words that announce the action to the user.
+    fn describe(&self) -> &'static str;
+
+    /// Whether the action starts nodes with the new version.
+    fn starts_version(&self) -> bool;
+
+    /// Whether the boards must return to the old version if the action fails.
+    fn needs_rollback(&self) -> bool;
+
+    fn run(&self, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt>;
 }
 
 /// The constants in which the systemd and Swarm back ends differ.

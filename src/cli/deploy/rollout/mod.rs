@@ -71,7 +71,7 @@ impl Rollout<'_> {
                 Ok(()) => {}
                 Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
                 // A failed clean-up causes no rollback, because all boards run the same version by now.
-                Err(Halt::Failed(why)) if step.action == Action::Finish => {
+                Err(Halt::Failed(why)) if matches!(step.action, Action::Finish) => {
                     return Err(Halt::Paused(format!("{why}\n{AGAIN}")));
                 }
                 Err(Halt::Failed(why)) => {
@@ -106,7 +106,7 @@ impl Rollout<'_> {
     }
 
     fn take(&self, step: &Step) -> Result<(), Halt> {
-        if step.action == Action::Stage && self.settings.mode.properties().stages_side_by_side {
+        if matches!(step.action, Action::Stage) && self.settings.mode.properties().stages_side_by_side {
             return self.stage_side_by_side(&step.boards);
         }
         if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
@@ -148,7 +148,7 @@ impl Rollout<'_> {
             Action::Finish => self.change(board, Change::Finish(&self.versions(board)?.retirement())),
             Action::Revert if self.may_return(board)? => self.restart(at, Change::Revert),
             Action::Revert => Ok(()),
-            Action::Swarm(action) => self.settings.mode.backend().take(action, self, board),
+            Action::OfBackend(action) => action.run(self, board),
         }
     }
 

@@ -11,6 +11,7 @@
 //! A reinstalled board replaces the lost member first, because until then no other board can stop without
 //! losing the majority.
 
+use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::release::Files;
 use crate::cli::deploy::application::users::{UserList, UserLists};
@@ -40,7 +41,7 @@ pub(crate) struct Step {
     pub(crate) boards: Vec<usize>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(crate) enum Action {
     Upgrade,
     Users,
@@ -51,18 +52,20 @@ pub(crate) enum Action {
     Await,
     Finish,
     Revert,
-    Swarm(SwarmAction),
+    OfBackend(&'static dyn BackendAction),
 }
 
-/// The steps that only a Swarm has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SwarmAction {
-    RemoveMachines,
-    Init,
-    Join,
-    Broker,
-    Stack,
-    RevertStack,
+/// The places in a plan at which a back end may add steps.
+#[derive(Clone, Copy)]
+pub(crate) enum Phase {
+    /// Before all other steps.
+    First,
+    /// Before the new boards start that replace lost members.
+    Newcomers,
+    /// Before the members of the cluster switch to the new version.
+    Members,
+    /// Before the boards return to the old version after a failure.
+    Rollback,
 }
 
 impl Goal {
@@ -115,7 +118,7 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
     let backend = settings.mode.backend();
     let properties = backend.properties();
     let plan = Plan::new(settings, goal, boards);
-    let mut steps = backend.first_steps(&plan);
+    let mut steps = backend.steps(Phase::First, &plan);
 
     let version = &boards[0].version;
     let is_settled = boards.iter().all(|board| board.version == *version && board.node.is_ready());
@@ -132,12 +135,12 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
     let is_old = |board: &Facts| files.upgrade_for(board).is_some();
     steps.extend(plan.step(Action::Upgrade, |at, board| plan.is_new(at) && is_old(board)));
     steps.extend(plan.step(Action::Stage, |at, _| plan.is_new(at)));
-    steps.extend(backend.steps_for_newcomers(&plan));
+    steps.extend(backend.steps(Phase::Newcomers, &plan));
     steps.extend(plan.step(Action::Switch, |at, board| plan.is_new(at) && plan.needs_switch(board)));
     steps.extend(plan.step(Action::Replace, |at, _| plan.is_new(at)));
 
     steps.extend(plan.step(Action::Upgrade, |at, board| !plan.is_new(at) && is_old(board)));
-    let mut switches = backend.steps_for_members(&plan);
+    let mut switches = backend.steps(Phase::Members, &plan);
     switches.extend(plan.step(Action::Switch, |at, board| !plan.is_new(at) && plan.needs_switch(board)));
     let has_work = !switches.is_empty();
     if has_work {
@@ -232,13 +235,14 @@ pub(crate) fn member_to_replace<'a>(
 pub(crate) fn way_back(failed: Action, settings: &Settings, goal: &Goal, boards: &[Facts]) -> Vec<Step> {
     let has_switched = match failed {
         Action::Stage => boards.iter().any(|board| board.is_unfinished && board.version != boards[0].version),
-        Action::Switch | Action::Await | Action::Swarm(SwarmAction::Broker | SwarmAction::Stack) => true,
+        Action::Switch | Action::Await => true,
+        Action::OfBackend(action) => action.needs_rollback(),
         _ => false,
     };
     if !has_switched || !boards.iter().any(Facts::has_application) {
         return Vec::new();
     }
-    let mut steps = settings.mode.backend().steps_for_return(&Plan::new(settings, goal, boards));
+    let mut steps = settings.mode.backend().steps(Phase::Rollback, &Plan::new(settings, goal, boards));
     steps.push(Step { action: Action::Revert, boards: (0..boards.len()).collect() });
     steps
 }
@@ -263,7 +267,11 @@ pub(crate) fn may_stop(board: usize, settings: &Settings, boards: &[Facts]) -> b
 
 impl Step {
     pub(crate) fn starts_version(&self) -> bool {
-        matches!(self.action, Action::Switch | Action::Swarm(SwarmAction::Stack))
+        match self.action {
+            Action::Switch => true,
+            Action::OfBackend(action) => action.starts_version(),
+            _ => false,
+        }
     }
 }
 
@@ -285,21 +293,8 @@ impl Action {
                 "roll back the failed update, unless the new binary has already run"
             }
             Self::Revert => "return to the old application",
-            Self::Swarm(action) => action.describe(),
+            Self::OfBackend(action) => action.describe(),
         };
         format!("{}: {text}", board.login)
-    }
-}
-
-impl SwarmAction {
-    fn describe(self) -> &'static str {
-        match self {
-            Self::RemoveMachines => "remove the lost board from the Swarm",
-            Self::Init => "create the Swarm",
-            Self::Join => "join the Swarm",
-            Self::Broker => "start the broker",
-            Self::Stack => "deploy the stack",
-            Self::RevertStack => "return to the old stack",
-        }
     }
 }

@@ -7,6 +7,7 @@ mod bundle;
 mod checks;
 pub(crate) mod peers;
 
+use std::io;
 use std::path::Path;
 
 use super::application::Application;
@@ -15,10 +16,12 @@ use super::application::outline::Outline;
 use super::application::release::Architecture;
 use super::application::sdk::{PROTOBUF, Sdk};
 use super::application::values::Values;
+use super::back::PackedVersion;
 use super::board::calls::Call;
 use super::board::facts::Facts;
 use super::board::ssh::{Ssh, SshError};
 use super::checks::Checks;
+use super::rollout::plan::{Phase, Plan, Step};
 use super::settings::Settings;
 use super::settings::env_file::{self, Variables};
 use super::{Backend, Mode, Properties};
@@ -70,6 +73,10 @@ impl Backend for Service {
         Some(format!("{} runs FogFun in a Swarm. Add --swarm.", board.login))
     }
 
+    fn check_variables(&self, _: &Variables) -> Result<(), String> {
+        Ok(())
+    }
+
     fn encode_variable(&self, name: &str, value: &str) -> String {
         format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\""))
     }
@@ -89,6 +96,18 @@ impl Backend for Service {
         if application.system_packages.contains(&PROTOBUF) {
             application.sdk = Sdk::find(boards);
         }
+    }
+
+    /// A service's bundle has the application's folder unchanged.
+    fn unpack(
+        &self,
+        _: &PackedVersion,
+        _: &mut Application,
+        _: &Settings,
+        _: &Values,
+        _: &[Facts],
+    ) -> io::Result<()> {
+        Ok(())
     }
 
     fn build_of(
@@ -118,5 +137,14 @@ impl Backend for Service {
         boards: &[Facts],
     ) -> Result<(), Failure> {
         Ok(bundle::pack(bundle, settings, application, boards)?)
+    }
+
+    fn steps(&self, _: Phase, _: &Plan<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// A service starts even if its snapshot directory is missing.
+    fn warning_of_place(&self, _: &str, _: &Facts) -> Option<String> {
+        None
     }
 }

@@ -1,57 +1,102 @@
 //! The steps that only a Swarm has: when a plan needs them, and how they are run.
 
 use super::machines::{lost_machines, manager};
+use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::board::calls::{Call, Change};
 use crate::cli::deploy::board::facts::{Facts, Role};
 use crate::cli::deploy::board::ssh::Input;
-use crate::cli::deploy::rollout::plan::{Action, Plan, Step, SwarmAction};
+use crate::cli::deploy::rollout::plan::{Action, Phase, Plan, Step};
 use crate::cli::deploy::rollout::{Halt, Rollout};
 use crate::cli::deploy::versions::Slot;
 
+enum SwarmAction {
+    RemoveMachines,
+    Init,
+    Join,
+    Broker,
+    Stack,
+    RevertStack,
+}
+
+pub(super) fn steps(phase: Phase, plan: &Plan<'_>) -> Vec<Step> {
+    let has_stack = plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack);
+    match phase {
+        Phase::First => formation(plan),
+        Phase::Newcomers => missing_broker(plan, |at| plan.is_new(at)),
+        Phase::Members if has_stack => missing_broker(plan, |at| !plan.is_new(at)),
+        Phase::Members => whole_stack(plan, &SwarmAction::Stack),
+        Phase::Rollback => whole_stack(plan, &SwarmAction::RevertStack),
+    }
+}
+
 /// Returns the steps that make the boards one Swarm.
-pub(super) fn formation(plan: &Plan<'_>) -> Vec<Step> {
+fn formation(plan: &Plan<'_>) -> Vec<Step> {
     let manager = manager(plan.boards);
     let has_lost = !lost_machines(plan.settings, plan.boards).is_empty();
     let steps = [
-        plan.step(Action::Swarm(SwarmAction::RemoveMachines), |at, _| has_lost && at == manager),
-        plan.step(Action::Swarm(SwarmAction::Init), |at, board| board.swarm.id.is_none() && at == manager),
-        plan.step(Action::Swarm(SwarmAction::Join), |at, board| board.swarm.id.is_none() && at != manager),
+        plan.step(Action::OfBackend(&SwarmAction::RemoveMachines), |at, _| has_lost && at == manager),
+        plan.step(Action::OfBackend(&SwarmAction::Init), |at, board| {
+            board.swarm.id.is_none() && at == manager
+        }),
+        plan.step(Action::OfBackend(&SwarmAction::Join), |at, board| {
+            board.swarm.id.is_none() && at != manager
+        }),
     ];
     steps.into_iter().flatten().collect()
 }
 
 /// Returns the step that starts Mosquitto, if the board chosen for it has no Mosquitto yet and `is_meant`
 /// accepts that board's index.
-pub(super) fn missing_broker(plan: &Plan<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<Step> {
+fn missing_broker(plan: &Plan<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<Step> {
     let lacks_broker = |at, board: &Facts| {
         is_meant(at) && plan.goal.broker == Some(at) && !board.has_broker(&plan.settings.name)
     };
-    plan.step(Action::Swarm(SwarmAction::Broker), lacks_broker).into_iter().collect()
+    plan.step(Action::OfBackend(&SwarmAction::Broker), lacks_broker).into_iter().collect()
 }
 
 /// Returns the step that deploys the new or the old stack, which includes Mosquitto.
-pub(super) fn whole_stack(plan: &Plan<'_>, action: SwarmAction) -> Vec<Step> {
+fn whole_stack(plan: &Plan<'_>, action: &'static SwarmAction) -> Vec<Step> {
     let first = plan.goal.broker.unwrap_or(manager(plan.boards));
-    vec![Step { action: Action::Swarm(action), boards: vec![first] }]
+    vec![Step { action: Action::OfBackend(action), boards: vec![first] }]
 }
 
-pub(super) fn take(action: SwarmAction, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
-    match action {
-        SwarmAction::RemoveMachines => {
-            rollout.change(board, Change::RemoveMachines(&lost_machines(rollout.settings, rollout.boards)))
+impl BackendAction for SwarmAction {
+    fn describe(&self) -> &'static str {
+        match self {
+            Self::RemoveMachines => "remove the lost board from the Swarm",
+            Self::Init => "create the Swarm",
+            Self::Join => "join the Swarm",
+            Self::Broker => "start the broker",
+            Self::Stack => "deploy the stack",
+            Self::RevertStack => "return to the old stack",
         }
-        SwarmAction::Init => rollout.change(board, Change::InitSwarm { address: board.address() }),
-        SwarmAction::Join => join(rollout, board),
-        SwarmAction::Broker => rollout.change(board, Change::Broker(Slot::New)),
-        SwarmAction::Stack => {
-            // Docker decides in which order the nodes restart, so a majority must remain without any one
-            // board.
-            for other in 0..rollout.boards.len() {
-                rollout.await_majority_without(other)?;
+    }
+
+    fn starts_version(&self) -> bool {
+        matches!(self, Self::Stack)
+    }
+
+    fn needs_rollback(&self) -> bool {
+        matches!(self, Self::Broker | Self::Stack)
+    }
+
+    fn run(&self, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
+        match self {
+            Self::RemoveMachines => rollout
+                .change(board, Change::RemoveMachines(&lost_machines(rollout.settings, rollout.boards))),
+            Self::Init => rollout.change(board, Change::InitSwarm { address: board.address() }),
+            Self::Join => join(rollout, board),
+            Self::Broker => rollout.change(board, Change::Broker(Slot::New)),
+            Self::Stack => {
+                // Docker decides in which order the nodes restart, so a majority must remain without any one
+                // board.
+                for other in 0..rollout.boards.len() {
+                    rollout.await_majority_without(other)?;
+                }
+                deploy_stack(rollout, board, Slot::New)
             }
-            deploy_stack(rollout, board, Slot::New)
+            Self::RevertStack => deploy_stack(rollout, board, Slot::Previous),
         }
-        SwarmAction::RevertStack => deploy_stack(rollout, board, Slot::Previous),
     }
 }
 

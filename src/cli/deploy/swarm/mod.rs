@@ -22,10 +22,9 @@ use super::application::values::Values;
 use super::back::PackedVersion;
 use super::board::facts::Facts;
 use super::board::mounts::PAGE_USERS;
+use super::board::ssh::{Ssh, SshError};
 use super::checks::Checks;
-use super::rollout::plan::SwarmAction;
-use super::rollout::plan::{Plan, Step};
-use super::rollout::{Halt, Rollout};
+use super::rollout::plan::{Phase, Plan, Step};
 use super::settings::Settings;
 use super::settings::env_file::{VARIABLES_FILE, Variables};
 use super::{Backend, Properties};
@@ -55,6 +54,15 @@ impl Backend for Swarm {
         (![3, 5].contains(&settings.boards.len())).then_some("name three or five boards for a Swarm")
     }
 
+    /// The first survey has the secret files too, because the bundle lists them.
+    fn complete_survey(&self, _: &Ssh, _: &mut Facts) -> Result<(), SshError> {
+        Ok(())
+    }
+
+    fn refusal(&self, _: &[Facts]) -> Option<String> {
+        None
+    }
+
     fn check_variables(&self, variables: &Variables) -> Result<(), String> {
         match variables.iter().find(|(_, value)| value.contains('\n')) {
             Some((name, _)) => Err(format!(
@@ -73,6 +81,9 @@ impl Backend for Swarm {
         let assignments = text.lines().filter_map(|line| line.split_once('='));
         Ok(assignments.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
+
+    /// The nodes find their peers by the Swarm's DNS, and their image has the SDK.
+    fn complete(&self, _: &mut Application, _: &Settings, _: &Values, _: &[Facts]) {}
 
     fn unpack(
         &self,
@@ -103,28 +114,8 @@ impl Backend for Swarm {
         bundle::pack(bundle, settings, application, boards)
     }
 
-    fn first_steps(&self, plan: &Plan<'_>) -> Vec<Step> {
-        actions::formation(plan)
-    }
-
-    fn steps_for_newcomers(&self, plan: &Plan<'_>) -> Vec<Step> {
-        actions::missing_broker(plan, |at| plan.is_new(at))
-    }
-
-    fn steps_for_members(&self, plan: &Plan<'_>) -> Vec<Step> {
-        if plan.boards.iter().any(|board| board.swarm.stack == plan.goal.stack) {
-            actions::missing_broker(plan, |at| !plan.is_new(at))
-        } else {
-            actions::whole_stack(plan, SwarmAction::Stack)
-        }
-    }
-
-    fn steps_for_return(&self, plan: &Plan<'_>) -> Vec<Step> {
-        actions::whole_stack(plan, SwarmAction::RevertStack)
-    }
-
-    fn take(&self, action: SwarmAction, rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {
-        actions::take(action, rollout, board)
+    fn steps(&self, phase: Phase, plan: &Plan<'_>) -> Vec<Step> {
+        actions::steps(phase, plan)
     }
 
     fn warning_of_place(&self, place: &str, board: &Facts) -> Option<String> {

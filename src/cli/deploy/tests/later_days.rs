@@ -14,7 +14,6 @@ use crate::cli::deploy::back;
 use crate::cli::deploy::board::mounts;
 use crate::cli::deploy::on::Target;
 use crate::cli::deploy::restore;
-use crate::cli::deploy::rollout::plan::SwarmAction;
 use crate::cli::deploy::service::peers;
 use crate::cli::deploy::settings::env_file::Variables;
 use crate::cli::deploy::settings::site::Site;
@@ -158,10 +157,8 @@ fn a_new_card_takes_its_place_before_another_board_stops() {
         outline(&steps, &boards),
         "remove b, join a, install a, prepare a, start a, start a, replace a, wait acb, clean acb"
     );
-    assert_eq!(
-        (steps[4].action, lost_machines(&settings, &boards)),
-        (Action::Swarm(SwarmAction::Broker), vec!["1".to_owned()])
-    );
+    assert_eq!(steps[4].action.describe(&boards[0], &files()), "a: start the broker");
+    assert_eq!(lost_machines(&settings, &boards), ["1"]);
 }
 
 #[test]
