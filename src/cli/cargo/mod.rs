@@ -15,7 +15,7 @@ use fogfun_module::{App, BuiltIn};
 
 pub(super) use self::project::Project;
 #[cfg(feature = "tools")]
-pub(super) use self::project::binary_name;
+pub(super) use self::project::{binary_name, workspace_root};
 use super::arguments::Command;
 use super::load::module_text;
 use super::{Exit, print_error};

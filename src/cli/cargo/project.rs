@@ -190,6 +190,12 @@ pub(in crate::cli) fn binary_name(directory: &Path) -> Option<String> {
     })
 }
 
+/// Returns the folder of the workspace to which the package in `directory` belongs, or else `directory`.
+pub(in crate::cli) fn workspace_root(directory: &Path) -> PathBuf {
+    let workspace = Manifest::read(directory).and_then(|manifest| find_workspace(directory, &manifest));
+    workspace.map_or_else(|| directory.to_owned(), |(root, _)| root)
+}
+
 /// Finds the workspace that the package names, or else the nearest one at or above its folder.
 fn find_workspace(directory: &Path, manifest: &Manifest) -> Option<(PathBuf, Workspace)> {
     let named = manifest.package.as_ref().and_then(|package| package.workspace.as_deref());

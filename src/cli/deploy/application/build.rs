@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
+use super::cross;
 use super::release::{ARCHITECTURES, Architecture, BuiltBinary};
 use crate::cli::cargo;
 use crate::cli::deploy::board::facts::Facts;
@@ -82,10 +83,17 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     let builder = Tools::of_this_computer(architecture).builder(architecture)?;
     let program = builder.program();
     mark_as_cache(&target_directory())?;
-    // `cross` and `cargo` get separate target directories, because the container of `cross` cannot run build
-    // scripts that were compiled for this computer.
-    let directory = target_directory().join("deploy").join(program);
+    // Each builder and image has its own target directory. A container may be unable to run build scripts
+    // that were compiled elsewhere, and cargo would not link the program again for another C library.
+    let mut directory = target_directory().join("deploy").join(program);
     let mut command = Command::new(program);
+    if builder == Builder::Cross
+        && let Some((variable, image)) =
+            cross::image_variable(triple, Path::new(""), &|name| std::env::var(name).ok())
+    {
+        command.env(variable, image);
+        directory.set_file_name(format!("cross-{}", cross::VERSION));
+    }
     command.args(["build", "--release", "--bin", name, "--target", triple]);
     command.arg("--target-dir").arg(&directory);
     let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
@@ -165,8 +173,11 @@ impl Tools {
             return Ok(Builder::Cargo);
         }
         Err(format!(
-            "This computer cannot build the application for {}. Install `cross` and Docker, or run:\n    {}",
+            "This computer cannot build the application for {}. Install Docker and `cross`:\n    \
+             cargo install --locked cross@{}\n\
+             Or install a cross compiler:\n    {}",
             architecture.debian,
+            cross::VERSION,
             commands.join(" && ")
         ))
     }

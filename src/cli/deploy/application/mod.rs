@@ -3,6 +3,7 @@
 pub(crate) mod broker;
 pub(crate) mod build;
 pub(crate) mod bundle;
+mod cross;
 pub(crate) mod difference;
 pub(crate) mod outline;
 pub(crate) mod release;
