@@ -308,6 +308,7 @@ pub(super) enum ClusterCommand {
     Recover(ClusterRecover),
     Add(ClusterAdd),
     Remove(ClusterRemove),
+    HandOver(ClusterHandOver),
 }
 
 /// Show the active board and the standbys. Exits with 1 if none is active, 4 if a board is missing or has a
@@ -345,6 +346,19 @@ pub(super) struct ClusterRemove {
     #[argh(switch)]
     pub(super) yes: bool,
     /// the data directory (default: ./data)
+    #[argh(option, default = "PathBuf::from(\"data\")")]
+    pub(super) data: PathBuf,
+}
+
+/// Make a standby the active board.
+#[derive(FromArgs)]
+#[argh(subcommand, name = "hand-over", example = "{command_name} cellar --data /var/lib/fogfun")]
+pub(super) struct ClusterHandOver {
+    /// the standby, as `cluster status` lists it
+    #[argh(positional)]
+    pub(super) name: String,
+    /// the data directory (default: ./data; if no node has run there, the systemd service's
+    /// /var/lib/fogfun)
     #[argh(option, default = "PathBuf::from(\"data\")")]
     pub(super) data: PathBuf,
 }

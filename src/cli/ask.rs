@@ -133,7 +133,7 @@ pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> R
 }
 
 /// Explains a node's error. A node from before the journal rejects requests about the journal as invalid.
-fn refusal(question: &AdminRequest, text: String) -> Failure {
+pub(super) fn refusal(question: &AdminRequest, text: String) -> Failure {
     if question.is_of_journal() && text.starts_with("invalid request") {
         return "the running node is an older version, which has no journal of function calls: update and \
                 restart it"

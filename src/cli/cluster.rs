@@ -14,6 +14,7 @@ use super::words::duration;
 use super::{Exit, Failure, ask, print, status};
 
 mod boards;
+mod hand_over;
 
 pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
     match command {
@@ -54,6 +55,7 @@ pub(super) fn cluster(command: &ClusterCommand) -> Result<Exit, Failure> {
                  shows their progress."
             ));
         }
+        ClusterCommand::HandOver(arguments) => hand_over::run(arguments)?,
         ClusterCommand::Add(arguments) => {
             return ask::done(&arguments.data, &AdminRequest::AddBoards, "boards joining");
         }

@@ -143,6 +143,7 @@ fn data_of(command: &mut Command) -> Option<(&mut PathBuf, Use)> {
         Command::Cluster(cluster) => match &mut cluster.command {
             ClusterCommand::Status(status) => (&mut status.data, Use::Keeps),
             ClusterCommand::Add(add) => (&mut add.data, Use::Keeps),
+            ClusterCommand::HandOver(hand_over) => (&mut hand_over.data, Use::Keeps),
             ClusterCommand::Remove(remove) => (&mut remove.data, Use::Destroys),
             ClusterCommand::Recover(recover) => (&mut recover.data, Use::Destroys),
             ClusterCommand::Key(_) => return None,

@@ -291,6 +291,22 @@ impl Member {
         Ok(count)
     }
 
+    /// Starts to transfer the leadership to `board`, if that could serve and would not pass it on.
+    pub fn hand_over(&mut self, now: Instant, board: BoardId) -> Result<(), Refusal> {
+        self.members_to_change()?;
+        let mut candidates = self.candidates();
+        let has_all = self.membership.status().is_some_and(|status| status.has_all(board));
+        let is_able = has_all && candidates.contains(&board);
+        candidates.insert(self.own);
+        if !is_able || !fitter(board, &self.table, &candidates).is_empty() {
+            return Err(Refusal::CannotLead { board });
+        }
+        let why = "the operator asked for it".to_owned();
+        self.emit(MemberOutput::Notice(Notice::HandsOver { to: board, why }));
+        self.pass(now, RaftInput::HandOverTo { board }.into());
+        Ok(())
+    }
+
     /// Continues without the other boards, unless a majority is alive. Returns the number of boards given up.
     /// `at_seconds` is the Unix time.
     pub fn recover(&mut self, now: Instant, at_seconds: u32) -> Result<usize, Refusal> {

@@ -180,9 +180,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             AdminRequest::AcceptDegraded | AdminRequest::Snapshot => {
                 Err("this request must go to the store, not to a worker".to_owned())
             }
-            AdminRequest::Recover | AdminRequest::AddBoards | AdminRequest::RemoveBoards { .. } => {
-                Err("this board is not part of a cluster".to_owned())
-            }
+            AdminRequest::Recover
+            | AdminRequest::AddBoards
+            | AdminRequest::RemoveBoards { .. }
+            | AdminRequest::HandOver { .. } => Err("this board is not part of a cluster".to_owned()),
         }
     }
 

@@ -265,6 +265,38 @@ fn one_board_of_three_goes_on_without_the_others_and_they_never_serve_again() {
 }
 
 #[test]
+fn a_named_standby_takes_over_unless_it_is_away() {
+    let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
+    let (mut boards, subscriber) = begin(&broker);
+    let hand_over =
+        |boards: &[Node], name: &str| boards[serving(boards, None)].command(&["cluster", "hand-over", name]);
+    let name_of = |board: &Node| board.status().0["node"]["cluster"]["own_name"].as_str().unwrap().to_owned();
+    wait_for_equal_copies(&boards);
+    let names: Vec<String> = boards.iter().map(name_of).collect();
+
+    let (script, expected) = trouble::script(1000, 1);
+    let publisher = publish(Pace::new(broker.port, MESSAGES_PER_SECOND), script);
+    for (at, name) in names.iter().enumerate() {
+        wait_until("the named board to be active", node::PATIENCE, || {
+            hand_over(&boards, name).status.success() && serving(&boards, None) == at
+        });
+    }
+    publisher.join().unwrap();
+    let records = subscriber.wait_for(1000, node::PATIENCE, Duration::from_millis(500));
+    books::check(&records, &expected).unwrap();
+
+    boards[0].stop();
+    for (name, refusal) in [(names[0].as_str(), "cannot take over"), ("shed", "not one of the other boards")]
+    {
+        wait_until(refusal, node::PATIENCE, || {
+            let output = hand_over(&boards[1..], name);
+            assert!(!output.status.success());
+            String::from_utf8_lossy(&output.stderr).contains(refusal)
+        });
+    }
+}
+
+#[test]
 fn three_boards_become_five_and_three_again() {
     let Some(broker) = Mosquitto::start(Tuning::Tuned) else { return };
     let mut boards = boards::<5>(broker.port);

@@ -163,7 +163,7 @@ pub enum Notice {
     },
 }
 
-/// Why a command that changes the members has no effect.
+/// Why a command that changes the members or the leader has no effect.
 #[derive(Debug)]
 pub enum Refusal {
     NotMember,
@@ -172,6 +172,10 @@ pub enum Refusal {
     NoNewBoards,
     /// The change would leave an even number of voters.
     EvenNumber,
+    /// A handover is refused, because `board` is away, stopping, behind, or less fit than another board.
+    CannotLead {
+        board: BoardId,
+    },
     /// A recovery was requested, but the cluster has a leader.
     HasLeader,
     MajorityMayRun,

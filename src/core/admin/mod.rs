@@ -174,12 +174,15 @@ pub enum AdminRequest {
     AddBoards,
     /// Removes the named boards from the cluster.
     RemoveBoards { names: Vec<String> },
+    /// Starts to make the named standby the active board.
+    HandOver { name: String },
 }
 
 impl AdminRequest {
-    /// Whether the request changes the cluster's membership. The thread that runs Raft answers such requests.
+    /// Whether the request changes the cluster's members or its leader. The thread that runs Raft answers
+    /// such requests.
     pub fn is_of_boards(&self) -> bool {
-        matches!(self, Self::Recover | Self::AddBoards | Self::RemoveBoards { .. })
+        matches!(self, Self::Recover | Self::AddBoards | Self::RemoveBoards { .. } | Self::HandOver { .. })
     }
 
     /// Whether the request reads, flushes or erases the call journal, so that the workers cannot answer it
@@ -213,6 +216,7 @@ impl AdminRequest {
             Self::MessageSend { .. } | Self::JournalFlush | Self::JournalErase => false,
             Self::Snapshot | Self::MessageDrop { .. } | Self::Trigger { .. } => false,
             Self::AcceptDegraded | Self::Recover | Self::AddBoards | Self::RemoveBoards { .. } => false,
+            Self::HandOver { .. } => false,
             Self::DeadLetterRetry { .. } | Self::DeadLetterDrop { .. } | Self::DeadLetterAdd { .. } => false,
         }
     }

@@ -234,6 +234,7 @@ mod tests {
             AdminRequest::AcceptDegraded,
             AdminRequest::Recover,
             AdminRequest::AddBoards,
+            AdminRequest::HandOver { name: text("attic") },
             AdminRequest::RemoveBoards { names: vec![text("attic")] },
         ];
         for question in all {

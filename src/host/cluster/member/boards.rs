@@ -1,4 +1,5 @@
-//! The operator's commands that change the members: finds boards by name, and explains refusals.
+//! The operator's commands that change the members or the leader: finds boards by name, and explains
+//! refusals.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +14,8 @@ use super::view::View;
 use super::{Names, now};
 use crate::cluster::links::Links;
 
-/// Carries out an admin request to add boards, remove boards or recover the cluster. Replies with the number
-/// of boards affected.
+/// Carries out an admin request to add boards, remove boards, hand over or recover the cluster. Replies with
+/// the number of boards affected.
 pub(super) fn change(
     member: &mut Member,
     links: &Links,
@@ -35,6 +36,11 @@ pub(super) fn change(
                 Err(text) => return AdminReply::Error { text },
             }
         }
+        AdminRequest::HandOver { name } => match View::new(member, links, known).other_voter(&name) {
+            Ok(Some(board)) => member.hand_over(now(), board).map(|()| 1),
+            Ok(None) => Ok(0),
+            Err(text) => return AdminReply::Error { text },
+        },
         _ => member.add_boards(now()),
     };
     match changed {
@@ -68,21 +74,28 @@ impl View<'_> {
         if names.is_empty() {
             return Err("name the two boards to remove".to_owned());
         }
-        let others = voters.iter().copied().filter(|board| *board != self.own());
-        let (boards, known): (Vec<_>, Vec<_>) = others.map(|board| (board, self.name_of(board))).unzip();
         for name in names {
-            let at = known.iter().position(|known| known == name);
-            if at.is_none() && [THIS_BOARD, self.own_name().as_str()].contains(&name.as_str()) {
+            let Some(board) = self.other_voter(name)? else {
                 return Err(format!(
                     "{name} is active, and cannot remove itself: stop it, and run this again when another board has taken over"
                 ));
-            }
-            let at =
-                at.ok_or_else(|| format!("{name} is not one of the other boards: {}", known.join(", ")))?;
-            voters.remove(&boards[at]);
+            };
+            voters.remove(&board);
         }
         voters.extend(self.spare_for(&voters));
         Ok(voters)
+    }
+
+    /// Finds the voter with this name. Returns `None` if that is this board, which must lead.
+    fn other_voter(&self, name: &str) -> Result<Option<BoardId>, String> {
+        let voters = &self.member.members_to_change().map_err(|refusal| self.explain(&refusal))?.voters;
+        let others = voters.iter().copied().filter(|board| *board != self.own());
+        let (boards, known): (Vec<_>, Vec<_>) = others.map(|board| (board, self.name_of(board))).unzip();
+        match known.iter().position(|known| known == name) {
+            Some(at) => Ok(Some(boards[at])),
+            None if [THIS_BOARD, self.own_name().as_str()].contains(&name) => Ok(None),
+            None => Err(format!("{name} is not one of the other boards: {}", known.join(", "))),
+        }
     }
 
     /// Returns a spare board that is waiting to join, if exactly one voter is missing from `left` and that
@@ -118,6 +131,9 @@ impl View<'_> {
                 "remove two boards: an even number of boards tolerates no more failures than the odd \
                  number below it"
                     .to_owned()
+            }
+            Refusal::CannotLead { board } => {
+                format!("{} cannot take over now: `fogfun cluster status` shows why", self.name_of(*board))
             }
             Refusal::HasLeader => format!("no recovery is needed: {state}"),
             Refusal::MajorityMayRun => {
