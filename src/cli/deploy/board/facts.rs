@@ -62,6 +62,8 @@ pub(crate) struct Facts {
     pub(crate) names: Vec<String>,
     /// The digest of the bundle that runs.
     pub(crate) version: Option<String>,
+    /// Whether the node runs the version that is being deployed.
+    pub(crate) runs_staged: bool,
     /// Whether an interrupted run of `deploy` changed the board and did not clean up.
     pub(crate) is_unfinished: bool,
     /// The snapshot that an interrupted run restored here, as it was given to `--restore`.
@@ -217,6 +219,7 @@ impl Facts {
             "boards" => self.boards = value.parse().ok(),
             "name" => self.names.push(name_from(value)),
             "version" => self.version = Some(value.to_owned()),
+            "runs-staged" => self.runs_staged = true,
             "unfinished" => self.is_unfinished = true,
             "restored" => self.restored = Some(value.to_owned()),
             "lost-packages" => self.has_lost_packages = true,

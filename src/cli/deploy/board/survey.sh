@@ -47,11 +47,14 @@ probe() {
         fact status "$(docker exec "$container" /fogfun status --json --data $data 2>/dev/null)"
         [ "$(docker inspect --format '{{.State.Health.Status}}' "$container" 2>&1)" != starting ] || fact starting yes
         fact snapshots "$(setting_of current snapshots)"
+        images=$(docker inspect --format '{{.Image}} {{.Config.Image}}' "$container" 2>&1)
+        [ "$images" != "$(content $home/new/image) $(setting_of new image)" ] || fact runs-staged yes
     else
         fact program "$program"
         if systemctl --quiet is-active fogfun 2>/dev/null; then
             fact status "$("$program" status --json --data $data 2>/dev/null)"
         fi
+        ! cmp -s $home/new/deployed "$(installed)/app/.deployed" || fact runs-staged yes
         fact snapshots "$(service_option snapshots)"
         [ ! -d $home/current ] || fact stack-error "$(stack_error)"
     fi

@@ -3,6 +3,7 @@
 pub(crate) mod observation;
 pub(crate) mod plan;
 pub(crate) mod report;
+pub(crate) mod takeover;
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -141,7 +142,9 @@ impl Rollout<'_> {
             Action::Restore => self.restore(board),
             Action::Switch => {
                 let peers = self.goal.peers.as_deref();
-                self.restart(at, Change::Switch { serial: self.goal.serial, snapshots, peers })
+                self.restart(at, Change::Switch { serial: self.goal.serial, snapshots, peers })?;
+                takeover::attempt(self);
+                Ok(())
             }
             Action::Replace => self.replace(at),
             Action::Await => self.await_ready(board),

@@ -6,7 +6,7 @@ use crate::cli::deploy::board::calls::{Call, Change};
 use crate::cli::deploy::board::facts::{Facts, Role};
 use crate::cli::deploy::board::ssh::Input;
 use crate::cli::deploy::rollout::plan::{Action, Phase, Plan, Step};
-use crate::cli::deploy::rollout::{Halt, Rollout};
+use crate::cli::deploy::rollout::{Halt, Rollout, takeover};
 use crate::cli::deploy::versions::Slot;
 
 enum SwarmAction {
@@ -118,8 +118,10 @@ fn deploy_stack(rollout: &Rollout<'_>, first: &Facts, slot: Slot) -> Result<(), 
     let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
     let board = active.map(|at| &rollout.boards[at]).filter(is_able).unwrap_or(first);
     let may_return = rollout.may_return(board)?;
-    if slot == Slot::New || may_return {
-        rollout.change(board, Change::Stack { slot, may_return })?;
+    let deploy = || rollout.change(board, Change::Stack { slot, may_return });
+    match slot {
+        Slot::New => takeover::during(rollout, deploy),
+        _ if may_return => deploy(),
+        _ => Ok(()),
     }
-    Ok(())
 }

@@ -14,6 +14,7 @@ use crate::cli::deploy::back;
 use crate::cli::deploy::board::mounts;
 use crate::cli::deploy::on::Target;
 use crate::cli::deploy::restore;
+use crate::cli::deploy::rollout::takeover;
 use crate::cli::deploy::service::peers;
 use crate::cli::deploy::settings::env_file::Variables;
 use crate::cli::deploy::settings::site::Site;
@@ -236,6 +237,24 @@ fn back_leads_to_the_version_before_the_latest() {
     let compatible = &format!("{other};{}", kept("back one formats=6, current old formats=6"));
     assert_eq!(goal([compatible.as_str(); 3]).unwrap(), "one");
     assert!(goal([compatible, "", compatible]).unwrap_err().contains("no longer has the binary"));
+}
+
+#[test]
+fn the_first_ready_board_with_the_earlier_version_takes_over_while_a_majority_remains() {
+    let successor = |boards: &[Facts]| {
+        takeover::choose(&settings(Mode::Swarm, boards), boards).map(|(_, board)| board.login.clone())
+    };
+    let good = "runs-staged yes";
+    assert_eq!(successor(&cluster(["", "", good])).unwrap(), "c");
+    assert_eq!(successor(&cluster([""; 3])), None);
+    assert_eq!(successor(&cluster([good, "", good])), None);
+
+    let mut starting = cluster(["", "", good]);
+    starting[2].node.obstacle = Some("its program starts".to_owned());
+    assert_eq!(successor(&starting), None);
+    let mut without_b = cluster(["", "", good]);
+    without_b[1].node.role = Role::Stopped;
+    assert_eq!(successor(&without_b), None);
 }
 
 #[test]
