@@ -119,7 +119,7 @@ pub(super) fn of_logins(settings: &Settings, running: &Outline, new: &Outline) -
 pub(crate) struct Checks<'c> {
     pub(crate) settings: &'c Settings,
     pub(crate) application: &'c Application,
-    files: &'c Files,
+    pub(crate) files: &'c Files,
     pub(crate) boards: &'c [Facts],
     problems: Vec<String>,
 }

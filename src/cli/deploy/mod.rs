@@ -41,7 +41,7 @@ use std::path::Path;
 
 use self::application::Application;
 use self::application::bundle::Bundle;
-use self::application::release::Architecture;
+use self::application::release::{Architecture, Files};
 use self::application::values::Values;
 use self::back::PackedVersion;
 use self::board::facts::Facts;
@@ -125,6 +125,7 @@ pub(crate) trait Backend {
         bundle: &mut Bundle,
         settings: &Settings,
         application: &Application,
+        files: &Files,
         boards: &[Facts],
     ) -> Result<(), Failure>;
 

@@ -11,6 +11,7 @@
 //! settings      for a Swarm: variables for the scripts
 //! stack.yaml    for a Swarm, beside the secrets and configs that it names
 //! broker.yaml   the part of that stack with Mosquitto
+//! base          for a Swarm: the Dockerfile of the image `fogfun-base`
 //! mounts        where the container sees each secret
 //! ```
 //! Keys and passwords that a board already has are reused, so no run replaces one. A service's options and
@@ -95,7 +96,7 @@ impl Bundle {
             "variables",
             &values::encode(&application.variables, &application.derived, settings.mode),
         )?;
-        settings.mode.backend().pack(&mut bundle, settings, application, boards)?;
+        settings.mode.backend().pack(&mut bundle, settings, application, files, boards)?;
         bundle.folder.extend(bundle.files_of_folder().into_iter().map(|(name, _)| name));
         bundle.folder.extend(bundle.values.files.keys().cloned());
         if let Origin::Running { version } = &application.origin {

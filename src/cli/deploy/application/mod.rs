@@ -46,6 +46,9 @@ pub(crate) struct Application {
     pub(crate) membership: Membership,
     /// The name of the binary of the application's Cargo package; `None` if it has no Rust code.
     pub(crate) package: Option<String>,
+    /// Whether the node starts programs for its functions, such as Python.
+    pub(crate) has_programs: bool,
+    pub(crate) has_dockerfile: bool,
     /// The Debian packages that a board needs to run the application as a systemd service.
     pub(crate) system_packages: Vec<&'static str>,
     /// This computer's StateFun SDK and protobuf for Python, which a systemd deployment copies to the boards.
@@ -109,6 +112,7 @@ impl Application {
         let mut application = Self {
             folder: PathBuf::from("."),
             package: cargo::binary_name(Path::new("")),
+            has_dockerfile: settings.site.find("Dockerfile").exists(),
             system_packages: system_packages(),
             variables: kept.variables.clone().into_iter().chain(own).collect(),
             has_replicas: settings.has_replicas || kept.has_replicas,
@@ -133,7 +137,8 @@ impl Application {
         if application.package.is_none() {
             application.warnings.extend(warning_of_missing_code(&module));
         }
-        if application.has_replicas && !module.endpoints.iter().any(|endpoint| endpoint.is_program()) {
+        application.has_programs = module.endpoints.iter().any(|endpoint| endpoint.is_program());
+        if application.has_replicas && !application.has_programs {
             return Err(NO_PROGRAM.into());
         }
         let needs_mosquitto =

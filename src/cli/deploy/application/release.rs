@@ -62,6 +62,11 @@ impl Files {
         is_needed.then_some(newest)
     }
 
+    /// Whether a board has FogFun's package or image, or is about to get it.
+    pub(crate) fn is_release_used(&self, boards: &[Facts]) -> bool {
+        boards.iter().any(|board| board.has("fogfun") || self.upgrade_for(board).is_some())
+    }
+
     pub(crate) fn program_for(&self, board: &Facts) -> Option<&BuiltBinary> {
         self.programs.iter().find(|file| board.has_architecture(file.architecture))
     }

@@ -91,6 +91,7 @@ pub(crate) enum Change<'c> {
         path: Option<&'c str>,
     },
     Broker(Slot),
+    /// Deploys the stack. The script reads the key for a new cluster from standard input.
     Stack {
         slot: Slot,
         /// Whether the Swarm may undo an update that fails.

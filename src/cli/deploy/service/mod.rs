@@ -13,7 +13,7 @@ use std::path::Path;
 use super::application::Application;
 use super::application::bundle::Bundle;
 use super::application::outline::Outline;
-use super::application::release::Architecture;
+use super::application::release::{Architecture, Files};
 use super::application::sdk::{PROTOBUF, Sdk};
 use super::application::values::Values;
 use super::back::PackedVersion;
@@ -134,6 +134,7 @@ impl Backend for Service {
         bundle: &mut Bundle,
         settings: &Settings,
         application: &Application,
+        _: &Files,
         boards: &[Facts],
     ) -> Result<(), Failure> {
         Ok(bundle::pack(bundle, settings, application, boards)?)

@@ -1,5 +1,7 @@
 //! The steps that only a Swarm has: when a plan needs them, and how they are run.
 
+use fogfun_host::cluster::key::ClusterKey;
+
 use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::board::calls::{Call, Change};
@@ -118,7 +120,9 @@ fn deploy_stack(rollout: &Rollout<'_>, first: &Facts, slot: Slot) -> Result<(), 
     let is_able = |board: &&Facts| board.swarm.is_manager() && board.has_application();
     let board = active.map(|at| &rollout.boards[at]).filter(is_able).unwrap_or(first);
     let may_return = rollout.may_return(board)?;
-    let deploy = || rollout.change(board, Change::Stack { slot, may_return });
+    let key = ClusterKey::random().map_err(|error| Halt::Paused(format!("/dev/urandom: {error}")))?;
+    let key = format!("{}\n", key.text());
+    let deploy = || rollout.send(board, Change::Stack { slot, may_return }, Input::Text(&key));
     match slot {
         Slot::New => takeover::during(rollout, deploy),
         _ if may_return => deploy(),

@@ -11,18 +11,24 @@ use crate::cli::Failure;
 use crate::cli::deploy::application::Application;
 use crate::cli::deploy::application::broker;
 use crate::cli::deploy::application::bundle::{Bundle, MARK};
+use crate::cli::deploy::application::release::Files;
 use crate::cli::deploy::application::values::{ACCESS_LIST, ALL_TOPICS, DEVICES_PASSWORD, Values};
 use crate::cli::deploy::back::PackedVersion;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::board::mounts::{PAGE_USERS, name_in_folder, target_of};
 use crate::cli::deploy::settings::Settings;
 
-const RUST_DOCKERFILE: &str = "FROM fogfun-python\nCOPY --chown=10001:10001 .program /fogfun\nCOPY --chown=10001:10001 . /etc/fogfun/\n";
+/// The Dockerfile of a program in Rust, after its line `FROM`.
+const RUST_LAYERS: &str =
+    "COPY --chown=10001:10001 .program /fogfun\nCOPY --chown=10001:10001 . /etc/fogfun/\n";
+/// The Dockerfile of `fogfun-base`, whose context `build_base` in `steps.sh` prepares.
+const BASE_DOCKERFILE: &str = concat!(include_str!("../../../../cross/Dockerfile"), "COPY system /\n");
 
 pub(super) fn pack(
     bundle: &mut Bundle,
     settings: &Settings,
     application: &Application,
+    files: &Files,
     boards: &[Facts],
 ) -> Result<(), Failure> {
     // The node's random MQTT password also salts the digests of the secrets, so that a weak password cannot
@@ -32,7 +38,9 @@ pub(super) fn pack(
         bundle.add_secret(stack::REPLICA_SECRET, &random_password()?, boards)?;
     }
     let mut stack = Stack { secrets: move_secrets(bundle, application)?, ..Stack::default() };
-    complete_context(bundle, application)?;
+    // A program that has run in the release's image may rely on its shell or its Python.
+    let base_of_rust = if files.is_release_used(boards) { "fogfun-python" } else { "fogfun-base" };
+    complete_context(bundle, application, base_of_rust)?;
     if application.mosquitto.is_some() {
         add_mosquitto(bundle, application, &password, boards)?;
         stack.broker = Some(bundle.digest(&["mosquitto", "logins"], &password)?);
@@ -45,6 +53,7 @@ pub(super) fn pack(
     bundle.version = bundle.digest_of_version(&without_digests, application)?;
     stack.node = bundle.digest(&["secrets", "variables", "mqtt-password"], &without_digests)?;
     bundle.stack = Some(stack.digest());
+    bundle.write("base", BASE_DOCKERFILE)?;
     bundle.write("stack.yaml", &format!("{:#}\n", stack.whole(settings, application)))?;
     bundle.write("broker.yaml", &format!("{:#}\n", stack.with_broker_only(settings)))?;
     let mosquitto = if stack.broker.is_some() { stack::IMAGE_OF_MOSQUITTO } else { "" };
@@ -84,12 +93,12 @@ fn move_secrets(bundle: &mut Bundle, application: &Application) -> io::Result<Ve
     Ok(secrets)
 }
 
-fn complete_context(bundle: &Bundle, application: &Application) -> io::Result<()> {
+fn complete_context(bundle: &Bundle, application: &Application, base_of_rust: &str) -> io::Result<()> {
     if let Some(module) = &application.module {
         bundle.write("app/module.yaml", module)?;
     }
     let dockerfile = match application.package {
-        Some(_) => RUST_DOCKERFILE,
+        Some(_) => &format!("FROM {base_of_rust}\n{RUST_LAYERS}"),
         None if application.system_packages.contains(&"npm") => {
             include_str!("../../templates/javascript.Dockerfile")
         }

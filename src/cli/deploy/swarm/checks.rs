@@ -6,6 +6,7 @@ use fogfun_core::admin::wording::shell_quoted;
 
 use super::machines::manager;
 use super::stack;
+use crate::cli::deploy::application::Origin;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::board::ssh::pasteable;
 use crate::cli::deploy::checks::{Checks, ReleaseAdvice, SET_ASIDE};
@@ -22,6 +23,23 @@ pub(super) fn check(checks: &mut Checks<'_>) {
         installation(checks, board);
     }
     checks.packages(&["docker.io"]);
+    image(checks);
+    if checks.have_all_answered() {
+        machines(checks);
+    }
+    restore(checks);
+}
+
+/// Requires FogFun's image on all boards, unless no board has it and the application is all in Rust. A version
+/// that comes from such boards has run without the image.
+fn image(checks: &mut Checks<'_>) {
+    let application = checks.application;
+    let is_only_rust =
+        application.package.is_some() && !application.has_programs && !application.has_dockerfile;
+    let runs_without = is_only_rust || application.origin != Origin::Folder;
+    if runs_without && !checks.files.is_release_used(checks.boards) {
+        return;
+    }
     // One image file serves all boards, so the suggested command builds all of their architectures.
     let options = checks.architectures(|_| true).join(" --only ");
     checks.release(|clone, _| ReleaseAdvice {
@@ -29,10 +47,6 @@ pub(super) fn check(checks: &mut Checks<'_>) {
         folder: "dist",
         command: format!("{clone}/cross/release --install --only {options} {}", env!("CARGO_PKG_VERSION")),
     });
-    if checks.have_all_answered() {
-        machines(checks);
-    }
-    restore(checks);
 }
 
 fn installation(checks: &mut Checks<'_>, board: &Facts) {

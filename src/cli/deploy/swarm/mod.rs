@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::application::Application;
 use super::application::bundle::Bundle;
-use super::application::release::Architecture;
+use super::application::release::{Architecture, Files};
 use super::application::values::Values;
 use super::back::PackedVersion;
 use super::board::facts::Facts;
@@ -109,9 +109,10 @@ impl Backend for Swarm {
         bundle: &mut Bundle,
         settings: &Settings,
         application: &Application,
+        files: &Files,
         boards: &[Facts],
     ) -> Result<(), Failure> {
-        bundle::pack(bundle, settings, application, boards)
+        bundle::pack(bundle, settings, application, files, boards)
     }
 
     fn steps(&self, phase: Phase, plan: &Plan<'_>) -> Vec<Step> {

@@ -58,8 +58,25 @@ build() {
     cd "$home/$1" || return
     . ./settings
     [ ! -e fogfun ] || cp fogfun app/.program
+    ! grep -qx 'FROM fogfun-base' app/Dockerfile || build_base
     quietly docker build --force-rm --label fogfun.deploy= --build-arg FOGFUN=fogfun-python --tag "${image%:*}:$1" app
     docker inspect --format '{{.Id}}' "${image%:*}:$1" >image
+}
+
+# A program in Rust contains FogFun. Its base image has only this board's libraries and certificate authorities.
+build_base() {
+    local context=$home/context file
+    rm -rf $context
+    mkdir -p $context/{empty,system}
+    touch $context/binary
+    cp base $context/Dockerfile
+    # Before version 2.34, glibc loads further libraries when it resolves a name.
+    for file in $(ldd ./fogfun 2>/dev/null | sed -nE 's,^(.*\s)?(/\S+) \(0x.*,\2,p') \
+        /lib/*/lib{nss_dns,nss_files,resolv}.so.2 /etc/ld.so.cache /etc/ssl/certs/ca-certificates.crt; do
+        [ ! -e "$file" ] || install -D "$file" "$context/system$file"
+    done
+    quietly docker build --force-rm --label fogfun.deploy= --tag fogfun-base $context
+    rm -r $context
 }
 
 # start BUNDLE: the Swarm replaces a container that has ended.
@@ -176,13 +193,12 @@ broker() {
     await_update mosquitto
 }
 
-# stack BUNDLE rollback|pause: deploys the whole stack, and replaces this board's container last.
+# stack BUNDLE rollback|pause: deploys the whole stack, and replaces this board's container last. Takes a
+# cluster key from standard input, which counts only if the Swarm has none.
 stack() {
     enter "$1"
-    if ! has_secret cluster-key; then
-        key=$(docker run --rm --log-driver none fogfun-python cluster key)
-        quietly docker secret create cluster-key - <<<"$key"
-    fi
+    read -r key
+    has_secret cluster-key || quietly docker secret create cluster-key - <<<"$key"
     export FOGFUN_ON_FAILURE=$2
     [ -z "$(container)" ] || pause
     quietly docker stack deploy --prune --resolve-image never --compose-file stack.yaml "$name"

@@ -167,6 +167,22 @@ fn all_that_is_missing_is_listed_at_once() {
 }
 
 #[test]
+fn a_swarm_needs_no_image_for_an_application_that_is_all_in_rust() {
+    let needs_image = |application: Application, facts| {
+        let boards = boards(&["", facts, ""]);
+        let problems =
+            checks::problems(&settings(Mode::Swarm, &boards), &application, &Files::default(), &boards);
+        problems.concat().contains("No current image")
+    };
+    let rust = || Application { package: Some("home".to_owned()), ..home() };
+    assert!(!needs_image(rust(), ""));
+    assert!(needs_image(rust(), "has fogfun;build 2"), "a new card gets the image of the others");
+    assert!(needs_image(Application { has_programs: true, ..rust() }, ""));
+    assert!(needs_image(Application { has_dockerfile: true, ..rust() }, ""));
+    assert!(needs_image(home(), ""));
+}
+
+#[test]
 fn boards_that_do_not_belong_together_are_refused() {
     let of_service = |boards: &[Facts]| problems(Mode::Service, &home(), boards);
     assert_eq!(of_service(&cluster([""; 3])), "");
