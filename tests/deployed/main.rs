@@ -237,6 +237,16 @@ fn all_that_a_version_lacks_is_listed_and_named_files_stay() {
 }
 
 #[test]
+fn a_restore_says_where_the_logins_come_from() {
+    let script = r#"deploy 0 attic
+        "$FOGFUN" snapshot create - --on attic >../backup
+        new_card
+        deploy 0 --restore ../backup --dry-run
+        said 'they come from the file `devices`'"#;
+    on_board(&format!("{WITH_LISTENER}{script}"));
+}
+
+#[test]
 fn only_an_order_removes_a_user_and_no_version_brings_one_back() {
     let script = r#"deploy 0 attic
         mkdir ../clone && cp app.py module.yaml ../clone && cd ../clone
@@ -391,8 +401,13 @@ fn a_new_card_continues_from_a_snapshot_with_one_command() {
         deploy 1 --restore backup
         said 'has state'
 
-        new_card
         head -c -9 backup >../damaged
+        for useless in ../damaged /run/missing s3://bucket/backup; do
+            deploy 1 --restore $useless
+            ! said 'has state' || exit 1
+        done
+
+        new_card
         deploy 1 --restore ../damaged
         test ! -e /opt/fogfun
         deploy 0 --restore backup
@@ -421,7 +436,40 @@ fn a_new_card_does_not_begin_empty_beside_its_backup() {
         sed -i 's|exec env|exec unshare --mount sh -c '\''mount --bind /run/stick /run/share; "$@"'\'' - env|' "$(command -v ssh)"
         deploy 0 --restore /run/share
         said 'home/room: 1 id'
-        counts '2 none'"#,
+        counts '2 none'
+
+        deploy 1 --restore /run/share
+        said 'has state'
+        truncate --size -9 /run/stick/home/*.snapshot
+        deploy 1 --restore /run/share
+        ! said 'has state'"#,
+    );
+}
+
+#[test]
+fn a_new_card_stops_without_its_share_until_the_user_decides() {
+    on_board(
+        r#"echo snapshots=/unmounted-share >deploy.conf
+        deploy 1 attic --dry-run
+        said '/etc/fstab' && said '--unset snapshots' || exit 1
+        deploy 0 attic --dry-run --snapshots /unmounted-share
+        deploy 0 attic --dry-run --unset snapshots"#,
+    );
+}
+
+#[test]
+fn a_failed_clean_up_rolls_nothing_back() {
+    on_board(
+        r#"deploy 2 attic,cellar
+        said 'not commas'
+        deploy 0 attic
+        echo UNIT=Wh >deploy.env
+        program mv <<<'[[ $* != */deploy/back ]] && exec /bin/mv "$@"'
+        deploy 1
+        said 'Run the same command again'
+        counts '1 Wh'
+        rm /usr/local/sbin/mv
+        deploy 0"#,
     );
 }
 

@@ -97,7 +97,7 @@ impl PackedVersion {
             kept_version: self.kept_version.clone(),
             variables: old.variables,
             membership: Membership::parse(&(self.text("deployed") + &self.text("app/.deployed"))),
-            snapshots: remembered.snapshots.clone(),
+            snapshots: if settings.unsets_snapshots() { None } else { remembered.snapshots.clone() },
             ..Application::default()
         };
         // The boards keep the address of their Mosquitto. If they have none, the address from this version is

@@ -17,13 +17,21 @@ use crate::cli::arguments::SNAPSHOT_INTERVAL_VARIABLE;
 pub(super) const SET_ASIDE: &str =
     "sudo systemctl disable --now fogfun && sudo mv /var/lib/fogfun /var/lib/fogfun.$(date +%s)";
 
-pub(super) fn problems(
+pub(super) struct Findings {
+    pub(super) problems: Vec<String>,
+    /// The problems of a `--restore` whose remedy stops a node or removes its state. The user gets them only
+    /// when nothing else prevents the restore.
+    pub(super) removals: Vec<String>,
+}
+
+pub(super) fn run(
     settings: &Settings,
     application: &Application,
     files: &Files,
     boards: &[Facts],
-) -> Vec<String> {
-    let mut checks = Checks { settings, application, files, boards, problems: Vec::new() };
+) -> Findings {
+    let mut checks =
+        Checks { settings, application, files, boards, problems: Vec::new(), removals: Vec::new() };
     checks.addresses();
     for board in boards {
         checks.machine(board);
@@ -34,7 +42,7 @@ pub(super) fn problems(
         checks.cluster();
         checks.absence();
     }
-    checks.problems
+    Findings { problems: checks.problems, removals: checks.removals }
 }
 
 /// Checks the application folder's environment variables, and that `--unset` names nothing that the folder
@@ -122,6 +130,7 @@ pub(crate) struct Checks<'c> {
     pub(crate) files: &'c Files,
     pub(crate) boards: &'c [Facts],
     problems: Vec<String>,
+    removals: Vec<String>,
 }
 
 /// Tells the user how to build FogFun's package or image, if a board needs one and none was found.
@@ -220,7 +229,7 @@ impl<'c> Checks<'c> {
                      name={other} into deploy.conf.\n\
                      To remove `{other}` and keep its state:"
                 );
-                self.add(board, &text, &removal(other));
+                self.add_removal(board, &text, &removal(other));
             }
         }
     }
@@ -333,7 +342,7 @@ impl<'c> Checks<'c> {
                      one aside:",
                     first.login
                 );
-                self.add(board, &text, SET_ASIDE);
+                self.add_removal(board, &text, SET_ASIDE);
             }
         }
         let members = boards.iter().filter(|board| board.boards.is_some() || board.node.cluster.is_some());
@@ -359,13 +368,9 @@ impl<'c> Checks<'c> {
         }
     }
 
-    /// Returns the boards whose state prevents `--restore`. State from an interrupted restore of the same
-    /// snapshot does not count.
     pub(crate) fn boards_that_prevent_restore(&self) -> Vec<&'c Facts> {
-        let snapshot = &self.settings.restore;
         let name = &self.application.name;
-        let is_begun = self.boards.iter().any(|board| board.restored == *snapshot && board.has_state(name));
-        if snapshot.is_none() || is_begun || !self.have_all_answered() {
+        if pending_restore(self.settings, self.boards).is_none() || !self.have_all_answered() {
             return Vec::new();
         }
         self.boards.iter().filter(|board| board.has_state(name) || board.swarm.stack.is_some()).collect()
@@ -377,13 +382,28 @@ impl<'c> Checks<'c> {
 
     /// Adds a sentence about a board, and the command that fixes it there unless that is empty.
     pub(crate) fn add(&mut self, board: &Facts, text: &str, command: &str) {
-        let remedy = if command.is_empty() {
-            String::new()
-        } else {
-            format!("\n    {}", pasteable(&board.login, command))
-        };
-        self.problems.push(format!("{} {text}{remedy}", board.login));
+        self.problems.push(problem_of(board, text, command));
     }
+
+    /// Like [`Self::add`], for a remedy that stops a node or removes its state.
+    pub(crate) fn add_removal(&mut self, board: &Facts, text: &str, command: &str) {
+        let list = if self.settings.restore.is_some() { &mut self.removals } else { &mut self.problems };
+        list.push(problem_of(board, text, command));
+    }
+}
+
+/// Returns the value of `--restore`, unless an interrupted run has restored that snapshot already.
+pub(super) fn pending_restore<'s>(settings: &'s Settings, boards: &[Facts]) -> Option<&'s str> {
+    let has_it = |board: &Facts| board.restored == settings.restore && board.has_state(&settings.name);
+    if boards.iter().any(has_it) { None } else { settings.restore.as_deref() }
+}
+
+fn problem_of(board: &Facts, text: &str, command: &str) -> String {
+    let mut problem = format!("{} {text}", board.login);
+    if !command.is_empty() {
+        problem += &format!("\n    {}", pasteable(&board.login, command));
+    }
+    problem
 }
 
 fn are_of_different_clusters(one: &Facts, other: &Facts) -> bool {

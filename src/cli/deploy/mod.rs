@@ -25,6 +25,7 @@ mod restore;
 mod rollout;
 mod service;
 mod settings;
+mod shares;
 mod side_by_side;
 mod source;
 mod survey;

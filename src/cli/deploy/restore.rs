@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use fogfun_host::snapshots::place::Destination;
@@ -10,9 +11,13 @@ use fogfun_host::snapshots::place::Destination;
 use super::application::Application;
 use super::board::calls::Call;
 use super::board::facts::Facts;
-use super::board::ssh::Ssh;
+use super::board::place::{Condition, Place};
+use super::board::ssh::{Errors, Input, Ssh};
+use super::checks::pending_restore;
 use super::settings::Settings;
 use super::settings::site::Site;
+use super::shares::Shares;
+use super::survey::Survey;
 use crate::cli::Failure;
 use crate::cli::snapshot::{describe, names_in};
 
@@ -22,18 +27,64 @@ pub(crate) enum Snapshot {
     There(String),
 }
 
-/// Returns the snapshot that this run restores.
+/// Returns the snapshot that this run restores. Returns `None` too if a board has not answered.
 pub(super) fn find(
     ssh: &Ssh,
     settings: &Settings,
     application: &Application,
-    boards: &[Facts],
+    survey: &Survey,
 ) -> Result<Option<Snapshot>, Failure> {
-    match (&settings.restore, boards.first()) {
-        _ if boards.iter().any(|board| board.has_state(&settings.name)) => Ok(None),
-        (Some(path), Some(first)) => locate(ssh, path, &settings.site, application, first).map(Some),
-        _ => require_no_backup(ssh, application, boards).map(|()| None),
+    let boards = &survey.boards;
+    let Some(path) = pending_restore(settings, boards) else { return Ok(None) };
+    if !survey.problems.is_empty() {
+        return Ok(None);
     }
+    let snapshot = locate(ssh, path, &settings.site, application, &boards[0])?;
+    // The board verifies a snapshot only after the user has removed its state. If it has any, this computer
+    // reads the snapshot first.
+    let is_in_use = |board: &Facts| {
+        board.has_state(&settings.name) || board.node.status.is_some() || board.has_other_mode
+    };
+    if let Snapshot::There(path) = &snapshot
+        && boards.iter().any(is_in_use)
+    {
+        let description = if path.starts_with("s3://") {
+            describe_in_bucket(path, application, boards)?
+        } else {
+            describe_on_board(ssh, path, &boards[0])?
+        };
+        ssh.console.say(&description);
+        require_own(&description, application)?;
+    }
+    Ok(Some(snapshot))
+}
+
+fn describe_on_board(ssh: &Ssh, path: &str, board: &Facts) -> Result<String, Failure> {
+    let mut description = Ok(String::new());
+    let mut read = |input: &mut dyn Read| {
+        description = description_of(input, path);
+        Ok(())
+    };
+    ssh.call(&board.login, &Call::ReadSnapshot { path }, Input::None, Errors::Shown, &mut read)?;
+    description
+}
+
+fn describe_in_bucket(url: &str, application: &Application, boards: &[Facts]) -> Result<String, Failure> {
+    let read = || {
+        let (place, name) = url.rsplit_once('/').unwrap_or_default();
+        let bucket = Destination::parse_with(place, &|name| application.variable(name, boards))?;
+        description_of(&mut bucket.open(name)?, url)
+    };
+    let remedy =
+        "If only the boards can read that bucket, copy the snapshot to this computer, and name that file.";
+    read().map_err(|Failure(_, why)| format!("--restore: {why}\n{remedy}").into())
+}
+
+/// Verifies the whole snapshot, and returns what `snapshot inspect` says about it.
+fn description_of(input: &mut dyn Read, file: &str) -> Result<String, Failure> {
+    let mut description = String::new();
+    describe(input, file, &mut |line| description += &format!("{line}\n"))?;
+    Ok(description)
 }
 
 /// Finds the snapshot at `path`, on this computer or else on the `first` board. For a directory it picks the
@@ -53,8 +104,7 @@ fn locate(
     let here = paths.iter().map(|path| snapshots_here(path)).find(|files| !files.is_empty());
     if let Some(file) = choose(&here.unwrap_or_default(), site)? {
         let mut input = File::open(file).map_err(|error| format!("{file}: {error}"))?;
-        let mut description = String::new();
-        describe(&mut input, file, &mut |line| description += &format!("{line}\n"))?;
+        let description = description_of(&mut input, file)?;
         ssh.console.say(&format!("\nThe snapshot is {file}:\n{description}"));
         require_own(&description, application)?;
         return Ok(Snapshot::Here(file.into()));
@@ -63,6 +113,11 @@ fn locate(
         return Err(format!("--restore: there is no snapshot at {path}.").into());
     }
     let login = &first.login;
+    if let Some(failure) = Place::survey(ssh, first, path)?.failure(first) {
+        return Err(
+            format!("--restore: {failure} Repair that share, or name a snapshot on this computer.").into()
+        );
+    }
     let there = snapshots_there(ssh, first, &paths)?;
     let file = choose(&there, site)?.ok_or_else(|| {
         format!("--restore: neither this computer nor {login} has a snapshot at {path}. Is its disk mounted?")
@@ -109,11 +164,11 @@ pub(super) fn require_own(description: &str, application: &Application) -> Resul
 
 /// Refuses to start without state if a board has a snapshot. The application would publish wrong results, and
 /// its first, empty snapshot would become the newest.
-fn require_no_backup(ssh: &Ssh, application: &Application, boards: &[Facts]) -> Result<(), Failure> {
-    let Some(place) = application.snapshots.as_ref().filter(|place| place.starts_with('/')) else {
-        return Ok(());
-    };
-    for board in boards {
+pub(super) fn require_no_backup(ssh: &Ssh, shares: &Shares<'_>) -> Result<(), Failure> {
+    for (board, Place { path: place, condition, .. }) in &shares.0 {
+        if matches!(condition, Condition::Failed(_)) {
+            continue;
+        }
         if let Some(file) = snapshots_there(ssh, board, std::slice::from_ref(place))?.last() {
             return Err(format!(
                 "No board has state, but {} has the snapshot {file}.\n\

@@ -17,11 +17,12 @@ use super::checks;
 use super::console::Console;
 use super::restore::{self, Snapshot};
 use super::rollout::observation;
-use super::rollout::plan::{self, Goal, Step};
+use super::rollout::plan::{self, Action, Goal, Step};
 use super::rollout::report;
 use super::rollout::{Halt, Rollout};
 use super::settings::Settings;
 use super::settings::site::Site;
+use super::shares::Shares;
 use super::source::Source;
 use super::survey::Survey;
 use super::watch::Baseline;
@@ -197,6 +198,7 @@ pub(super) struct Update<'u> {
     bundle: Bundle,
     goal: Goal,
     steps: Vec<Step>,
+    shares: Shares<'u>,
 }
 
 impl<'u> Update<'u> {
@@ -213,17 +215,41 @@ impl<'u> Update<'u> {
         let is_of_folder = application.origin == Origin::Folder;
         let files =
             if is_of_folder { release::find(settings, application, programs) } else { Files::default() };
-        let mut problems = survey.problems.clone();
-        problems.extend(checks::problems(settings, application, &files, boards));
+        // The snapshot comes first, so that no advice makes the user remove state for a restore that must fail.
+        let snapshot = restore::find(ssh, settings, application, survey).map_err(|it| refusal(&[it.1]))?;
+        let findings = checks::run(settings, application, &files, boards);
+        let mut problems = [survey.problems.clone(), findings.problems].concat();
         problems.extend(checks::of_logins(settings, &survey.running, &application.outline));
         if !problems.is_empty() {
             return Err(refusal(&problems));
         }
-        let snapshot = restore::find(ssh, settings, application, boards).map_err(|it| refusal(&[it.1]))?;
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
         let goal = Goal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
         let steps = plan::steps(settings, &goal, &files, boards);
-        Ok(Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps })
+        let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));
+        let shares = Shares::survey(ssh, places.collect())?;
+        let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
+        update.check_shares().map_err(|it| refusal(&[it.1]))?;
+        if !findings.removals.is_empty() {
+            return Err(refusal(&findings.removals));
+        }
+        Ok(update)
+    }
+
+    fn check_shares(&self) -> Result<(), Failure> {
+        let has_state = self.survey.boards.iter().any(|board| board.has_state(&self.settings.name));
+        let restarts = |step: &Step| step.starts_version() || matches!(step.action, Action::Upgrade);
+        if !has_state && self.snapshot.is_none() {
+            restore::require_no_backup(self.ssh, &self.shares)?;
+        }
+        let problem = if !has_state || self.snapshot.is_some() {
+            self.shares.refusal_of_first_start(self.settings)
+        } else if self.steps.iter().any(restarts) {
+            self.shares.refusal_of_restart(self.settings)
+        } else {
+            None
+        };
+        problem.map_or(Ok(()), |problem| Err(problem.into()))
     }
 
     /// Runs the steps without watching the result, for a version that is already running.
@@ -241,6 +267,7 @@ impl<'u> Update<'u> {
             files: &self.files,
             bundle: &self.bundle,
             goal: &self.goal,
+            shares: &self.shares,
             snapshot: self.snapshot.as_ref(),
             baseline,
         }
@@ -273,7 +300,9 @@ impl<'u> Update<'u> {
                 console.say(&step.action.describe(&boards[board], &self.files));
             }
         }
-        report::warn(console, self.settings, &self.goal, boards);
+        for warning in self.shares.warnings(self.settings) {
+            console.warn(&warning);
+        }
         console.say("Nothing was changed.");
     }
 }

@@ -28,8 +28,13 @@ pub struct Saved {
 impl Destination {
     /// `s3://BUCKET/PREFIX`, or a directory.
     pub fn parse(text: &str) -> Result<Self, BucketError> {
+        Self::parse_with(text, &|name| std::env::var(name).ok())
+    }
+
+    /// Like [`Self::parse`], but takes a bucket's keys from `variable` instead of the environment.
+    pub fn parse_with(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, BucketError> {
         let Some(place) = text.strip_prefix("s3://") else { return Ok(Self::Directory(text.into())) };
-        Bucket::new(place, &|name| std::env::var(name).ok()).map(|bucket| Self::Bucket(Box::new(bucket)))
+        Bucket::new(place, variable).map(|bucket| Self::Bucket(Box::new(bucket)))
     }
 
     /// Splits the path or URL of a snapshot into its place and name.

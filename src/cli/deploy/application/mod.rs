@@ -209,7 +209,7 @@ impl Application {
 
     /// Returns the value that a variable will have on the boards. It looks in `deploy.env`, and then in the
     /// boards' `/etc/default/fogfun`. Within a file, the last assignment wins.
-    fn variable(&self, name: &str, boards: &[Facts]) -> Option<String> {
+    pub(crate) fn variable(&self, name: &str, boards: &[Facts]) -> Option<String> {
         let mut of_boards = boards.iter().flat_map(|board| board.variables.iter().rev());
         let of_board = of_boards.find(|(known, _)| known == name).map(|(_, value)| value);
         let found = self.variables.get(name).or(self.derived.get(name)).or(of_board);

@@ -34,9 +34,17 @@ pub(crate) enum Call<'c> {
     PrintStack,
     /// Prints an archive of a version that the board keeps.
     Pack(Slot),
+    /// Prints the facts of `place.rs` about a path. It answers even if the path's file system hangs.
+    Place {
+        path: &'c str,
+    },
     /// Prints the snapshots at the first of these files and directories that has any, with the newest last.
     Snapshots {
         paths: &'c [String],
+    },
+    /// Prints the content of a snapshot on the board.
+    ReadSnapshot {
+        path: &'c str,
     },
     /// Prints what `snapshot inspect` says about a snapshot on the board. It needs a staged bundle.
     Inspect {
@@ -123,7 +131,9 @@ impl Call<'_> {
             Self::Token => line_of(&["token"]),
             Self::PrintStack => line_of(&["print_stack"]),
             Self::Pack(slot) => line_of(&["pack", slot.name()]),
+            Self::Place { path } => line_of(&["survey_place", path]),
             Self::Snapshots { paths } => line_with(&["snapshots"], paths),
+            Self::ReadSnapshot { path } => line_of(&["read_snapshot", path]),
             Self::Inspect { path } => line_of(&["inspect", path]),
             Self::LastWords => line_of(&["last_words"]),
             Self::Change(change) => format!("step {}", change.line()),

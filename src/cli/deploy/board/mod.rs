@@ -5,4 +5,5 @@ pub(crate) mod facts;
 pub(crate) mod frame;
 pub(crate) mod mounts;
 pub(crate) mod password;
+pub(crate) mod place;
 pub(crate) mod ssh;

@@ -108,6 +108,12 @@ make_writable() {
 # prepare_place USER PLACE new|known
 prepare_place() {
     [[ $2 = /* ]] || return 0
+    failure=$(failure_of "$2")
+    if [ "$failure" ]; then
+        echo "The node cannot write snapshots to $2: $failure."
+        [ "$3" = known ]
+        return
+    fi
     # The share is not mounted. Creating the directory would put snapshots on the SD card in every outage.
     if [ "$3" = known ] && [ ! -d "$2" ]; then
         mkdir -p "${2%/*}/"

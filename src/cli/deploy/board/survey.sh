@@ -56,7 +56,9 @@ probe() {
         fi
         ! cmp -s $home/new/deployed "$(installed)/app/.deployed" || fact runs-staged yes
         fact snapshots "$(service_option snapshots)"
-        [ ! -d $home/current ] || fact stack-error "$(stack_error)"
+        [ -d $home/current ] || return 0
+        fact stack-error "$(stack_error)"
+        [ "$program" ] || fact snapshots "$(setting_of current snapshots)"
     fi
 }
 
@@ -127,6 +129,30 @@ list_versions() {
     for mark in "$home"/unproven/*; do
         [ ! -f "$mark" ] || fact unproven-version "${mark##*/}"
     done
+}
+
+# failure_of PATH: prints why its file system does not work, or nothing. The kernel may be unable to end a
+# process that waits for a share, so that process keeps neither the connection nor the lock.
+failure_of() {
+    local answer
+    read -r -t 20 answer < <(LC_ALL=C exec timeout -s KILL 21 stat -f -c works "$1" 2>&1 </dev/null 9>&-) ||
+        answer='no answer within 20 s'
+    case $answer in
+        works | *'No such file'* | *'Permission denied'*) ;;
+        *) echo "${answer##*: }" ;;
+    esac
+}
+
+# survey_place PATH
+survey_place() {
+    failure=$(failure_of "$1")
+    if [ "$failure" ]; then
+        fact failure "$failure"
+        ! start_needs "$1" || fact blocks-start yes
+    else
+        [ ! -e "$1" ] || fact exists yes
+        fact real-path "$(realpath -m "$1")"
+    fi
 }
 
 # snapshots PATH...: prints those at the first path that has any, with the newest last.

@@ -340,13 +340,25 @@ pub(crate) fn show_status(ssh: &Ssh, board: &Facts) -> Result<Exit, Failure> {
 /// Returns the call that runs a command of a board's FogFun.
 pub(crate) fn at<'c>(board: &'c Facts, words: &'c [&'c str]) -> Result<Call<'c>, String> {
     let login = &board.login;
-    let runner = board.runner.as_ref().ok_or_else(|| match &board.stack_error {
+    let runner = board.runner.as_ref().ok_or_else(|| why_no_node(board))?;
+    Ok(Call::Fogfun { runner, login, words })
+}
+
+fn why_no_node(board: &Facts) -> String {
+    let login = &board.login;
+    let mut text = match &board.stack_error {
         Some(error) => format!("{login} has no running container. The Swarm says: {error}"),
         None => format!(
             "{login} has neither FogFun's service nor a running container; `fogfun deploy` sets it up"
         ),
-    })?;
-    Ok(Call::Fogfun { runner, login, words })
+    };
+    if let Some(place) = board.deployed.snapshots.as_ref().filter(|place| place.starts_with('/')) {
+        text += &format!(
+            "\nIf the share for {place} fails or hangs, Docker cannot start the node. Then repair or unmount it, \
+             or run `fogfun deploy --unset snapshots`."
+        );
+    }
+    text
 }
 
 /// Runs `call` on the board, passes its output to this process's output, and returns its exit code.

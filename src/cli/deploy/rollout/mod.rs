@@ -22,6 +22,7 @@ use super::console::Console;
 use super::on::{at, probe, with_data_of_service};
 use super::restore::{self, Snapshot};
 use super::settings::Settings;
+use super::shares::Shares;
 use super::side_by_side::side_by_side;
 use super::versions::{IncomingVersion, Slot, Versions};
 use super::watch::Baseline;
@@ -43,6 +44,7 @@ pub(crate) struct Rollout<'r> {
     pub(crate) files: &'r Files,
     pub(crate) bundle: &'r Bundle,
     pub(crate) goal: &'r Goal,
+    pub(crate) shares: &'r Shares<'r>,
     pub(crate) snapshot: Option<&'r Snapshot>,
     pub(crate) baseline: &'r Baseline,
 }
@@ -164,7 +166,7 @@ impl Rollout<'_> {
             // `passwd` redeploys the running version without monitoring it, so it has no baseline to store.
             replaces_unproven: board.deployed.unproven.is_some() && !matches!(origin, Origin::Running { .. }),
         });
-        let is_new_place = snapshots != board.deployed.snapshots.as_deref();
+        let is_new_place = self.shares.is_set_up_by(board, self.settings);
         let stage = Change::Stage { snapshots, is_new_place, baseline: self.baseline, staging: &staging };
         self.send(board, stage, Input::File(&self.bundle.archive()))
     }

@@ -1,7 +1,5 @@
 //! What `deploy` tells the user before its steps, and what it finds after them.
 
-use std::path::Path;
-
 use fogfun_core::admin::wording::shell_quoted;
 
 use super::Rollout;
@@ -13,7 +11,6 @@ use crate::cli::deploy::application::values::{DEVICES_PASSWORD, Values};
 use crate::cli::deploy::back;
 use crate::cli::deploy::board::facts::{Facts, newest};
 use crate::cli::deploy::board::ssh::pasteable;
-use crate::cli::deploy::console::Console;
 use crate::cli::deploy::on::show_status;
 use crate::cli::deploy::settings::Settings;
 use crate::cli::deploy::versions::Binary;
@@ -108,29 +105,6 @@ fn of_absent_boards(settings: &Settings) -> String {
     )
 }
 
-/// Warns if snapshots would go to a board's system disk. This is not an error, since a backup job may copy
-/// them away.
-pub(crate) fn warning(place: Option<&str>, board: &Facts) -> Option<String> {
-    let place = place.filter(|place| place.starts_with('/'))?;
-    let is_mounted = board.mounts.iter().any(|mount| Path::new(place).starts_with(mount));
-    (!is_mounted).then(|| {
-        format!(
-            "warning: {} has nothing mounted at or above {place}, so its snapshots would be lost with its disk.",
-            board.login
-        )
-    })
-}
-
-pub(crate) fn warn(console: &Console, settings: &Settings, goal: &plan::Goal, boards: &[Facts]) {
-    for board in boards {
-        let place = goal.snapshots_of(board);
-        let of_backend = || settings.mode.backend().warning_of_place(place?, board);
-        if let Some(warning) = warning(place, board).or_else(of_backend) {
-            console.warn(&warning);
-        }
-    }
-}
-
 /// Watches the boards after the `steps`, says how the deployment has ended, and shows `status`.
 pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Failure> {
     let application = rollout.application;
@@ -167,7 +141,9 @@ pub(crate) fn conclude(rollout: &Rollout<'_>, steps: &[Step]) -> Result<Exit, Fa
             ));
         }
     }
-    warn(console, rollout.settings, rollout.goal, rollout.boards);
+    for warning in rollout.shares.warnings(rollout.settings) {
+        console.warn(&warning);
+    }
     advise(rollout);
     let exit = show_status(rollout.ssh, &board)?;
     if application.origin == Origin::Previous

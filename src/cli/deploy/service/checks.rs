@@ -19,7 +19,11 @@ pub(super) fn check(checks: &mut Checks<'_>) {
     }
     options(checks);
     for board in checks.boards_that_prevent_restore() {
-        checks.add(board, "has state, and a restore never overwrites state. To move it aside:", SET_ASIDE);
+        checks.add_removal(
+            board,
+            "has state, and a restore never overwrites state. To move it aside:",
+            SET_ASIDE,
+        );
     }
 }
 

@@ -3,6 +3,21 @@
 # directory_of SLOT: `fogfun install` has chosen the directory of the version that runs.
 directory_of() { if [ "$1" = current ]; then installed; else echo "$home/$1"; fi; }
 
+# writable_path PLACE: systemd starts no service if a path that it must make writable fails or hangs. So for a
+# network share, this prints the directory that contains its mount point, unless that is the root.
+writable_path() {
+    local path=$1 target type
+    while read -r _ target type _; do
+        target=${target%/}
+        [[ $type =~ ^(nfs4?|cifs|smb3|fuse|fuse\..*)$ && $path/ = "$target"/* && ${target%/*} ]] || continue
+        path=${target%/*}
+    done < <(content /proc/mounts /etc/fstab | sed '/^\s*#/d')
+    echo "$path"
+}
+
+# start_needs PLACE
+start_needs() { [ "$(writable_path "$1")" = "$1" ]; }
+
 # survey_backend HOST...
 survey_backend() {
     for host; do getent hosts "$host" >/dev/null || fact unresolved "$host"; done

@@ -34,6 +34,10 @@ pub(crate) struct Settings {
     /// keep their current setting.
     pub(crate) has_replicas: bool,
 
+    /// Whether this command has `--snapshots`.
+    pub(crate) names_snapshots: bool,
+    /// Whether this command has `--back`.
+    pub(crate) goes_back: bool,
     /// The boards that this run skips, because `--without` names them.
     pub(crate) absent: Vec<String>,
     /// The variables, secret files and options that `--unset` removes from the boards.
@@ -96,13 +100,15 @@ impl Settings {
             self.mode = Mode::Swarm;
         }
         self.unset.clone_from(&arguments.unset);
-        if self.unset.iter().any(|name| name == SNAPSHOTS) {
+        if self.unsets_snapshots() {
             self.snapshots = None;
         }
         self.has_replicas = (self.has_replicas || arguments.replicas) && !self.unsets_replicas();
         self.release = arguments.release.clone().or(self.release).filter(|folder| !folder.is_empty());
         self.snapshots = arguments.snapshots.clone().or(self.snapshots).filter(|place| !place.is_empty());
         self.restore.clone_from(&arguments.restore);
+        self.names_snapshots = arguments.snapshots.is_some();
+        self.goes_back = arguments.back;
         self.accepts = arguments.accept;
         self.allows_new_user = arguments.new_user;
         for name in &arguments.without {
@@ -171,7 +177,17 @@ impl Settings {
 
     /// Whether this run sets or unsets the snapshot directory. If not, the boards keep their current one.
     pub(crate) fn sets_snapshots(&self) -> bool {
-        self.snapshots.is_some() || self.unset.iter().any(|name| name == SNAPSHOTS)
+        self.snapshots.is_some() || self.unsets_snapshots()
+    }
+
+    pub(crate) fn unsets_snapshots(&self) -> bool {
+        self.unset.iter().any(|name| name == SNAPSHOTS)
+    }
+
+    /// Returns the command that deploys the same version as this one, and turns the snapshots off.
+    pub(crate) fn command_without_snapshots(&self) -> String {
+        let back = if self.goes_back { " --back" } else { "" };
+        format!("{} --unset {SNAPSHOTS}{back}", self.site.command())
     }
 
     pub(crate) fn unsets_replicas(&self) -> bool {
@@ -195,7 +211,7 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
         || arguments.release.is_some()
         || arguments.restore.is_some()
         || arguments.replicas
-        || !arguments.unset.is_empty();
+        || arguments.unset.iter().any(|name| name != SNAPSHOTS);
     if arguments.back && changes_more {
         Some(
             "--back changes only the application: leave out --snapshots, --replicas, --release, --restore and --unset",

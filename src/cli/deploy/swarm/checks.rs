@@ -53,12 +53,12 @@ fn installation(checks: &mut Checks<'_>, board: &Facts) {
     let name = &checks.application.name;
     if board.swarm.is_by_hand && board.names.contains(name) {
         let text = "runs a stack that was deployed by hand. Remove it first; its state and its key are kept:";
-        checks.add(board, text, &format!("sudo docker stack rm {name}"));
+        checks.add_removal(board, text, &format!("sudo docker stack rm {name}"));
     }
     if board.has_other_mode {
         let text = "has the state of a systemd service, which a Swarm would not use. Leave out --swarm, or \
              move the state aside:";
-        checks.add(board, text, SET_ASIDE);
+        checks.add_removal(board, text, SET_ASIDE);
     }
 }
 
@@ -91,12 +91,12 @@ fn restore(checks: &mut Checks<'_>) {
     let containers = format!("sudo docker ps -aq --filter volume={name}_data");
     let remove = format!("{containers} | xargs -r sudo docker rm -f; sudo docker volume rm {name}_data");
     let mut commands = vec![
-        format!("fogfun snapshot create - --on {} > before.snapshot", shell_quoted(&first.login)),
+        format!("fogfun snapshot create - --on {} > before-$(date +%s).snapshot", shell_quoted(&first.login)),
         pasteable(&first.login, &format!("sudo docker stack rm {name}")),
     ];
     commands.extend(with_state.iter().map(|board| pasteable(&board.login, &remove)));
     let text = "has state, and a restore never overwrites state. To back it up and delete it:";
-    checks.add(first, &format!("{text}\n    {}", commands.join("\n    ")), "");
+    checks.add_removal(first, &format!("{text}\n    {}", commands.join("\n    ")), "");
 }
 
 /// Warns if a Swarm's containers need a directory that does not exist while its network share is unmounted.

@@ -48,7 +48,8 @@ upgrade() {
         build $bundle
         docker tag "$(cat image)" "$image"
     done
-    [ ! -d $home/current ] || start current
+    # If the share is dead, the container runs on until the stack without that share replaces it.
+    [ ! -d $home/current ] || ! can_start current >/dev/null || start current
     mkdir -p $home
     label fogfun-python org.opencontainers.image.version | cut -s -d + -f 2 >$home/build
 }
@@ -79,12 +80,25 @@ build_base() {
     rm -r $context
 }
 
+# can_start BUNDLE: Docker starts no container while the share for its snapshots is mounted and dead.
+can_start() {
+    local place
+    place=$(setting_of "$1" snapshots)
+    [[ $place = /* && $(failure_of "$place") ]] || return 0
+    echo "Docker cannot start a node, because $place does not work. Repair that share, or run" \
+        "\`fogfun deploy --unset snapshots\`."
+    return 1
+}
+
 # start BUNDLE: the Swarm replaces a container that has ended.
 start() {
     . "$home/$1/settings"
     docker tag "$(cat "$home/$1/image")" "$image"
     running=$(of_container .Image)
-    [ -z "$running" ] || [ "$running" = "$(cat "$home/$1/image")" ] || stop
+    if [ "$running" ] && [ "$running" != "$(cat "$home/$1/image")" ]; then
+        can_start "$1"
+        stop
+    fi
     running=$(of_replica .Image)
     [ -z "$running" ] || [ "$running" = "$(cat "$home/$1/image")" ] || restart_replica
 }
@@ -198,6 +212,7 @@ broker() {
 stack() {
     enter "$1"
     read -r key
+    can_start "$1"
     has_secret cluster-key || quietly docker secret create cluster-key - <<<"$key"
     export FOGFUN_ON_FAILURE=$2
     [ -z "$(container)" ] || pause

@@ -3,6 +3,9 @@
 # directory_of SLOT
 directory_of() { echo "$home/$1"; }
 
+# start_needs PLACE: Docker looks at each directory that a container gets.
+start_needs() { true; }
+
 survey_backend() {
     [ ! -d $data/log ] || fact other-mode yes
     # Since Debian 13, the package docker.io has only the engine.
@@ -27,8 +30,10 @@ survey_backend() {
         name=$(label "$container" com.docker.stack.namespace)
         [ -d $home ] || fact by-hand yes
         docker port "$container" | sed 's/.*:/own-port /'
-        for file in declarations wiring; do
-            fact $file "$(docker cp "$container:$data/$file" - 2>/dev/null | tar -xO 2>/dev/null | encoded -)"
+        # `docker cp` would look at all mounts of the container, and wait for a share that hangs.
+        volume=/proc/$(docker inspect --format '{{.State.Pid}}' "$container")/root$data
+        for file in "$volume"/{declarations,wiring}; do
+            [[ ! -f $file || -L $file ]] || fact "${file##*/}" "$(encoded "$file")"
         done
         [ "$(docker inspect --format '{{.Image}}' "$container")" != "$(content $home/current/image)" ] ||
             grep ^version $home/current/deployed

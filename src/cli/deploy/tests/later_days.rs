@@ -189,7 +189,7 @@ fn without_a_dead_board_the_others_stop_one_by_one() {
     let mut boards = cluster([""; 3]);
     let settings = Settings { absent: vec!["c".to_owned()], ..settings(Mode::Service, &boards) };
     boards.pop();
-    assert_eq!(checks::problems(&settings, &home(), &files(), &boards), [""; 0]);
+    assert_eq!(checks::run(&settings, &home(), &files(), &boards).problems, [""; 0]);
     assert!(plan::may_stop(0, &settings, &boards));
     boards[1].node.role = Role::Waiting;
     assert!(!plan::may_stop(0, &settings, &boards));
@@ -203,7 +203,7 @@ fn a_restore_comes_before_any_start_and_refuses_state() {
     let restore = |mode, facts: &[&str]| {
         let boards = boards(facts);
         let settings = Settings { restore: Some("file".to_owned()), ..settings(mode, &boards) };
-        let problems = checks::problems(&settings, &home(), &files(), &boards).concat();
+        let problems = checks::run(&settings, &home(), &files(), &boards).removals.concat();
         (
             outline(&plan::steps(&settings, &goal(mode), &files(), &boards), &boards),
             problems.contains("has state"),

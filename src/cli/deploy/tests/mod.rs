@@ -1,6 +1,7 @@
 //! Tests the pure parts of `deploy`. `tests/trials/deploy` runs the command on real systems.
 
 mod later_days;
+mod shares;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -60,7 +61,7 @@ fn home() -> Application {
 }
 
 fn problems(mode: Mode, application: &Application, boards: &[Facts]) -> String {
-    checks::problems(&settings(mode, boards), application, &files(), boards).join("\n")
+    checks::run(&settings(mode, boards), application, &files(), boards).problems.join("\n")
 }
 
 fn steps(mode: Mode, boards: &[Facts]) -> Vec<Step> {
@@ -171,7 +172,7 @@ fn a_swarm_needs_no_image_for_an_application_that_is_all_in_rust() {
     let needs_image = |application: Application, facts| {
         let boards = boards(&["", facts, ""]);
         let problems =
-            checks::problems(&settings(Mode::Swarm, &boards), &application, &Files::default(), &boards);
+            checks::run(&settings(Mode::Swarm, &boards), &application, &Files::default(), &boards).problems;
         problems.concat().contains("No current image")
     };
     let rust = || Application { package: Some("home".to_owned()), ..home() };
@@ -204,14 +205,6 @@ fn boards_that_do_not_belong_together_are_refused() {
         &boards(&["node 1;machine Ready 1 a;machine Ready 4 shed", "node 2", ""]),
     );
     assert!(text.contains("b is in a Swarm, but") && text.contains("with shed"), "{text}");
-}
-
-#[test]
-fn snapshots_on_the_system_disk_get_a_warning() {
-    let board = Facts::parse("a", "mount /mnt/backup");
-    let warns = |place| report::warning(place, &board).is_some();
-    let places = [Some("/mnt/backups/home"), Some("/mnt/backup/home"), Some("s3://bucket"), None];
-    assert_eq!(places.map(warns), [true, false, false, false]);
 }
 
 #[test]

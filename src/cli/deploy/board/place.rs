@@ -1,0 +1,67 @@
+//! What a board reports about a path for snapshots. `survey_place` in `survey.sh` prints the lines.
+
+use std::path::Path;
+
+use fogfun_core::admin::wording::shell_quoted;
+
+use super::calls::Call;
+use super::facts::Facts;
+use super::ssh::{Ssh, SshError, pasteable};
+
+pub(crate) struct Place {
+    pub(crate) path: String,
+    pub(crate) condition: Condition,
+    /// The mount point at or above the path. `None` on the root file system.
+    pub(crate) mount: Option<String>,
+    /// Whether Docker or systemd would start no node, because the path has failed.
+    pub(crate) blocks_start: bool,
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) enum Condition {
+    Exists,
+    Missing,
+    /// Its file system returns this error, or does not answer.
+    Failed(String),
+}
+
+impl Place {
+    pub(crate) fn survey(ssh: &Ssh, board: &Facts, path: &str) -> Result<Self, SshError> {
+        Ok(Self::parse(board, path, &ssh.ask(&board.login, &Call::Place { path })?))
+    }
+
+    pub(crate) fn parse(board: &Facts, path: &str, answer: &str) -> Self {
+        let fact = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+        let condition = match (fact("failure"), fact("exists")) {
+            (Some(why), _) => Condition::Failed(why.to_owned()),
+            (None, Some(_)) => Condition::Exists,
+            (None, None) => Condition::Missing,
+        };
+        let real = Path::new(fact("real-path").unwrap_or(path));
+        let above = board.mounts.iter().filter(|mount| real.starts_with(mount));
+        let mount = above.max_by_key(|mount| mount.len()).cloned();
+        Self { path: path.to_owned(), condition, mount, blocks_start: fact("blocks-start").is_some() }
+    }
+
+    /// Whether the directory is missing, and would be created on the board's own disk.
+    pub(crate) fn lacks_share(&self) -> bool {
+        self.condition == Condition::Missing && self.mount.is_none()
+    }
+
+    /// Returns the sentence that reports a failure.
+    pub(crate) fn failure(&self, board: &Facts) -> Option<String> {
+        let Condition::Failed(why) = &self.condition else { return None };
+        Some(format!("{} cannot reach {}: {why}.", board.login, self.path))
+    }
+
+    /// Returns the command that unmounts the share, even if it hangs.
+    pub(crate) fn unmount_command(&self, board: &Facts) -> String {
+        let mount = self.mount.as_deref().unwrap_or(named_directory(&self.path));
+        pasteable(&board.login, &format!("sudo umount -cfl {}", shell_quoted(mount)))
+    }
+}
+
+/// Returns the directory that `--snapshots` has named, without the application's subdirectory.
+pub(crate) fn named_directory(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(parent, _)| parent)
+}

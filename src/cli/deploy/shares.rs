@@ -1,0 +1,127 @@
+//! Decides what `deploy` does about the snapshot directories of the boards, which are often a network share.
+//!
+//! | the directory | no board has state | it is new to the boards | the boards use it |
+//! |---|---|---|---|
+//! | is missing on a mounted disk | is created | is created | is created by a new board |
+//! | is missing on the root file system | stops the run (1) | is created | stays missing (2) |
+//! | fails or hangs | stops the run | stops the run | stops the run if no node could start |
+//!
+//! 1. The share may have a backup. With `--snapshots` in this command, the directory is created.
+//! 2. The node then raises its alarm. A directory below the mount point would take the snapshots unnoticed
+//!    whenever the share is away. A new board creates it only with `--snapshots`, if no board has a share.
+
+use super::board::facts::Facts;
+use super::board::place::{Condition, Place, named_directory};
+use super::board::ssh::{Ssh, SshError, pasteable};
+use super::settings::Settings;
+use super::side_by_side::side_by_side;
+
+/// The boards that are to write snapshots into a directory, each with that directory.
+pub(crate) struct Shares<'s>(pub(crate) Vec<(&'s Facts, Place)>);
+
+impl<'s> Shares<'s> {
+    /// Asks all boards at once, because each may wait for a share that hangs.
+    pub(crate) fn survey(ssh: &Ssh, mut places: Vec<(&'s Facts, &str)>) -> Result<Self, SshError> {
+        places.retain(|(_, path)| path.starts_with('/'));
+        let answers = side_by_side(&places, |&(board, path)| Ok((board, Place::survey(ssh, board, path)?)));
+        answers.into_iter().collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Returns why boards without state must not start.
+    pub(crate) fn refusal_of_first_start(&self, settings: &Settings) -> Option<String> {
+        if let Some(refusal) = self.refusal_of_failed(settings, |_| true) {
+            return Some(refusal);
+        }
+        if settings.names_snapshots {
+            return None;
+        }
+        let lacking: Vec<_> = self.0.iter().filter(|(_, place)| place.lacks_share()).collect();
+        let path = &lacking.first()?.1.path;
+        let directory = named_directory(path);
+        let logins: Vec<&str> = lacking.iter().map(|(board, _)| board.login.as_str()).collect();
+        let mount = |login: &&str| pasteable(login, "sudo mount -a");
+        let commands: Vec<String> = logins.iter().map(mount).collect();
+        Some(format!(
+            "The snapshot directory {path} is missing on {}, and no disk or share is mounted there. It may have \
+             your backups.\n\
+             Add its line to /etc/fstab there, as in this example, and mount it:\n    \
+             nas:/backup {directory} nfs soft,bg,nofail,X-mount.mkdir 0 0\n    {}\n\
+             To go on without snapshots, add --unset snapshots. To write them to the board's own disk, add \
+             --snapshots {directory}.",
+            logins.join(", "),
+            commands.join("\n    ")
+        ))
+    }
+
+    /// Returns why the running nodes must not be stopped.
+    pub(crate) fn refusal_of_restart(&self, settings: &Settings) -> Option<String> {
+        if let Some(refusal) = self.refusal_of_failed(settings, |place| !self.is_in_use(place)) {
+            return Some(refusal);
+        }
+        let blocked = || self.0.iter().filter(|(_, place)| place.blocks_start);
+        blocked().next()?;
+        let failures: Vec<String> = blocked().filter_map(|(board, place)| place.failure(board)).collect();
+        let commands: Vec<String> = blocked().map(|(board, place)| place.unmount_command(board)).collect();
+        Some(format!(
+            "{}\nNo node can start while that share is mounted and does not work. Repair it, or go on without \
+             snapshots:\n    {}\n\
+             Or unmount it, and run this command again. The nodes then write snapshots as soon as it is \
+             mounted again:\n    {}",
+            failures.join("\n"),
+            settings.command_without_snapshots(),
+            commands.join("\n    ")
+        ))
+    }
+
+    fn refusal_of_failed(&self, settings: &Settings, is_needed: impl Fn(&Place) -> bool) -> Option<String> {
+        let mut needed = self.0.iter().filter(|(_, place)| is_needed(place));
+        let failure = needed.find_map(|(board, place)| place.failure(board))?;
+        let remedy = if settings.names_snapshots { "leave out --snapshots" } else { "add --unset snapshots" };
+        Some(format!("{failure}\nRepair that share. To go on without it, {remedy}."))
+    }
+
+    /// Whether the board creates its directory if that is missing, and must be able to write there.
+    pub(crate) fn is_set_up_by(&self, board: &Facts, settings: &Settings) -> bool {
+        let Some((_, place)) = self.0.iter().find(|(it, _)| it.login == board.login) else { return false };
+        if board.deployed.snapshots.as_ref() == Some(&place.path)
+            || matches!(place.condition, Condition::Failed(_))
+        {
+            return false;
+        }
+        if place.lacks_share() && self.is_in_use(place) {
+            return settings.names_snapshots && self.0.iter().all(|(_, other)| other.mount.is_none());
+        }
+        true
+    }
+
+    pub(crate) fn warnings(&self, settings: &Settings) -> Vec<String> {
+        self.0.iter().filter_map(|(board, place)| self.warning(board, place, settings)).collect()
+    }
+
+    fn warning(&self, board: &Facts, place: &Place, settings: &Settings) -> Option<String> {
+        if let Some(failure) = place.failure(board) {
+            let mut text = format!("warning: {failure} It writes no snapshots.");
+            if place.blocks_start {
+                text += &format!(
+                    " Its node cannot restart until you repair or unmount the share, or run `{} --unset snapshots`.",
+                    settings.site.command()
+                );
+            }
+            return Some(text);
+        }
+        if place.mount.is_some() {
+            return settings.mode.backend().warning_of_place(&place.path, board);
+        }
+        // Snapshots on the board's own disk are not an error, since a backup job may copy them away.
+        let effect = if place.condition == Condition::Exists || self.is_set_up_by(board, settings) {
+            "its snapshots would be lost with its disk"
+        } else {
+            "it writes no snapshots until you mount the share"
+        };
+        Some(format!("warning: {} has nothing mounted at or above {}, so {effect}.", board.login, place.path))
+    }
+
+    fn is_in_use(&self, place: &Place) -> bool {
+        self.0.iter().any(|(board, _)| board.deployed.snapshots.as_ref() == Some(&place.path))
+    }
+}
