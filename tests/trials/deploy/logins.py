@@ -36,6 +36,7 @@ class Booted(Engine):
                 mkdir -p $hierarchy/{self.lan.group}/{self.name}
                 echo $$ >$hierarchy/{self.lan.group}/{self.name}/cgroup.procs
             done
+            mount --bind --make-shared {self.directory}/root {self.directory}/root
             systemd-nspawn --quiet --register=no --keep-unit --resolv-conf=off --machine={self.name} \
                 --directory={self.directory}/root --boot &
             wait"""
@@ -44,14 +45,14 @@ class Booted(Engine):
 class WithDocker(Engine):
     def script(self) -> str:
         root = self.directory / "root"
-        # The engine must see the directories that a login mounts into containers.
+        # The engine must see the directories that a login mounts into containers, and the same mounts in /mnt.
         return f"""
             cp "$(command -v docker)" {root}/usr/bin/
             mkdir -p {root}/engine {root}/run/sshd
             ln -sf /engine/docker.sock {root}/run/
+            mount --bind --make-shared {root} {root}
             mount --bind {self.directory} {root}/engine
             for name in opt mnt; do mount --bind {root}/$name /$name; done
-            mount --make-shared /mnt
             for name in proc dev; do mount --rbind /$name {root}/$name; done
             chroot {root} /usr/sbin/sshd
             {super().script()}"""

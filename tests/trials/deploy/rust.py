@@ -3,10 +3,11 @@
 import re
 from pathlib import Path
 
-from engines import until
+from engines import run, until
 from logins import LAPTOP, NAMES
-from pages import block
-from user import BOARDS, OF_STACK, PATIENCE_SECONDS, User, claim
+from nas import Nas
+from pages import commands
+from user import BOARDS, CLONE, OF_STACK, PATIENCE_SECONDS, User, claim
 
 FIVE = (*NAMES, "barn", "garage")
 COUNTS = "self.count += 1;"
@@ -40,6 +41,7 @@ def broken_update(user: User) -> None:
         )
         output = user.expect("fogfun deploy --back", "run the previous version")
         assert "cargo" not in output and "Compiling" not in output, output
+        assert_early_takeover(output)
         [retry] = re.findall(r"fogfun dlq retry [^`\n]*", output)
         user.type(retry)
     with user.books("degrees", "the fixed program is deployed"):
@@ -48,16 +50,27 @@ def broken_update(user: User) -> None:
         user.expect("fogfun deploy", "Deployed.")
 
 
-def fridge_on_five_boards(user: User, release: Path) -> None:
-    """Follows the Fridge's README up to its `deploy`, and then the Swarm's guide."""
-    user.provide_rust()
-    lines = block("../../examples/fridge/README.md", "On a board", "sh", 1).splitlines()
-    user.type("; ".join(lines[:-1]))
-    # The laptop's commands run in the folder `home`.
-    user.type(f"mv fridge home; echo release={release} >home/deploy.conf")
-    user.use_this_clone()
-    user.follow("swarm.md", "The Fridge on five boards")
+def assert_early_takeover(output: str) -> None:
+    steps = re.findall(r"pi@(\w+): (start the new version|is active now)", output)
+    assert steps[1] == (steps[0][0], "is active now"), output
 
+
+def fridge_on_five_boards(user: User) -> None:
+    """Follows the Fridge's page in a new clone, without any file of a release."""
+    user.provide_rust()
+    user.provide_cross()
+    nas = Nas(user.site)
+    nas.mount(*user.site.lan.engines)
+    run("git", "clone", CLONE, user.laptop.home / "fogfun")
+    change_folder, deploy = commands("fridge.md", "Deploy", 1)
+    # The laptop's commands run in the folder `home`.
+    user.type(f"cd fogfun; {change_folder.line}; cp ~/fogfun/Cargo.lock .; ln -s $PWD ~/home")
+    output = user.expect(deploy.line, "with cross", "Deployed.")
+    assert output.count("Compiling fogfun v") == 1 and "install FogFun" not in output, output
+    assert not user.type("git status --short")
+
+    [reading] = commands("fridge.md", "Send a reading", 1)
+    user.expect(reading.line.replace("attic", "10.99.0.1"), *reading.shown)
     subscribe = f"mosquitto_sub {OF_STACK} -i fridge -c -q 2 -t fridge/kitchen/statistics"
     user.type(f"{subscribe} -E")
 
@@ -65,14 +78,18 @@ def fridge_on_five_boards(user: User, release: Path) -> None:
         user.type(f"mosquitto_pub {OF_STACK} -q 2 -t fridge/kitchen/temperature -m 4")
         user.expect(f"{subscribe} -C 1 -W {PATIENCE_SECONDS}", f'"count":{number},')
 
-    counts(1)
-    snapshots = "machine*/root/mnt/backup/*/*.snapshot"
-    until("a snapshot", lambda: any(user.site.lan.directory.glob(snapshots)), seconds=PATIENCE_SECONDS)
+    until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
     claim("the Fridge runs on five boards beside Mosquitto, and one of them writes a snapshot")
+
+    user.edit("fridge/{caller.id}/alarm", "alarm/{caller.id}", "module.yaml")
+    user.type("fogfun deploy")
+    assert_early_takeover(user.type("fogfun deploy --back"))
+    counts(2)
+    claim("--back makes the first board with the earlier version active")
 
     active = user.active()
     beside_broker = user.site.lan.engines[1:]
     for board in sorted(beside_broker, key=lambda board: board.name != active)[:2]:
         board.pull_power()
-    counts(2)
+    counts(3)
     claim("the Fridge counts on without two of its boards")

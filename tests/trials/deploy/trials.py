@@ -19,6 +19,7 @@ from logins import LAPTOP, NAMES, PASSWORD, Booted, Site, WithDocker, boards
 from pages import commands
 from replicas import bandits_as_replicas
 from rust import FIVE, fridge_on_five_boards, objects_as_services, objects_in_swarm
+from shares import service_with_share, swarm_with_share
 from sites import SHOPS, ten_sites
 from user import BOARDS, OF_STACK, PATIENCE_SECONDS, User, claim
 
@@ -111,13 +112,15 @@ def services(site: Site, release: Release) -> None:
             commands("cluster.md", "When a board fails", 1)[0].line, "will pause", "Deployed.", code=4
         )
         site.insert_new_cards("attic")
-        user.type("fogfun deploy")
+        # These boards keep their snapshots on their cards, where a new board creates no directory unasked.
+        user.type("fogfun deploy --snapshots /mnt/backup")
         assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
 
     fetch_snapshot_at_rest(user)
     site.insert_new_cards(*NAMES)
     with user.books("Celsius", "three new cards get the snapshot"):
-        user.follow("backup.md", "Restore")
+        user.expect("fogfun deploy --restore home.snapshot", "--snapshots /mnt/backup", code=1)
+        user.type("fogfun deploy --restore home.snapshot --snapshots /mnt/backup")
     assert_password_is_nowhere(user)
 
 
@@ -283,11 +286,20 @@ def aarch64(site: Site, release: Release) -> None:
 
 
 def rust_aarch64(site: Site, release: Release) -> None:
-    """The laptop has this machine's Rust and its crates, and no network."""
+    objects_on_arm64(User(site, "laptop", release.environment), "cargo")
+
+
+def cross_aarch64(site: Site, release: Release) -> None:
     user = User(site, "laptop", release.environment)
+    user.provide_cross()
+    objects_on_arm64(user, "cross")
+
+
+def objects_on_arm64(user: User, builder: str) -> None:
+    """The laptop has this machine's Rust and its crates, and no network."""
     user.create_in_rust()
     user.expect(
-        f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy pi@attic", "for arm64 with cargo", "Deployed."
+        f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy pi@attic", f"for arm64 with {builder}", "Deployed."
     )
     with user.books("°C", "objects in Rust are built for arm64, and run on a board without FogFun"):
         user.expect("fogfun deploy", "already")
@@ -314,7 +326,15 @@ def rust_swarm(site: Site, release: Release) -> None:
 
 
 def fridge(site: Site, release: Release) -> None:
-    fridge_on_five_boards(User(site, "laptop", release.environment), release.files)
+    fridge_on_five_boards(User(site, "laptop", release.environment))
+
+
+def share_service(site: Site, release: Release) -> None:
+    service_with_share(User(site, "laptop", release.environment), release.files)
+
+
+def share_swarm(site: Site, release: Release) -> None:
+    swarm_with_share(User(site, "laptop", release.environment), release.files)
 
 
 def awkward_login(user: User) -> None:
@@ -507,8 +527,11 @@ TRIALS = {
     "rust-services": (rust_services, Booted),
     "rust-swarm": (rust_swarm, WithDocker),
     "fridge": (fridge, WithDocker),
+    "share-service": (share_service, Booted),
+    "share-swarm": (share_swarm, WithDocker),
     "aarch64": (aarch64, Booted),
     "rust-aarch64": (rust_aarch64, Booted),
+    "cross-aarch64": (cross_aarch64, Booted),
 }
 
 
@@ -518,10 +541,10 @@ def main() -> None:
     trial, kind = TRIALS[sys.argv[1]]
     root, *folders = (Path(path).resolve() for path in sys.argv[2:])
     releases = map(Release, folders[::2], folders[1::2])
-    if trial in (aarch64, rust_aarch64):
+    if trial in (aarch64, rust_aarch64, cross_aarch64):
         pose_as_arm64(root)
     others = {"replicas": (*NAMES, "garage", "shed"), "interrupted": NAMES[:1], "sites": SHOPS}
-    others |= {"rust-aarch64": NAMES[:1], "fridge": FIVE}
+    others |= dict.fromkeys(["rust-aarch64", "cross-aarch64", "share-service"], NAMES[:1]) | {"fridge": FIVE}
     names = others.get(sys.argv[1], NAMES)
     with boards(kind, root, names) as site:
         trial(site, *releases)

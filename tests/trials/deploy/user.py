@@ -52,8 +52,7 @@ class User:
         self.edit("{celsius} ", "{celsius:.1} ")
 
     def provide_rust(self) -> None:
-        """Gives the laptop a clone and a compiler, which does not optimise, to save time."""
-        (self.laptop.home / "fogfun").symlink_to(CLONE)
+        """Gives the laptop a compiler, which does not optimise, to save time."""
         target = CLONE / os.environ.get("CARGO_TARGET_DIR", "target")
         self.laptop.variables |= {
             "CARGO_TARGET_DIR": str(target / "laptop"),
@@ -63,6 +62,14 @@ class User:
             "CARGO_PROFILE_RELEASE_OPT_LEVEL": "0",
             "CARGO_PROFILE_RELEASE_LTO": "off",
         }
+
+    def provide_cross(self) -> None:
+        """Lets the laptop use the engine and the toolchain that `run` has prepared."""
+        self.laptop.variables |= {name: os.environ[name] for name in ("DOCKER_HOST", "RUSTUP_TOOLCHAIN")}
+        # With a current rustup, `cross` installs its toolchain again for each build, which needs a network.
+        rustup = self.laptop.home / "bin/rustup"
+        rustup.write_text(f'#!/bin/sh\n[ "$1 $2" = "toolchain add" ] || exec {shutil.which("rustup")} "$@"\n')
+        rustup.chmod(0o755)
 
     def use_this_clone(self) -> None:
         """With the same path and versions, each trial reuses the builds of the earlier ones."""

@@ -1,0 +1,96 @@
+"""The backup share dies while it is mounted, or is forgotten on a new card."""
+
+import re
+from pathlib import Path
+
+from engines import until
+from logins import LAPTOP
+from nas import Nas
+from user import BOARDS, OF_STACK, PATIENCE_SECONDS, User, claim
+
+UNSET = "fogfun deploy --unset snapshots"
+
+
+def service_with_share(user: User, release: Path) -> None:
+    [attic] = user.site.lan.engines
+    nas = Nas(user.site)
+    nas.mount(attic)
+    user.create(release)
+    user.type(f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy --snapshots /mnt/backup pi@attic")
+    until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
+
+    for die, old, new in ((nas.hang, "°C", "hangs"), (nas.fail, "hangs", "fails")):
+        with user.books(new, f"the service restarts and is updated while its share {new}"):
+            die()
+            user.type("ssh root@attic systemctl restart fogfun")
+            user.edit(old, new)
+            user.expect("fogfun deploy || [ $? = 4 ]", "Deployed.", "cannot reach /mnt/backup/home")
+            refusal = user.expect("fogfun deploy --restore /mnt/backup", "cannot reach", code=1)
+            assert "has state" not in refusal, refusal
+
+    user.site.insert_new_cards("attic")
+    user.expect("fogfun deploy", "/etc/fstab", "Nothing was changed", code=1)
+    assert not (attic.directory / "root/mnt/backup").exists()
+    nas.mount(attic)
+    user.expect("fogfun deploy", "--restore /mnt/backup/home", code=1)
+    user.expect("fogfun deploy --restore /mnt/backup/home", "Deployed.")
+    claim("a new card waits for its share, and restores from there")
+
+
+def swarm_with_share(user: User, release: Path) -> None:
+    nas = Nas(user.site)
+    nas.mount(*user.site.lan.engines)
+    user.create(release)
+    # The page gives the nodes a port, which an old container must free before the next one starts.
+    user.type("fogfun passwd --random --file page-users ada")
+    user.type(f"fogfun deploy --swarm --snapshots /mnt/backup {BOARDS}")
+    user.broker = OF_STACK
+    until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
+
+    for die, old, new in ((nas.hang, "°C", "hangs"), (nas.fail, "hangs", "fails")):
+        with user.books(new, f"while the share {new}, deploy stops no node, and --unset starts all"):
+            die()
+            user.edit(old, new)
+            unmount = re.findall(r"ssh -t .*umount.*", user.expect("fogfun deploy", UNSET, code=1))
+            assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
+            crash(user, "cellar")
+            user.expect(UNSET, "Deployed.")
+            assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
+        for command in unmount:
+            user.type(command)
+        nas.mount(*user.site.lan.engines)
+        user.type("fogfun deploy --snapshots /mnt/backup")
+
+    with user.books("fails", "--back hands over while the Swarm rolls out the earlier variables"):
+        user.type("echo TARIFF=0.31 >deploy.env; fogfun deploy; rm deploy.env")
+        output = user.expect("fogfun deploy --back", "is active now")
+        assert output.index("is active now") < output.index("start the new version"), output
+
+    new_card_without_share(user, nas)
+
+
+def crash(user: User, name: str) -> None:
+    user.type(f"ssh root@{name} 'docker kill $(docker ps --quiet --filter name=_fogfun)'")
+    await_status(user, name, UNSET)
+
+
+def new_card_without_share(user: User, nas: Nas) -> None:
+    kitchen = user.site.lan.engines[2]
+    user.site.insert_new_cards("kitchen")
+    expected = {"attic,Ready", "cellar,Ready", "kitchen,Down"}
+    list_nodes = "ssh root@attic docker node ls --format {{.Hostname}},{{.Status}} || true"
+    until("the Swarm misses the board", lambda: set(user.type(list_nodes).split()) == expected)
+    user.expect("fogfun deploy", "until you mount the share")
+    await_status(user, "kitchen", "no such directory")
+    assert not any((kitchen.directory / "root/mnt/backup").iterdir())
+    nas.mount(kitchen)
+    await_status(user, "kitchen", "no such directory", is_shown=False)
+    claim("a replaced board raises the alarm until its share is mounted")
+
+
+def await_status(user: User, name: str, text: str, *, is_shown: bool = True) -> None:
+    until(
+        f"`{text}` in the status of {name} is {is_shown}",
+        lambda: (text in user.type(f"fogfun status --on {name} || true")) == is_shown,
+        seconds=PATIENCE_SECONDS,
+    )
