@@ -42,6 +42,7 @@ pub(super) use faults::{is_damaged, keeps_no_copy};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::admin::reasons::FailedCall;
 use fogfun_core::admin::status::{ClusterStatus, HostStatus, SnapshotsStatus};
+use fogfun_core::admin::wording::is_or_are;
 use fogfun_core::admin::{CertificateStatus, DeadLetterKind, DeadLetterSummary, FullGroup, Platform, Status};
 use fogfun_core::value::percent::percent_encoded;
 use functions::{of_endpoints, of_failing, of_too_large, of_unbound};
@@ -369,7 +370,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
     let mut summary = if is_function {
         format!("{of} could not handle {} {messages}", group.letters)
     } else {
-        let are = if group.letters == 1 { "is" } else { "are" };
+        let are = is_or_are(group.letters);
         format!("{} {messages} of {of} {are} set aside", group.letters)
     };
     if group.dropped > 0 {

@@ -10,7 +10,7 @@ use fogfun_host::cluster::key::ClusterKey;
 
 use super::arguments::ClusterCommand;
 use super::data::with_data;
-use super::words::duration;
+use super::words::{duration, is_or_are};
 use super::{Exit, Failure, ask, print, status};
 
 mod boards;
@@ -141,7 +141,7 @@ fn risk_without(copies: &[BoardCopy], names: &[String], is_meant: bool) -> Optio
             "only {here} of the remaining {} boards {} reachable, which is not a majority. Remove the \
              unreachable boards instead",
             left.len(),
-            if here == 1 { "is" } else { "are" }
+            is_or_are(here as u64)
         )),
         Some(0) if !is_meant => {
             let what =

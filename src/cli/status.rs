@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use super::data::with_data;
 use super::terminal::{BOLD, Colour, FAINT, RED, paint, put, size, wrap};
-use super::words::{bytes, clock, count, duration, grouped};
+use super::words::{bytes, clock, count, duration, grouped, is_or_are};
 use super::{Exit, Failure, arguments, ask, print};
 
 pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
@@ -264,7 +264,7 @@ fn boards(status: &Status) -> Option<(&'static str, String)> {
     };
     let mut words: Vec<String> = behind.map(describe).collect();
     let current = here.len() - words.len();
-    let are = if current == 1 { "is" } else { "are" };
+    let are = is_or_are(current as u64);
     words.insert(0, format!("{current} of {} {are} up to date", copies.len()));
     let names = &status.node.cluster.as_ref()?.away;
     words.extend((!away.is_empty()).then(|| format!("unreachable: {}", names.join(", "))));

@@ -1,6 +1,6 @@
 //! Formats times, counts and sizes for display.
 
-pub(super) use fogfun_core::admin::wording::{count, duration, grouped};
+pub(super) use fogfun_core::admin::wording::{count, duration, grouped, is_or_are};
 use fogfun_process::clock::LocalTime;
 
 /// `512 bytes`, `13 KB`, `1.2 MB`.

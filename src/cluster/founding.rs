@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fogfun_core::admin::wording::is_or_are;
 use fogfun_core::state::value::to_cbor;
 use minicbor::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
@@ -146,7 +147,7 @@ impl Founding {
         } else if there > wanted {
             format!("{there} boards are reachable, but --boards is {wanted}")
         } else {
-            let are = if there == 1 { "is" } else { "are" };
+            let are = is_or_are(there as u64);
             format!("{there} of {wanted} boards {are} reachable, and the first start needs all of them")
         }
     }

@@ -7,7 +7,7 @@ use fogfun_core::value::TypedValue;
 use fogfun_worker::replay::{DifferentResult, DifferentState, Listed, Report, Side};
 
 use crate::cli::terminal::fit;
-use crate::cli::words::{count, grouped};
+use crate::cli::words::{count, grouped, is_or_are};
 use crate::cli::{decode, span};
 
 const MESSAGE_CHARS_MAX: usize = 80;
@@ -16,14 +16,15 @@ const VALUE_CHARS_MAX: usize = 300;
 
 pub(super) fn of_report(report: &Report) -> Vec<String> {
     let records = count(report.inputs, "record");
-    let same = count(report.same_results, "result") + if report.same_results == 1 { " is" } else { " are" };
+    let same = count(report.same_results, "result");
+    let are = is_or_are(report.same_results);
     let different = match report.results.count {
         0 if report.states.count > 0 => "only states differ.".to_owned(),
         0 => "none differs.".to_owned(),
         1 => "1 differs:".to_owned(),
         more => format!("{} differ:", grouped(more)),
     };
-    let mut lines = vec![format!("{records} replayed. {same} the same, and {different}")];
+    let mut lines = vec![format!("{records} replayed. {same} {are} the same, and {different}")];
     list(&mut lines, &report.results, |different| result(different, &report.results.first));
     if report.states.count > 0 {
         lines.push("These states end differently (recorded → new):".to_owned());

@@ -47,6 +47,11 @@ pub fn count(number: u64, of: &str) -> String {
     format!("{} {of}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
+/// Returns the verb that agrees with a number: `1 is`, `12 are`.
+pub fn is_or_are(number: u64) -> &'static str {
+    if number == 1 { "is" } else { "are" }
+}
+
 /// Formats a duration in one unit, rounded down: `59 seconds`, `3 minutes`, `2 hours`, `9 days`.
 pub fn duration(ms: u64) -> String {
     let seconds = ms / 1000;
@@ -68,6 +73,13 @@ pub fn lacks_feature(feature: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_is_singular() {
+        for (number, expected) in [(0, "0 boards are"), (1, "1 board is"), (1_001, "1,001 boards are")] {
+            assert_eq!(format!("{} {}", count(number, "board"), is_or_are(number)), expected);
+        }
+    }
 
     #[test]
     fn a_command_can_be_pasted_into_a_shell() {

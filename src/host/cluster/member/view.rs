@@ -12,6 +12,7 @@ use fogfun_cluster::{BoardId, Member, MemberStatus, Members, Membership};
 use fogfun_core::admin::backups::BackupStatus;
 use fogfun_core::admin::reasons::Exclusion;
 use fogfun_core::admin::status::{BoardStatus, ClusterStatus, Comparison, FaultStatus, TwinStatus};
+use fogfun_core::admin::wording::is_or_are;
 use fogfun_core::support::Feature;
 use fogfun_process::clock::wall_ms;
 
@@ -443,7 +444,7 @@ impl<'m> View<'m> {
         let here = members.voters.iter().filter(|board| self.is_here(**board)).count();
         // A joining board does not know the members yet.
         if here < majority && all > 0 {
-            let are = if here == 1 { "is" } else { "are" };
+            let are = is_or_are(here as u64);
             return Some(format!("{here} of {all} boards {are} reachable, and {majority} are needed"));
         }
         let is_silent = members.voters.contains(&self.own()) && self.member.is_leaderless(super::now());
