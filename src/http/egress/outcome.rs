@@ -199,8 +199,8 @@ impl Cause {
             404 | 410 => Self::Missing,
             409 => Self::Conflict,
             429 | 503 => Self::Busy,
-            408 | 425 | 500.. => Self::Failing,
-            _ if status.is_client_error() => Self::Declined,
+            other if is_refusal_status(other) => Self::Declined,
+            400.. => Self::Failing,
             _ => Self::Denied,
         }
     }
