@@ -131,8 +131,7 @@ impl Output {
     }
 
     fn ends_with_traceback(&self) -> bool {
-        let lines = self.kept.iter().rev().take(self.own).skip_while(|line| line.is_empty());
-        let head = lines.skip(1).find(|line| !line.starts_with(' '));
+        let head = self.lines_before_last().find(|line| !line.starts_with(' '));
         head.is_some_and(|line| line.starts_with("Traceback"))
     }
 
@@ -162,8 +161,7 @@ impl Output {
 
     /// Returns the user's innermost file and line, if the output ends with a traceback of Python.
     fn place_in_python(&self) -> Option<String> {
-        let lines = self.kept.iter().rev().take(self.own).skip_while(|line| line.is_empty());
-        let frames = lines.skip(1).take_while(|line| line.starts_with(' '));
+        let frames = self.lines_before_last().take_while(|line| line.starts_with(' '));
         frames.filter_map(|line| line.trim().strip_prefix("File \"")?.split_once("\", ")).find_map(
             |(path, rest)| {
                 let is_own = !path.starts_with('<') && !path.contains("/lib/python");
@@ -172,6 +170,12 @@ impl Output {
                 is_own.then(|| format!("{file}, {line}"))
             },
         )
+    }
+
+    /// Returns the current process's lines before its last non-empty one, newest first and with their
+    /// indentation. In a Python traceback, these are the frames and then the heading.
+    fn lines_before_last(&self) -> impl Iterator<Item = &String> {
+        self.kept.iter().rev().take(self.own).skip_while(|line| line.is_empty()).skip(1)
     }
 
     /// Returns the lines that may explain the end of the current process, newest first.
