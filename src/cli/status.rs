@@ -49,7 +49,7 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         return Ok(exit);
     }
     if !is_running {
-        judgement.headline = format!("No node runs on the directory `{}`", arguments.data.display());
+        judgement.headline = headline_without_node(&arguments.data);
     }
     let colour = Colour::choose();
     let problems_max = if arguments.all { usize::MAX } else { PROBLEMS_MAX };
@@ -75,6 +75,10 @@ pub(super) fn status(arguments: &arguments::Status) -> Result<Exit, Failure> {
         print_all(&serde_json::from_slice(line.as_bytes()).unwrap_or_default());
     }
     Ok(exit)
+}
+
+pub(super) fn headline_without_node(data: &Path) -> String {
+    format!("No node runs on the directory `{}`", data.display())
 }
 
 pub(super) fn answer_for_terminal(judgement: &Judgement, data: &Path, problems_max: usize) -> Vec<String> {

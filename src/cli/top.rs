@@ -15,7 +15,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use super::arguments::Top;
-use super::status::answer;
+use super::status::{answer, headline_without_node};
 use super::terminal::{BOLD, Colour, FAINT, can_draw, fit, paint, put, redraw, size};
 use super::words::{count, grouped};
 use super::{Exit, Failure, ask};
@@ -51,7 +51,7 @@ fn frame(data: &Path, history: &mut History, colour: Colour) -> Result<Vec<Strin
     let width = size().0;
     let Some(line) = ask::running(data, &AdminRequest::Status)? else {
         history.moments.clear();
-        let headline = format!("No node runs on the directory `{}`", data.display());
+        let headline = headline_without_node(data);
         return Ok(answer(&Judgement { headline, problems: Vec::new() }, data, 0, width, colour));
     };
     let status = Status::decode(&line)?;

@@ -35,9 +35,8 @@ pub struct FileDisk {
 pub enum DirectoryError {
     /// Another process holds the lock; nothing was changed.
     #[error(
-        "{} is in use by {}: another node or command uses this directory. Stop it, or use another `--data`",
-        path.display(),
-        holder(*pid)
+        "{}: another node or command uses this directory. Stop it, or use another `--data`",
+        describe_use(path, *pid)
     )]
     InUse {
         path: PathBuf,
@@ -48,8 +47,9 @@ pub enum DirectoryError {
     Failed { path: PathBuf, source: io::Error },
 }
 
-fn holder(pid: Option<u32>) -> String {
-    pid.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"))
+fn describe_use(path: &Path, pid: Option<u32>) -> String {
+    let holder = pid.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"));
+    format!("{} is in use by {holder}", path.display())
 }
 
 impl FileDisk {
@@ -196,9 +196,8 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
         if !std::mem::replace(&mut is_logged, true) {
             let limit = wait_max.as_secs();
             log::info!(
-                "{} is in use by {}: waiting for it, at most {limit} s if a node is using the directory",
-                path.display(),
-                holder(read_process(lock).map(|(pid, _)| pid))
+                "{}: waiting for it, at most {limit} s if a node is using the directory",
+                describe_use(path, holder_pid(lock))
             );
         }
         std::thread::sleep(LOCK_POLL_INTERVAL);
@@ -213,7 +212,11 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
 }
 
 fn in_use(path: &Path, lock: &mut File) -> DirectoryError {
-    DirectoryError::InUse { path: path.to_owned(), pid: read_process(lock).map(|(pid, _)| pid) }
+    DirectoryError::InUse { path: path.to_owned(), pid: holder_pid(lock) }
+}
+
+fn holder_pid(lock: &mut File) -> Option<u32> {
+    read_process(lock).map(|(pid, _)| pid)
 }
 
 /// Whether a CLI command, not a node, holds the directory's lock. A read-only command holds the lock shared;
