@@ -5,8 +5,8 @@ use std::time::Duration;
 pub use fogfun_core::connector::format::Format;
 pub use fogfun_core::connector::id::{IdPart, IdSource, MessageIdSource, Scope};
 use fogfun_core::connector::shared_session::ResultSource;
-use fogfun_core::value::TypeName;
 use fogfun_core::value::credentials::{Secret, TlsFiles};
+use fogfun_core::value::{TypeName, Value as _};
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
 
@@ -235,6 +235,17 @@ pub struct Subscription {
     /// Where the target's id comes from.
     pub id: IdSource,
     pub message_id: Option<MessageIdSource>,
+}
+
+impl Subscription {
+    /// Returns an example payload for `format: number`. It has a fraction only if the value's type is known
+    /// to accept one. JSON is not, because a class's `int` has that type.
+    pub fn example_number(&self) -> &'static str {
+        match self.value_type.as_deref() {
+            None | Some(f64::TYPENAME | f32::TYPENAME) => "21.5",
+            Some(_) => "21",
+        }
+    }
 }
 
 /// A parsed topic filter with captures.

@@ -62,7 +62,7 @@ pub fn first_message(application: &Application) -> Option<String> {
         let Role::Ingress { subscriptions } = &connector.role else { return None };
         let subscription = subscriptions.first()?;
         let payload = match subscription.format {
-            Format::Number => "21",
+            Format::Number => subscription.example_number(),
             Format::Text => "hello",
             Format::Json | Format::Raw => "{}",
         };
@@ -245,6 +245,20 @@ spec: {id: a/clock, schedules: [{every: 30 s, targets: [a/f], ids: all}]}
         let application = Application::link(module, specification).unwrap();
         let route = |from: &str| ((from.to_owned(), "fn:a/f".to_owned()), 0);
         assert_eq!(declared_flows(&application), Flows::from([route("in:a/clock"), route("in:a/in")]));
+    }
+
+    #[test]
+    fn the_first_message_has_a_fraction_only_if_its_type_accepts_one() {
+        for (keys, payload) in [("", "21.5"), ("valueType: io.statefun.types/int,", "21")] {
+            let yaml = format!(
+                "kind: fogfun.mqtt.v1/ingress\nspec: {{id: a/in, address: 'mqtt://b', \
+                 topics: [{{topic: 'in/{{id}}', format: number, {keys} targets: [a/f]}}]}}"
+            );
+            let specification = Specification::parse("module.yaml", &yaml, &|_| None).unwrap();
+            let module = Module::new().bind(TypeName::from_static("a/f"), ignore);
+            let command = first_message(&Application::link(module, specification).unwrap()).unwrap();
+            assert!(command.ends_with(&format!("-t 'in/kitchen' -m '{payload}'")), "{command}");
+        }
     }
 
     #[test]

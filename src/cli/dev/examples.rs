@@ -1,7 +1,6 @@
 //! The lines with which `dev` shows how to send a first record.
 
 use fogfun_core::remote::config::ServedTypes;
-use fogfun_core::value::Value as _;
 use fogfun_http::config::{Dialect, HttpConfig, HttpRole, Targets};
 use fogfun_mqtt::config::{Format, IdPart, IdSource, Subscription};
 use serde_json::Value;
@@ -9,19 +8,14 @@ use serde_json::Value;
 /// Returns a line that sends a record to `subscription`.
 pub(super) fn record(subscription: &Subscription) -> String {
     let topic = subscription.pattern.example();
-    if subscription.format == Format::Number && may_be_whole(subscription.value_type.as_deref()) {
-        return format!("{topic} 21");
+    if subscription.format == Format::Number {
+        return format!("{topic} {}", subscription.example_number());
     }
     // A method may take its text as a bool or as an optional number, and `1` fits those too.
     if subscription.format == Format::Text && subscription.method.is_some() {
         return format!("{topic} 1");
     }
     format!("{topic} {}", payload(&topic, subscription.format, Some(&subscription.id)))
-}
-
-/// Whether a number of this `valueType` may have to be whole. A class's `int` has the type of JSON.
-fn may_be_whole(value_type: Option<&str>) -> bool {
-    value_type.is_some_and(|name| name != f64::TYPENAME && name != f32::TYPENAME)
 }
 
 /// Returns a `curl` command that sends a record to `http`, if that is an ingress with FogFun's own HTTP API.
