@@ -30,7 +30,7 @@ use fogfun_schedule::SchedulesConfig;
 use fogfun_schedule::rule::Rule;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::arguments::{Check, Command, Program, Run};
+use super::arguments::{Check, Command, Program, Run, SNAPSHOT_INTERVAL_VARIABLE};
 use super::describe::describe;
 use super::harness::serve_harness;
 use super::launch::Launch;
@@ -103,6 +103,12 @@ fn keep_snapshots(arguments: &Run) -> Result<SnapshotStatus, Failure> {
         let wrong = format!("--every {}: expected a duration such as `1h` or `30min`", arguments.every);
         let every = parse_duration(&arguments.every).filter(|every| !every.is_zero());
         let every = every.ok_or(Failure::usage(wrong))?;
+        if let Ok(number) = arguments.every.trim().parse::<u64>() {
+            log::warn!(
+                "the interval between snapshots is {number} without a unit, which means milliseconds. Add a \
+                 unit to --every or {SNAPSHOT_INTERVAL_VARIABLE}, as in {number}s or {number}min"
+            );
+        }
         let data = arguments.data.clone();
         let place = Destination::parse(place)?;
         let task = SnapshotTask { data, place, every, keep: arguments.keep };

@@ -413,6 +413,20 @@ fn a_timer_keeps_the_newest_and_says_when_it_cannot() {
 }
 
 #[test]
+fn an_interval_without_a_unit_is_accepted_with_a_warning() {
+    for (interval, is_warned_of) in [("600", true), ("600ms", false)] {
+        let directory = scratch("snapshots");
+        let arguments = ["--snapshots", directory.path().to_str().unwrap()];
+        let mut node = Node::new(Path::new(BINARY), &module_yaml::quiet(9), &arguments);
+        node.start_with(&[("FOGFUN_SNAPSHOTS_EVERY", interval)]);
+        node.wait_ready();
+        node.stop();
+        let log = node.log();
+        assert_eq!(log.contains("600 without a unit, which means milliseconds"), is_warned_of, "{log}");
+    }
+}
+
+#[test]
 fn a_directory_that_hangs_does_not_block_the_node() {
     let directory = scratch("snapshots");
     let mut node = quiet();
