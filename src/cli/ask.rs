@@ -117,13 +117,22 @@ pub(super) fn shown(
 /// `lacks`. The caller shows that part, and then calls [`whole`] to report the damage.
 pub(super) fn part(data: &Path, question: &AdminRequest, lacks: &mut Lacks) -> Result<AdminReply, Failure> {
     let (line, source) = line_and_source(data, question)?;
+    lacks.is_degraded |= source == Source::AtRest { is_degraded: true };
+    decode_reply(&line, question, lacks)
+}
+
+/// Decodes a reply, and notes in `lacks` what it leaves out. An error of the node becomes a failure.
+pub(super) fn decode_reply(
+    line: &str,
+    question: &AdminRequest,
+    lacks: &mut Lacks,
+) -> Result<AdminReply, Failure> {
     if lacks.groups.commit_failure.is_none() {
-        lacks.groups.commit_failure = admin::commit_failure(&line);
+        lacks.groups.commit_failure = admin::commit_failure(line);
         if let Some(warning) = lacks.groups.commit_warning() {
             print_error(&format!("warning: {warning}"));
         }
     }
-    lacks.is_degraded |= source == Source::AtRest { is_degraded: true };
     match AdminReply::decode(line.as_bytes()).map(|reply| lacks.groups.take(reply)) {
         Ok(Some(AdminReply::Error { text })) => Err(refusal(question, text)),
         Ok(Some(reply)) => Ok(reply),

@@ -100,10 +100,10 @@ fn call_one(command: &Call, class: &Class, id: &str, call: OperatorCall) -> Resu
 fn check_node(Call { function_type, data, .. }: &Call) -> Result<(), Failure> {
     let states = StateFilter { function_type: Some(function_type.clone()), ..StateFilter::default() };
     let read = AdminRequest::StateList { states, after: None, entries_max: 1 };
-    if ask::running(data, &read)?.is_none() {
+    let Some(line) = ask::running(data, &read)? else {
         return Err(Outcome::NotDelivered("the node is stopped".to_owned()).to_string().into());
-    }
-    ask::part(data, &read, &mut ask::Lacks::default()).map(drop)
+    };
+    ask::decode_reply(&line, &read, &mut ask::Lacks::default()).map(drop)
 }
 
 /// Calls the objects in the order of their ids. One that fails does not stop the others.
