@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fogfun_core::admin::objects::{Class, Field, Kind, ObjectRequest};
 use fogfun_core::admin::{AdminRequest, AdminValue, StateEntry, StateFilter};
+use fogfun_core::jiff::Timestamp;
+use fogfun_core::jiff::civil::DateTime;
 use fogfun_core::value::Builtin;
 use serde_json::value::RawValue;
 
@@ -145,6 +147,11 @@ pub fn cell_of(value: &AdminValue) -> Cell {
     };
     let is_text = matches!(Builtin::decode(&value.typename, &bytes), Some(Ok(Builtin::Text(_))));
     Cell { is_json: !is_text && serde_json::from_str::<&RawValue>(&text).is_ok(), text }
+}
+
+/// Parses a time that has no offset.
+pub fn naive_time(text: &str) -> Option<DateTime> {
+    if text.parse::<Timestamp>().is_ok() { None } else { text.parse().ok() }
 }
 
 fn cell_of_table(entries: &[StateEntry]) -> Cell {

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use fogfun_advice::table::{cell_of, default_of, direct_reset_of, reset_of};
+use fogfun_advice::table::{cell_of, default_of, direct_reset_of, naive_time, reset_of};
 use fogfun_core::admin::objects::{Class, Field, Kind, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::questions::TOKEN_PREFIX;
 use fogfun_core::admin::wording::count;
@@ -13,7 +13,6 @@ use fogfun_core::admin::{
     AdminReply, AdminRequest, AdminValue, DeadLetterFilter, StateEntry, StateFilter, TimerEntry,
 };
 use jiff::Timestamp;
-use jiff::civil::DateTime;
 
 use super::addresses::{class_of, warn_of_unknown_type};
 use super::{Exit, Failure, ask, decode, print, print_error, timers};
@@ -106,8 +105,7 @@ pub(super) fn correct(
 /// Whether a time without an offset has replaced one with an offset.
 fn has_lost_zone(before: &AdminValue, after: &AdminValue) -> bool {
     let text_of = |value| cell_of(value).text.trim_matches('"').to_owned();
-    let has_offset = |value| text_of(value).parse::<Timestamp>().is_ok();
-    has_offset(before) && !has_offset(after) && text_of(after).parse::<DateTime>().is_ok()
+    text_of(before).parse::<Timestamp>().is_ok() && naive_time(&text_of(after)).is_some()
 }
 
 /// Deletes the value of a published field, and has its object publish the default.

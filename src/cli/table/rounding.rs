@@ -10,8 +10,8 @@
 //! | `0.30`, as a `Decimal` | `0.3` | keeps what the field holds |
 //! | `2026-12-31T10:00:00.123456` | `2026-12-31T10:00:00.123` | keeps what the field holds |
 
+use fogfun_advice::table::naive_time;
 use fogfun_core::admin::objects::Kind;
-use jiff::Timestamp;
 use jiff::civil::DateTime;
 
 /// Returns the text to import for a field of this kind, which holds `held`.
@@ -111,11 +111,6 @@ fn is_rounded_time(text: &str, held: &str, step_ns: i32) -> bool {
     let (Some(time), Some(exact)) = (naive_time(text), naive_time(held)) else { return false };
     let is_whole = |time: DateTime| time.subsec_nanosecond() % step_ns == 0;
     is_whole(time) && !is_whole(exact) && time.duration_since(exact).as_nanos().abs() < i128::from(step_ns)
-}
-
-/// Parses a time that has no offset.
-pub(super) fn naive_time(text: &str) -> Option<DateTime> {
-    if text.parse::<Timestamp>().is_ok() { None } else { text.parse().ok() }
 }
 
 /// The exponents of a rounded serial number. Excel writes an integer of twelve digits with an exponent, and

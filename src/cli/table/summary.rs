@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use fogfun_advice::table::naive_time;
 use fogfun_core::admin::objects::{Class, Field, FieldTexts, Kind, ObjectAnswer};
 use fogfun_core::admin::wording::count;
 use fogfun_core::value::json::JSON_TYPENAME;
@@ -12,7 +13,6 @@ use fogfun_process::logger::printable;
 use serde_json::Value;
 
 use super::reader::Row;
-use super::rounding::naive_time;
 use crate::cli::print;
 
 #[derive(Default)]
