@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FlinkStep, Status};
+use super::FlinkStep;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -113,13 +113,6 @@ impl FlinkStatus {
             }
             (_, None) => "moved, no answer from Flink".to_owned(),
         }
-    }
-}
-
-impl Status {
-    /// The status of the move to Flink. `None` unless the node runs a module that configures a Flink cluster.
-    pub fn flink(&self) -> Option<&FlinkStatus> {
-        self.connectors().find_map(|connector| connector.flink.as_ref())
     }
 }
 

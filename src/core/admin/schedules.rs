@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Status;
-
 /// One schedule for one target. Its text fields give times in RFC 3339, in the schedule's time zone.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
@@ -22,13 +20,4 @@ pub struct ScheduleStatus {
     pub waits_for_clock: bool,
     /// Set if the wall clock was set back: the time up to which the schedule has already fired.
     pub ahead_of_clock: Option<String>,
-}
-
-impl Status {
-    /// The schedules of a running node, the next to fire first.
-    pub fn schedules(&self) -> impl Iterator<Item = &ScheduleStatus> {
-        let mut all: Vec<_> = self.connectors().flat_map(|connector| &connector.schedules).collect();
-        all.sort_by_key(|schedule| (schedule.sending.is_none(), schedule.next_ms.unwrap_or(u64::MAX)));
-        all.into_iter()
-    }
 }

@@ -13,9 +13,9 @@ use super::alarm_kind::AlarmKind;
 use super::backups::BackupStatus;
 use super::reasons::{Exclusion, LinkFailure};
 use super::{
-    ClockState, ConnectorStatus, DeadLetterSummary, FaultKind, FunctionStatus, ListenerStatus,
-    MigrationStatus, NodeStatus, Platform, ProgramState, QueueStatus, RefusalStatus, UnusedStates,
-    WorkerStatus, lenient,
+    ClockState, ConnectorStatus, DeadLetterSummary, FaultKind, FlinkStatus, FunctionStatus, ListenerStatus,
+    MigrationStatus, NodeStatus, Platform, ProgramState, QueueStatus, RefusalStatus, ScheduleStatus,
+    UnusedStates, WorkerStatus, lenient,
 };
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
@@ -109,6 +109,18 @@ impl Status {
 
     pub fn listener(&self) -> Option<&ListenerStatus> {
         self.connectors().find_map(|connector| connector.listener.as_deref())
+    }
+
+    /// The status of the move to Flink. `None` unless the node runs a module that configures a Flink cluster.
+    pub fn flink(&self) -> Option<&FlinkStatus> {
+        self.connectors().find_map(|connector| connector.flink.as_ref())
+    }
+
+    /// The schedules of a running node, the next to fire first.
+    pub fn schedules(&self) -> impl Iterator<Item = &ScheduleStatus> {
+        let mut all: Vec<_> = self.connectors().flat_map(|connector| &connector.schedules).collect();
+        all.sort_by_key(|schedule| (schedule.sending.is_none(), schedule.next_ms.unwrap_or(u64::MAX)));
+        all.into_iter()
     }
 
     /// The migration that has begun and not ended.
