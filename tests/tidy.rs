@@ -86,6 +86,13 @@ fn the_embedded_board_files_are_those_of_the_folder_boards() {
 }
 
 #[test]
+fn python_has_the_nodes_minimum_for_give_up_after() {
+    let line = format!("_AGE_MS_MIN = {}", fogfun_core::connector::expiry::AGE_MIN.as_millis());
+    let path = root().join("src/python/fogfun/_classes/outputs.py");
+    assert!(read(&path).lines().any(|it| it == line), "write `{line}` in {}", path.display());
+}
+
+#[test]
 fn every_block_of_property_tests_is_seeded() {
     for path in files_under(&root().join("src"), "rs") {
         let text = read(&path);

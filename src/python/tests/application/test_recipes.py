@@ -159,6 +159,14 @@ class Recipes(unittest.TestCase):
             harness.publish(TOPICS["A motion light"], {"occupancy": True}, time=received).egress, []
         )
 
+    def test_a_motion_switches_the_light_on_until_it_is_ten_seconds_old(self) -> None:
+        for age, expected in [(9, [{"state": "ON"}, True]), (10, [])]:
+            harness = harness_of("A motion light")
+            received = harness.now
+            harness.advance(age)
+            effects = harness.publish(TOPICS["A motion light"], {"occupancy": True}, time=received)
+            self.assertEqual([value for _, value in effects.egress], expected, age)
+
     def test_the_alarm_lasts_as_long_as_the_silence(self):
         steps = ["1", 3599, "2", 3599, 1, 9000, "3"]
         expected = [[False], [], [], [], [True], [], [False]]
