@@ -256,6 +256,14 @@ mod tests {
     }
 
     #[test]
+    fn a_waiting_founder_says_how_many_boards_are_reachable() {
+        let mut founding = Founding::new(BoardId(1), 3);
+        assert!(founding.waits_for(None).starts_with("1 of 3 boards is reachable"));
+        founding.handle_opened(BoardId(2));
+        assert!(founding.waits_for(None).starts_with("2 of 3 boards are reachable"));
+    }
+
+    #[test]
     fn all_that_are_wanted_found_the_same_cluster() {
         let founded = talk(&mut boards(3, 3), &[]);
         let members = founded[&1].clone().expect("all are there");

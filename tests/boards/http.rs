@@ -63,6 +63,7 @@ fn requests_at_every_board_count_once_though_the_active_board_is_killed() {
 
     let standby = (leader + 1) % 3;
     assert!(says(&boards[standby], &["status"]).contains("forwarded to the active board"));
+    assert!(says(&boards[standby], &["doctor", "--accept"]).contains("run this command on that board"));
     for command in [&["state", "list"][..], &["dlq", "list"], &["top"]] {
         let text = says(&boards[standby], command);
         assert!(text.contains("run this on the active board, 127.0.0.1:"), "{command:?}: {text}");

@@ -57,6 +57,8 @@ fn each_method_counts_once_through_a_kill_and_a_start_with_broken_code() {
     node.start();
     wait_received(&node, 2 * ROUND);
     assert!(node.log().contains("egresses of its last start"), "{}", node.log_tail());
+    let hint = "Fix the application: the node keeps trying to start it. Restart the node only if";
+    assert!(node.log().contains(hint), "{}", node.log_tail());
     node.kill();
 
     node.write_file("app.py", COUNTER);

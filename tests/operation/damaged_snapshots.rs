@@ -36,6 +36,7 @@ fn a_snapshot_says_what_it_lacks_and_a_restore_withholds_it() {
     let mut restored = Worn::new();
     let (code, said) = restored.command(&["snapshot", "restore", file]);
     assert!(code == Some(0) && said.contains(&group), "{said}");
+    assert!(said.contains("queued after this snapshot are lost, and cannot be counted"), "{said}");
     let (_, said) = restored.command(&["status"]);
     assert_eq!(said.matches("was incomplete").count(), 1, "{said}");
     restored.node.start();

@@ -39,8 +39,11 @@ fn doctor_advises_a_repair_that_keeps_all_other_ids() {
     let (said, wrong) = accept(&worn, 1);
     assert!((1..IDS / 4).contains(&wrong), "{wrong}: {said}");
     assert!(kept_file(&worn.node.data()) == damaged);
-    assert!(worn.command(&["doctor", "--accept"]).1.starts_with("nothing was lost"));
+    let (_, said) = worn.command(&["doctor", "--accept"]);
+    assert!(said.starts_with("nothing was lost in storage"), "{said}");
+    assert!(said.contains("losses of a restore, run this while the node is running"), "{said}");
     worn.node.start();
+    assert_eq!(worn.command(&["doctor", "--accept"]).1.trim_end(), "nothing was lost");
     assert_eq!(worn.visit([7], 10), [Some(1)]);
 }
 

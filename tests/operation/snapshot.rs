@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::support::effort::{is_thorough, quick_or_thorough};
 use crate::support::fetched::{Server, is_there, with_packages};
 use crate::support::module_yaml::{self, ModuleYaml, NODE_MESSAGE_ID_PROPERTY};
-use crate::support::mosquitto::{Mosquitto, Tuning};
+use crate::support::mosquitto::{Mosquitto, Tuning, free_port};
 use crate::support::node::{self, Node, PATIENCE, example};
 use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::skipped::skipped;
@@ -184,6 +184,24 @@ fn a_snapshot_at_rest_is_restored_into_an_empty_directory_only() {
     other.start();
     set(&other, "new");
     other.stop();
+}
+
+#[test]
+fn a_restore_names_the_queue_that_it_loses_and_how_to_accept_that() {
+    let port = free_port();
+    let session = "{clientId: site, topics: ['in/#']}";
+    let listener = format!("kind: fogfun.mqtt.v1/listener\nspec: {{port: {port}, sessions: [{session}]}}");
+    let mut node = Node::new(Path::new(BINARY), &listener, &[]);
+    node.start();
+    publish(Pace::new(port, 1_000), records(std::iter::once("1".to_owned()))).join().unwrap();
+    node.stop();
+    let directory = scratch("snapshots");
+    let snapshot = create(&node, directory.path());
+    let other = Node::new(Path::new(BINARY), &listener, &[]);
+    let restored = other.command(&["snapshot", "restore", snapshot.to_str().unwrap()]);
+    let said = String::from_utf8_lossy(&restored.stdout);
+    assert!(said.contains(&format!("the listener's client `site` loses {IDS} queued records")), "{said}");
+    assert!(said.contains("`status` reports this until you run `fogfun doctor --accept"), "{said}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::support::mosquitto::free_port;
 use crate::support::node::PATIENCE;
 use crate::support::trouble::Rig;
-use crate::support::wait_until;
+use crate::support::{scratch, wait_until};
 
 #[test]
 fn results_that_wait_for_a_broker_are_counted_at_rest() {
@@ -25,4 +25,10 @@ fn results_that_wait_for_a_broker_are_counted_at_rest() {
     rig.node.set_module(&std::fs::read_to_string(&module).unwrap().replace("counting/out", "counting/new"));
     let said = doctor(&rig);
     assert!(said.contains("warn  egress-removed") && said.contains("names: counting/out"), "{said}");
+
+    let snapshots = scratch("snapshots");
+    let (_, file) = rig.command(&["snapshot", "create", snapshots.path().to_str().unwrap()]);
+    std::fs::remove_dir_all(rig.node.data()).unwrap();
+    let (_, said) = rig.command(&["snapshot", "restore", file.trim()]);
+    assert!(said.contains("the node sends 3 results from the snapshot"), "{said}");
 }

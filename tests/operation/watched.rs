@@ -189,6 +189,7 @@ fn a_start_waits_a_little_for_a_reader_of_its_directory() {
     let log = node.log();
     // The process id in the lock file is that of the stopped node.
     assert!(log.trim_end().lines().last().unwrap().contains("is in use by another process"), "{log}");
+    assert!(log.contains("uses this directory. Stop it, or use another `--data`"), "{log}");
 }
 
 fn is_frozen(node: &Node) -> bool {

@@ -245,6 +245,18 @@ fn a_function_sees_all_its_states_or_none_wherever_their_deletion_crashes() {
 }
 
 #[test]
+fn a_finished_deletion_is_logged_with_what_it_deleted() {
+    for (name, text) in [
+        (Some("rows"), "the state `rows` of test/old is deleted for all ids"),
+        (None, "the states of test/old are deleted for all ids"),
+    ] {
+        let mut bench = filled(&Ear::default(), 1);
+        run(&mut bench, &migration("test/old", name, Action::Delete));
+        assert_eq!(bench.events_of("states-migrated"), [text]);
+    }
+}
+
+#[test]
 fn a_renamed_state_is_whole_wherever_the_node_crashes() {
     let prepare = |ear: &Ear| {
         let mut bench = filled(ear, 1);

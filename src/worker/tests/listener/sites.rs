@@ -277,6 +277,8 @@ fn the_operator_can_end_the_queue_of_a_removed_site_and_of_no_other() {
     assert!(matches!(drop(&mut rig), AdminReply::Error { text } if text.contains("is still a site")));
     rig.set_users("");
     assert!(matches!(drop(&mut rig), AdminReply::Done { count: 1 }));
+    let events = rig.bench.events_of("messages-dropped");
+    assert!(matches!(events[..], [event] if event.ends_with("its queue of 1 record")), "{events:?}");
     rig.crash_with("north");
     assert_eq!(rig.fetch(NORTH), "");
 }
