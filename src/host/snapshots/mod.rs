@@ -77,6 +77,8 @@ struct Progress {
     /// When this board first knew its position in the order in which the boards write snapshots.
     start: Option<Instant>,
     newest: Option<StoredSnapshot>,
+    /// Whether the last attempt failed because this board did not know that position.
+    lacks_cluster: bool,
 }
 
 impl SnapshotTask {
@@ -89,7 +91,7 @@ impl SnapshotTask {
                 if let Err(error) = self.take_turn(&mut progress, &kept) {
                     log::warn!("cannot create a snapshot: {error}");
                     kept.note(Err(error));
-                    std::thread::sleep(self.every.min(RETRY_AFTER));
+                    self.pause_after_failure(&progress);
                 }
             }
         };
@@ -99,7 +101,9 @@ impl SnapshotTask {
     /// Makes a snapshot if one is due and no other board has written it, reports the outcome, and sleeps
     /// until the next one may be due.
     fn take_turn(&self, progress: &mut Progress, kept: &SnapshotStatus) -> Result<(), String> {
-        let Some(late) = self.waits_for_others()? else {
+        let late = self.waits_for_others();
+        progress.lacks_cluster = late.is_err();
+        let Some(late) = late? else {
             kept.note(Ok(()));
             std::thread::sleep(START_POLL_INTERVAL);
             return Ok(());
@@ -111,6 +115,19 @@ impl SnapshotTask {
         kept.note(Ok(()));
         self.wait(pause, late);
         Ok(())
+    }
+
+    /// Sleeps until the next attempt. If only an active board was missing, as while the containers of a Swarm
+    /// start, the alarm must not outlast that.
+    fn pause_after_failure(&self, progress: &Progress) {
+        let pause = self.every.min(RETRY_AFTER);
+        let begin = Instant::now();
+        while let Some(rest) = pause.checked_sub(begin.elapsed()) {
+            std::thread::sleep(rest.min(START_POLL_INTERVAL));
+            if progress.lacks_cluster && self.waits_for_others().is_ok() {
+                return;
+            }
+        }
     }
 
     /// Sleeps for `pause`. Its last part, `late`, is the time that other boards get to write the snapshot
