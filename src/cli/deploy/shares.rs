@@ -44,8 +44,9 @@ impl<'s> Shares<'s> {
         Some(format!(
             "The snapshot directory {path} is missing on {}, and no disk or share is mounted there. It may have \
              your backups.\n\
-             Add its line to /etc/fstab there, as in this example, and mount it:\n    \
-             nas:/backup {directory} nfs soft,bg,nofail,X-mount.mkdir 0 0\n    {}\n\
+             Add its line to /etc/fstab there, as in this example:\n    \
+             nas:/backup {directory} nfs soft,bg,nofail,X-mount.mkdir 0 0\n\
+             Then mount it:\n    {}\n\
              To go on without snapshots, add --unset snapshots. To write them to the board's own disk, add \
              --snapshots {directory}.",
             logins.join(", "),

@@ -45,7 +45,7 @@ class Booted(Engine):
 class WithDocker(Engine):
     def script(self) -> str:
         root = self.directory / "root"
-        # The engine must see the directories that a login mounts into containers, and the same mounts in /mnt.
+        # The engine must see the directories that a login mounts into containers, and its shares.
         return f"""
             cp "$(command -v docker)" {root}/usr/bin/
             mkdir -p {root}/engine {root}/run/sshd

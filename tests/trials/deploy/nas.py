@@ -1,4 +1,4 @@
-"""A NAS for the boards of logins.py. Each board mounts its directory with FUSE, through a `bindfs` of its own."""
+"""A NAS for the boards of logins.py. Each board mounts its directory through a `bindfs` of its own."""
 
 import signal
 import subprocess
@@ -41,5 +41,7 @@ class Nas:
         inside = ["nsenter", f"--mount={process}/ns/mnt"]
         run("mkdir", "-p", target)
         bindfs = ["bindfs", "-f", "-o", "attr_timeout=0,entry_timeout=0", str(self.directory), target]
-        self.daemons.append(subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *inside, *bindfs]))
+        # If the trial's process group became an orphan, the kernel would end a stopped member of it.
+        command = ["setpriv", "--pdeathsig", "KILL", *inside, *bindfs]
+        self.daemons.append(subprocess.Popen(command, start_new_session=True))
         until(f"{board.name} mounts the share", lambda: target in (process / "mounts").read_text())

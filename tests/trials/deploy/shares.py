@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from engines import until
-from logins import LAPTOP
+from logins import LAPTOP, NAMES
 from nas import Nas
 from user import BOARDS, OF_STACK, PATIENCE_SECONDS, User, claim
 
@@ -43,30 +43,44 @@ def swarm_with_share(user: User, release: Path) -> None:
     user.create(release)
     # The page gives the nodes a port, which an old container must free before the next one starts.
     user.type("fogfun passwd --random --file page-users ada")
-    user.type(f"fogfun deploy --swarm --snapshots /mnt/backup {BOARDS}")
+    output = user.type(f"fogfun deploy --swarm --snapshots /mnt/backup {BOARDS}")
+    assert "was not written" not in output and "All users" not in output, output
     user.broker = OF_STACK
     until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
 
-    for die, old, new in ((nas.hang, "°C", "hangs"), (nas.fail, "hangs", "fails")):
-        with user.books(new, f"while the share {new}, deploy stops no node, and --unset starts all"):
+    with user.books("degrees", "deploy stops no node while the share hangs, and works after an unmount"):
+        nas.hang()
+        user.edit("°C", "degrees")
+        refusal = user.expect("fogfun deploy", UNSET, code=1)
+        assert_all_run(user)
+        for command in re.findall(r"ssh -t .*umount.*", refusal):
+            user.type(command)
+        user.expect("fogfun deploy || [ $? = 4 ]", "Deployed.")
+        await_status(user, "attic", "no such directory")
+        nas.mount(*user.site.lan.engines)
+        await_status(user, "attic", "All is well")
+
+    for die, verb in ((nas.hang, "hangs"), (nas.fail, "fails")):
+        with user.books("degrees", f"--unset brings back a node that has crashed while the share {verb}"):
             die()
-            user.edit(old, new)
-            unmount = re.findall(r"ssh -t .*umount.*", user.expect("fogfun deploy", UNSET, code=1))
-            assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
             crash(user, "cellar")
             user.expect(UNSET, "Deployed.")
-            assert user.follow("cluster.md", "Check them").count("standby, up to date") == 2
-        for command in unmount:
-            user.type(command)
+            assert_all_run(user)
+        for name in NAMES:
+            user.type(f"ssh root@{name} '! grep /mnt/backup /proc/mounts || umount -cfl /mnt/backup'")
         nas.mount(*user.site.lan.engines)
         user.type("fogfun deploy --snapshots /mnt/backup")
 
-    with user.books("fails", "--back hands over while the Swarm rolls out the earlier variables"):
+    with user.books("degrees", "--back hands over while the Swarm rolls out the earlier variables"):
         user.type("echo TARIFF=0.31 >deploy.env; fogfun deploy; rm deploy.env")
         output = user.expect("fogfun deploy --back", "is active now")
         assert output.index("is active now") < output.index("start the new version"), output
 
     new_card_without_share(user, nas)
+
+
+def assert_all_run(user: User) -> None:
+    assert user.type("fogfun cluster status --on attic || true").count("standby, up to date") == 2
 
 
 def crash(user: User, name: str) -> None:

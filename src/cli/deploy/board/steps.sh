@@ -95,8 +95,9 @@ can_write() {
 # make_writable USER DIRECTORY: a stick may have no owners, and root may have no rights on a share.
 make_writable() {
     mkdir -p "$2" 2>/dev/null || as_user "$1" "$1" mkdir -p "$2" || return
-    ! can_write "$@" || return 0
+    # The owner is read first, because another board of the share may be changing it to this user right now.
     owner=$(stat -c %u "$2")
+    ! can_write "$@" || return 0
     # Another board of the share may need the owner that is there.
     if [ "$owner" = 0 ] && chown "$1" "$2" 2>/dev/null && can_write "$@"; then
         return 0

@@ -131,12 +131,13 @@ list_versions() {
     done
 }
 
+no_answer='no answer within 20 s'
 # failure_of PATH: prints why its file system does not work, or nothing. The kernel may be unable to end a
 # process that waits for a share, so that process keeps neither the connection nor the lock.
 failure_of() {
     local answer
     read -r -t 20 answer < <(LC_ALL=C exec timeout -s KILL 21 stat -f -c works "$1" 2>&1 </dev/null 9>&-) ||
-        answer='no answer within 20 s'
+        answer=$no_answer
     case $answer in
         works | *'No such file'* | *'Permission denied'*) ;;
         *) echo "${answer##*: }" ;;

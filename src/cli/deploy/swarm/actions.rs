@@ -90,16 +90,35 @@ impl BackendAction for SwarmAction {
             Self::Join => join(rollout, board),
             Self::Broker => rollout.change(board, Change::Broker(Slot::New)),
             Self::Stack => {
-                // Docker decides in which order the nodes restart, so a majority must remain without any one
-                // board.
-                for other in 0..rollout.boards.len() {
-                    rollout.await_majority_without(other)?;
-                }
+                await_spare_board(rollout)?;
                 deploy_stack(rollout, board, Slot::New)
             }
             Self::RevertStack => deploy_stack(rollout, board, Slot::Previous),
         }
     }
+}
+
+/// Docker decides in which order the nodes restart, so a majority must remain without any one board. But a
+/// node that a dead share keeps from starting returns only with the stack that drops that share.
+fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), Halt> {
+    let needs_new_stack = |board: &&Facts| {
+        let old_place = board.deployed.snapshots.as_deref();
+        board.node.role == Role::Stopped
+            && old_place.is_some()
+            && old_place != rollout.goal.snapshots_of(board)
+    };
+    if let Some(board) = rollout.probe_all()?.iter().find(needs_new_stack) {
+        let login = &board.login;
+        rollout
+            .ssh
+            .console
+            .say(&format!("    {login} runs no node, so the application may pause during this step."));
+        return Ok(());
+    }
+    for at in 0..rollout.boards.len() {
+        rollout.await_majority_without(at)?;
+    }
+    Ok(())
 }
 
 fn join(rollout: &Rollout<'_>, board: &Facts) -> Result<(), Halt> {

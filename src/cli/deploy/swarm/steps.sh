@@ -149,11 +149,26 @@ stage() {
     done <mounts
     quietly docker run --rm --no-healthcheck --read-only --tmpfs /tmp --env-file variables "${mounts[@]}" \
         "$(cat image)" check --start /etc/fogfun/module.yaml
+    unmount_hung_share
     [ "$(of_container .Config.Image)" = "$image" ] || docker tag "$(cat image)" "$image"
     # A new board must take the lost one's place before the stack can change.
     wanted=$(docker service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' "${name}_fogfun" 2>/dev/null) ||
         return 0
     docker image inspect "$wanted" >/dev/null 2>&1 || docker tag "$(cat image)" "$wanted"
+}
+
+# A container whose start waits for a share keeps its ports, and Docker cannot cancel it. So no new stack would
+# start here. A forced unmount ends the wait. It is done only to a share that the user has just given up.
+unmount_hung_share() {
+    local place share
+    place=$(setting_of current snapshots)
+    [[ $place = /* && $place != "$(setting_of new snapshots)" && -z $(container) ]] || return 0
+    [ "$(failure_of "$place")" = "$no_answer" ] || return 0
+    share=$place
+    while [ "$share" ] && ! grep -qF " $share " /proc/mounts; do share=${share%/*}; done
+    [ "$share" ] || return 0
+    umount --no-canonicalize --force --lazy "$share"
+    echo "Unmounted $share, because Docker was waiting for it. Mount it again when it works."
 }
 
 # with_snapshot WORD...: runs the command `snapshot`.
