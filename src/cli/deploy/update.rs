@@ -215,7 +215,7 @@ impl<'u> Update<'u> {
         let is_of_folder = application.origin == Origin::Folder;
         let files =
             if is_of_folder { release::find(settings, application, programs) } else { Files::default() };
-        // The snapshot comes first, so that no advice makes the user remove state for a restore that must fail.
+        // The snapshot comes first, so that the user never removes state for a restore that must fail.
         let snapshot = restore::find(ssh, settings, application, survey).map_err(|it| refusal(&[it.1]))?;
         let findings = checks::run(settings, application, &files, boards);
         let mut problems = [survey.problems.clone(), findings.problems].concat();

@@ -1,7 +1,7 @@
 //! During `--back`, makes a board active as soon as it runs the earlier version.
 //!
-//! Otherwise the broken version would handle all messages until the last board is switched. An ordinary update
-//! keeps that order, so that a version which does not start everywhere has never touched the state.
+//! Otherwise the broken version would handle all messages until the last board is switched. An ordinary
+//! update keeps that order, so that a version which does not start everywhere has never touched the state.
 //!
 //! A takeover only saves time. If it fails, as with a FogFun that has no `cluster hand-over`, the rollout
 //! continues, and still switches the active board last.
@@ -57,8 +57,8 @@ pub(crate) fn choose<'b>(settings: &Settings, boards: &'b [Facts]) -> Option<(&'
     Some((&boards[active], successor))
 }
 
-/// Returns what the `active` board calls the `other`. Host names may be equal, but all boards list the members
-/// in the same order.
+/// Returns what the `active` board calls the `other`. Host names may be equal, but all boards list the
+/// members in the same order.
 fn name_at<'b>(active: &'b Facts, other: &'b Facts) -> Option<&'b str> {
     let members = |board: &'b Facts| Some(&board.node.status.as_ref()?.node.cluster.as_ref()?.boards);
     let position = members(other)?.iter().position(|member| member.name == THIS_BOARD)?;

@@ -30,8 +30,8 @@ pub(super) fn check(checks: &mut Checks<'_>) {
     restore(checks);
 }
 
-/// Requires FogFun's image on all boards, unless no board has it and the application is all in Rust. A version
-/// that comes from such boards has run without the image.
+/// Requires FogFun's image on all boards, unless no board has it and the application is all in Rust. A
+/// version that comes from such boards has run without the image.
 fn image(checks: &mut Checks<'_>) {
     let application = checks.application;
     let is_only_rust =
