@@ -117,6 +117,22 @@ fn siblings_name_each_other_in_no_circle() {
 }
 
 #[test]
+fn the_fridges_package_has_the_tested_versions_of_all_crates() {
+    let locked = |folder: &str| -> BTreeSet<String> {
+        let text = std::fs::read_to_string(root().join(folder).join("Cargo.lock")).unwrap();
+        let lock: toml::Table = toml::from_str(&text).unwrap();
+        let packages = lock["package"].as_array().unwrap().iter();
+        packages.map(|it| ["name", "version"].map(|key| it[key].as_str().unwrap()).join(" ")).collect()
+    };
+    let own = Vec::from_iter(&locked("examples/fridge/boards") - &locked(""));
+    assert_eq!(
+        own,
+        ["fridge 0.1.0"],
+        "copy Cargo.lock to examples/fridge/boards, and run `cargo fetch` there"
+    );
+}
+
+#[test]
 fn only_the_shell_names_the_operating_system() {
     let mut wrong = Vec::new();
     for (path, code) in sources() {

@@ -64,7 +64,7 @@ def fridge_on_five_boards(user: User) -> None:
     run("git", "clone", CLONE, user.laptop.home / "fogfun")
     change_folder, deploy = commands("fridge.md", "Deploy", 1)
     # The laptop's commands run in the folder `home`.
-    user.type(f"cd fogfun; {change_folder.line}; cp ~/fogfun/Cargo.lock .; ln -s $PWD ~/home")
+    user.type(f"cd fogfun; {change_folder.line}; ln -s $PWD ~/home")
     output = user.expect(deploy.line, "with cross", "Deployed.")
     assert output.count("Compiling fogfun v") == 1 and "install FogFun" not in output, output
     assert not user.type("git status --short")
