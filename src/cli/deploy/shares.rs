@@ -2,13 +2,15 @@
 //!
 //! | the directory | no board has state | it is new to the boards | the boards use it |
 //! |---|---|---|---|
-//! | is missing on a mounted disk | is created | is created | is created by a new board |
+//! | is missing on a mounted disk | is created | is created | is created by a new board or `--snapshots` |
 //! | is missing on the root file system | stops the run (1) | is created | stays missing (2) |
 //! | fails or hangs | stops the run | stops the run | stops the run if no node could start |
 //!
 //! 1. The share may have a backup. With `--snapshots` in this command, the directory is created.
 //! 2. The node then raises its alarm. A directory below the mount point would take the snapshots unnoticed
 //!    whenever the share is away. A new board creates it only with `--snapshots`, if no board has a share.
+//!
+//! For the same reason, no directory is ever created in place of a mount that `/etc/fstab` lists.
 
 use super::board::facts::Facts;
 use super::board::place::{Condition, Place, named_directory};
@@ -44,11 +46,11 @@ impl<'s> Shares<'s> {
         Some(format!(
             "The snapshot directory {path} is missing on {}, and no disk or share is mounted there. It may have \
              your backups.\n\
-             Add its line to /etc/fstab there, as in this example:\n    \
+             Check that /etc/fstab there has its line, as in this example:\n    \
              nas:/backup {directory} nfs soft,bg,nofail,X-mount.mkdir 0 0\n\
              Then mount it:\n    {}\n\
-             To go on without snapshots, add --unset snapshots. To write them to the board's own disk, add \
-             --snapshots {directory}.",
+             To go on without snapshots, add --unset snapshots. If you have no share, --snapshots {directory} \
+             writes them to the board's own disk.",
             logins.join(", "),
             commands.join("\n    ")
         ))
@@ -83,16 +85,29 @@ impl<'s> Shares<'s> {
 
     /// Whether the board creates its directory if that is missing, and must be able to write there.
     pub(crate) fn is_set_up_by(&self, board: &Facts, settings: &Settings) -> bool {
-        let Some((_, place)) = self.0.iter().find(|(it, _)| it.login == board.login) else { return false };
+        let Some(place) = self.of(board) else { return false };
         if board.deployed.snapshots.as_ref() == Some(&place.path)
             || matches!(place.condition, Condition::Failed(_))
         {
+            return false;
+        }
+        if place.lacks_share() && place.is_in_fstab {
             return false;
         }
         if place.lacks_share() && self.is_in_use(place) {
             return settings.names_snapshots && self.0.iter().all(|(_, other)| other.mount.is_none());
         }
         true
+    }
+
+    /// Whether `--snapshots` names the board's present directory again, which its mounted share lacks.
+    pub(crate) fn is_created_again_by(&self, board: &Facts, settings: &Settings) -> bool {
+        let Some(place) = self.of(board) else { return false };
+        let is_present = board.deployed.snapshots.as_ref() == Some(&place.path);
+        settings.names_snapshots
+            && is_present
+            && place.condition == Condition::Missing
+            && place.mount.is_some()
     }
 
     pub(crate) fn warnings(&self, settings: &Settings) -> Vec<String> {
@@ -116,10 +131,16 @@ impl<'s> Shares<'s> {
         // Snapshots on the board's own disk are not an error, since a backup job may copy them away.
         let effect = if place.condition == Condition::Exists || self.is_set_up_by(board, settings) {
             "its snapshots would be lost with its disk"
-        } else {
+        } else if self.is_in_use(place) {
             "it writes no snapshots until you mount the share"
+        } else {
+            "it writes no snapshots until you mount the share and repeat this command"
         };
         Some(format!("warning: {} has nothing mounted at or above {}, so {effect}.", board.login, place.path))
+    }
+
+    fn of(&self, board: &Facts) -> Option<&Place> {
+        self.0.iter().find(|(it, _)| it.login == board.login).map(|(_, place)| place)
     }
 
     fn is_in_use(&self, place: &Place) -> bool {

@@ -221,13 +221,19 @@ impl<'u> Update<'u> {
         let mut problems = [survey.problems.clone(), findings.problems].concat();
         problems.extend(checks::of_logins(settings, &survey.running, &application.outline));
         if !problems.is_empty() {
-            return Err(refusal(&problems));
+            // A warning may show the real cause, such as the wrong folder.
+            return Err(refusal(&[application.warnings.clone(), problems].concat()));
         }
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
         let goal = Goal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
-        let steps = plan::steps(settings, &goal, &files, boards);
+        let mut steps = plan::steps(settings, &goal, &files, boards);
         let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));
         let shares = Shares::survey(ssh, places.collect())?;
+        let lacking: Vec<usize> =
+            (0..boards.len()).filter(|&at| shares.is_created_again_by(&boards[at], settings)).collect();
+        if !lacking.is_empty() {
+            steps.insert(0, Step { action: Action::CreatePlace, boards: lacking });
+        }
         let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
         update.check_shares().map_err(|it| refusal(&[it.1]))?;
         if !findings.removals.is_empty() {

@@ -6,6 +6,7 @@ from pathlib import Path
 from engines import until
 from logins import LAPTOP, NAMES
 from nas import Nas
+from pages import block
 from user import BOARDS, OF_STACK, PATIENCE_SECONDS, User, claim
 
 UNSET = "fogfun deploy --unset snapshots"
@@ -14,10 +15,15 @@ UNSET = "fogfun deploy --unset snapshots"
 def service_with_share(user: User, release: Path) -> None:
     [attic] = user.site.lan.engines
     nas = Nas(user.site)
-    nas.mount(attic)
     user.create(release)
-    user.type(f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy --snapshots /mnt/backup pi@attic")
+    (attic.directory / "root/etc/fstab").write_text(block("fridge.md", "Prepare the boards", "text", 1))
+    deploy = f"echo BROKER={LAPTOP} >deploy.env; fogfun deploy --snapshots /mnt/backup pi@attic"
+    user.expect(deploy, "repeat this command")
+    assert not (attic.directory / "root/mnt/backup/home").exists()
+    nas.mount(attic)
+    user.type(deploy)
     until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
+    claim("a share of fstab that is mounted only after the first deploy gets all snapshots")
 
     for die, old, new in ((nas.hang, "°C", "hangs"), (nas.fail, "hangs", "fails")):
         with user.books(new, f"the service restarts and is updated while its share {new}"):

@@ -14,6 +14,7 @@ use crate::cli::cargo;
 use crate::cli::deploy::board::facts::Facts;
 use crate::cli::deploy::console::Console;
 use crate::cli::deploy::tree::entries;
+use crate::loading::module_file::has_application;
 
 /// The content of `CACHEDIR.TAG`, which marks a directory as a cache. See <https://bford.info/cachedir/>.
 const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
@@ -23,6 +24,10 @@ const CACHE_SIGNATURE: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
 pub(crate) fn programs(console: &Console, boards: &[Facts]) -> Result<Vec<BuiltBinary>, String> {
     let mut programs = Vec::new();
     let Some(name) = cargo::binary_name(Path::new("")) else { return Ok(programs) };
+    if name == "fogfun" && Path::new("cross/release").exists() && !has_application(Path::new("")) {
+        let advice = "Deploy from an application's folder, such as examples/fridge/boards.";
+        return Err(format!("This folder has FogFun's own sources. {advice}"));
+    }
     for architecture in &ARCHITECTURES {
         if boards.iter().any(|board| board.has_architecture(architecture.debian)) {
             let path = match built_by_user(&name, architecture) {
@@ -83,8 +88,8 @@ fn build(console: &Console, name: &str, architecture: &Architecture) -> Result<P
     let builder = Tools::of_this_computer(architecture).builder(architecture)?;
     let program = builder.program();
     mark_as_cache(&target_directory())?;
-    // Each builder and image has its own target directory. A container may be unable to run build scripts
-    // that were compiled elsewhere, and cargo would not link the program again for another C library.
+    // Each builder has its own target directory, and so has the image that `deploy` names. A container may be
+    // unable to run build scripts from elsewhere, and cargo would not link again for another C library.
     let mut directory = target_directory().join("deploy").join(program);
     let mut command = Command::new(program);
     if builder == Builder::Cross

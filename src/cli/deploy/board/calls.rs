@@ -82,6 +82,8 @@ pub(crate) enum Change<'c> {
     Upgrade,
     /// Overwrites the systemd service's password file of this name with the script's standard input.
     Users(&'c str),
+    /// Creates this snapshot directory, and makes it writable for the node.
+    CreatePlace(&'c str),
     /// Unpacks the bundle from standard input, and prepares the snapshot directory. That must be writable
     /// only if it is new, so that an unreachable network share does not block the deployment of a fix.
     Stage {
@@ -162,6 +164,7 @@ impl Change<'_> {
             Self::Join { address, manager } => line_of(&["join", address, manager]),
             Self::Upgrade => line_of(&["upgrade"]),
             Self::Users(name) => line_of(&["set_users", name]),
+            Self::CreatePlace(path) => line_of(&["create_place", path]),
             Self::Stage { snapshots, is_new_place, baseline, staging } => {
                 let age = if is_new_place { "new" } else { "known" };
                 let program = staging.program.map_or("", Slot::name);

@@ -13,6 +13,8 @@ pub(crate) struct Place {
     pub(crate) condition: Condition,
     /// The mount point at or above the path. `None` on the root file system.
     pub(crate) mount: Option<String>,
+    /// Whether `/etc/fstab` has a mount point at or above the path, other than the root.
+    pub(crate) is_in_fstab: bool,
     /// Whether Docker or systemd would start no node, because the path has failed.
     pub(crate) blocks_start: bool,
 }
@@ -40,7 +42,13 @@ impl Place {
         let real = Path::new(fact("real-path").unwrap_or(path));
         let above = board.mounts.iter().filter(|mount| real.starts_with(mount));
         let mount = above.max_by_key(|mount| mount.len()).cloned();
-        Self { path: path.to_owned(), condition, mount, blocks_start: fact("blocks-start").is_some() }
+        Self {
+            path: path.to_owned(),
+            condition,
+            mount,
+            is_in_fstab: fact("in-fstab").is_some(),
+            blocks_start: fact("blocks-start").is_some(),
+        }
     }
 
     /// Whether the directory is missing, and would be created on the board's own disk.

@@ -58,14 +58,14 @@ probe() {
         fact snapshots "$(service_option snapshots)"
         [ -d $home/current ] || return 0
         fact stack-error "$(stack_error)"
-        [ "$program" ] || fact snapshots "$(setting_of current snapshots)"
+        [ "$program" ] || ! docker version >/dev/null 2>&1 || fact snapshots "$(setting_of current snapshots)"
     fi
 }
 
 # Prints why this board has no container of the stack. Only a manager with a majority knows that.
 stack_error() {
     tasks=$(timeout 10 docker node ps --no-trunc --format '{{.Name}} {{.CurrentState}}: {{.Error}}' 2>&1) ||
-        tasks="_fogfun. ${tasks//$'\n'/ }"
+        { echo "${tasks//$'\n'/ }"; return; }
     sed -nE 's/.*_fogfun\.[^ ]* +(.*: .+)/\1/p' <<<"$tasks" | sed -n 1p
 }
 
@@ -153,6 +153,9 @@ survey_place() {
     else
         [ ! -e "$1" ] || fact exists yes
         fact real-path "$(realpath -m "$1")"
+        content /etc/fstab | while read -r device target _ || [ "$device" ]; do
+            [[ $device = '#'* || $target != /?* || $1/ != "${target%/}"/* ]] || fact in-fstab yes
+        done
     fi
 }
 

@@ -140,6 +140,7 @@ impl Rollout<'_> {
             Action::Users => self.goal.user_lists.iter().try_for_each(|(name, list)| {
                 self.send(board, Change::Users(name), Input::Text(&list.text()))
             }),
+            Action::CreatePlace => self.change(board, Change::CreatePlace(snapshots.unwrap_or_default())),
             Action::Stage => self.stage(board, snapshots),
             Action::Restore => self.restore(board),
             Action::Switch => {

@@ -45,6 +45,7 @@ pub(crate) struct Step {
 pub(crate) enum Action {
     Upgrade,
     Users,
+    CreatePlace,
     Stage,
     Restore,
     Switch,
@@ -283,6 +284,7 @@ impl Action {
                 &format!("install FogFun {}", build.unwrap_or_default())
             }
             Self::Users => "update the users",
+            Self::CreatePlace => "create the snapshot directory",
             Self::Stage => "prepare the application",
             Self::Restore => "restore the snapshot",
             Self::Switch => "start the new version",

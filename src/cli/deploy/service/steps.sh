@@ -119,6 +119,8 @@ upgrade() {
     fi
 }
 
+create_place() { prepare_place fogfun "$1" new; }
+
 # stage PLACE new|known PROGRAM save|leave BASELINE UNPROVEN...: calls.rs explains the words.
 stage() {
     receive "$3"

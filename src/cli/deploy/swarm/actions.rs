@@ -6,6 +6,7 @@ use super::machines::{lost_machines, manager};
 use crate::cli::deploy::BackendAction;
 use crate::cli::deploy::board::calls::{Call, Change};
 use crate::cli::deploy::board::facts::{Facts, Role};
+use crate::cli::deploy::board::place::{Condition, Place};
 use crate::cli::deploy::board::ssh::Input;
 use crate::cli::deploy::rollout::plan::{Action, Phase, Plan, Step};
 use crate::cli::deploy::rollout::{Halt, Rollout, takeover};
@@ -101,19 +102,15 @@ impl BackendAction for SwarmAction {
 /// Docker decides in which order the nodes restart, so a majority must remain without any one board. But a
 /// node that a dead share keeps from starting returns only with the stack that drops that share.
 fn await_spare_board(rollout: &Rollout<'_>) -> Result<(), Halt> {
-    let needs_new_stack = |board: &&Facts| {
-        let old_place = board.deployed.snapshots.as_deref();
-        board.node.role == Role::Stopped
-            && old_place.is_some()
-            && old_place != rollout.goal.snapshots_of(board)
-    };
-    if let Some(board) = rollout.probe_all()?.iter().find(needs_new_stack) {
-        let login = &board.login;
-        rollout
-            .ssh
-            .console
-            .say(&format!("    {login} runs no node, so the application may pause during this step."));
-        return Ok(());
+    for board in rollout.probe_all()?.iter().filter(|board| board.node.role == Role::Stopped) {
+        let Some(old) = board.deployed.snapshots.as_deref() else { continue };
+        let is_dropped = old.starts_with('/') && Some(old) != rollout.goal.snapshots_of(board);
+        if is_dropped && Place::survey(rollout.ssh, board, old)?.condition != Condition::Exists {
+            let note =
+                format!("    {} runs no node, so the application may pause during this step.", board.login);
+            rollout.ssh.console.say(&note);
+            return Ok(());
+        }
     }
     for at in 0..rollout.boards.len() {
         rollout.await_majority_without(at)?;

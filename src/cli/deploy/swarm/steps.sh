@@ -130,6 +130,8 @@ copy() {
     keep "$2"
 }
 
+create_place() { prepare_place 10001 "$1" new; }
+
 # stage PLACE new|known PROGRAM save|leave BASELINE UNPROVEN...: calls.rs explains the words.
 stage() {
     resume

@@ -59,6 +59,17 @@ fn a_new_card_creates_no_directory_in_place_of_the_share_of_the_others() {
 }
 
 #[test]
+fn a_share_of_fstab_gets_its_directory_only_once_it_is_mounted() {
+    let unmounted = boards(&[""]);
+    assert!(!shares(&unmounted, &["in-fstab yes"]).is_set_up_by(&unmounted[0], &named()));
+
+    let mounted = boards(&[USING]);
+    let creates = |answer, settings| shares(&mounted, &[answer]).is_created_again_by(&mounted[0], &settings);
+    assert!(creates("", named()));
+    assert!(!creates("", remembered()) && !creates(EXISTS, named()));
+}
+
+#[test]
 fn a_dead_share_stops_an_update_only_if_it_is_new_or_no_node_could_start() {
     let refusal = |facts, answer| shares(&boards(&[facts]), &[answer]).refusal_of_restart(&remembered());
     assert_eq!(refusal(USING, DEAD), None);
