@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 use fogfun_cluster::peer_info::SnapshotsInfo;
 use fogfun_core::admin::status::SnapshotsStatus;
 
+/// Chosen: more than a NAS needs to start its disks.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+
 #[derive(Clone, Default)]
 pub struct SnapshotStatus(Arc<Mutex<Shared>>);
 
@@ -22,11 +25,13 @@ struct Schedule {
     /// When the last snapshot succeeded, or when the schedule began if none has.
     well: Instant,
     error: Option<String>,
+    /// Since when the thread has been waiting for the destination's newest snapshot.
+    asked: Option<Instant>,
 }
 
 impl SnapshotStatus {
     pub fn begin(&self, every: Duration) {
-        self.lock().schedule = Some(Schedule { every, well: Instant::now(), error: None });
+        self.lock().schedule = Some(Schedule { every, well: Instant::now(), error: None, asked: None });
     }
 
     /// Tells `gossip` at once whether snapshots are on, and later each outcome.
@@ -42,6 +47,20 @@ impl SnapshotStatus {
         }
     }
 
+    /// Runs a small read of the destination. If that hangs, its thread cannot report it, so `status` does.
+    pub(crate) fn watch<T>(&self, read: impl FnOnce() -> T) -> T {
+        self.set_asked(Some(Instant::now()));
+        let answer = read();
+        self.set_asked(None);
+        answer
+    }
+
+    fn set_asked(&self, asked: Option<Instant>) {
+        if let Some(schedule) = &mut self.lock().schedule {
+            schedule.asked = asked;
+        }
+    }
+
     pub fn note(&self, done: Result<(), String>) {
         if let Some(schedule) = &mut self.lock().schedule {
             schedule.error = done.err();
@@ -54,10 +73,13 @@ impl SnapshotStatus {
     /// Returns the snapshots' part of `status`.
     pub fn status(&self) -> Option<SnapshotsStatus> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        self.lock().schedule.as_ref().map(|Schedule { every, well, error }| SnapshotsStatus {
+        let shared = self.lock();
+        let Schedule { every, well, error, asked } = shared.schedule.as_ref()?;
+        let hangs = asked.is_some_and(|asked| asked.elapsed() > ANSWER_TIME_MAX);
+        Some(SnapshotsStatus {
             every_ms: millis(*every),
             age_ms: millis(well.elapsed()),
-            error: error.clone(),
+            error: if hangs { Some("the destination does not answer".to_owned()) } else { error.clone() },
         })
     }
 

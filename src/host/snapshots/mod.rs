@@ -108,7 +108,7 @@ impl SnapshotTask {
             std::thread::sleep(START_POLL_INTERVAL);
             return Ok(());
         };
-        let made = self.make(late, progress).map_err(|error| error.to_string());
+        let made = self.make(late, progress, kept).map_err(|error| error.to_string());
         let failure = made.as_ref().err().map(|text| text.chars().take(Fault::TEXT_CHARS_MAX).collect());
         kept.gossip(SnapshotsInfo { has_destination: true, failure, newest: progress.newest.clone() });
         let pause = made?;
@@ -145,15 +145,21 @@ impl SnapshotTask {
 
     /// Makes a snapshot, unless the newest is recent or has the current state. Returns the time until the
     /// next is due.
-    fn make(&self, late: Duration, progress: &mut Progress) -> Result<Duration, Box<dyn Error>> {
+    fn make(
+        &self,
+        late: Duration,
+        progress: &mut Progress,
+        kept: &SnapshotStatus,
+    ) -> Result<Duration, Box<dyn Error>> {
         let since_start = progress.start.get_or_insert_with(Instant::now).elapsed();
         let Some(mut input) = ask(&self.data)? else { return Ok(START_POLL_INTERVAL) };
         let incoming = Incoming::open(&mut input)?;
         let end = name_end(incoming.head.identity);
         let made_ms = incoming.head.made_ms;
-        let mut own: Vec<String> = self.place.list()?.into_iter().map(|(name, _)| name).collect();
+        let mut own: Vec<String> =
+            kept.watch(|| self.place.list())?.into_iter().map(|(name, _)| name).collect();
         own.retain(|name| name.ends_with(&end));
-        let newest = match own.last().map(|newest| self.place.open(newest)).transpose() {
+        let newest = match own.last().map(|newest| kept.watch(|| self.place.open(newest))).transpose() {
             // Another board wrote this snapshot to the shared folder under a different user id, so it is
             // unreadable. This board then follows its own schedule.
             Err(PlaceError::Failed { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {
