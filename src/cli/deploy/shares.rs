@@ -44,13 +44,13 @@ impl<'s> Shares<'s> {
         let mount = |login: &&str| pasteable(login, "sudo mount -a");
         let commands: Vec<String> = logins.iter().map(mount).collect();
         Some(format!(
-            "The snapshot directory {path} is missing on {}, and no disk or share is mounted there. It may have \
-             your backups.\n\
+            "The snapshot directory {path} is missing on {}, and no disk or share is mounted there. It may \
+             have your backups.\n\
              Check that /etc/fstab there has its line, as in this example:\n    \
              nas:/backup {directory} nfs soft,bg,nofail,X-mount.mkdir 0 0\n\
              Then mount it:\n    {}\n\
-             To go on without snapshots, add --unset snapshots. If you have no share, --snapshots {directory} \
-             writes them to the board's own disk.",
+             To go on without snapshots, add --unset snapshots. If you have no share, --snapshots \
+             {directory} writes them to the board's own disk.",
             logins.join(", "),
             commands.join("\n    ")
         ))
@@ -66,8 +66,8 @@ impl<'s> Shares<'s> {
         let failures: Vec<String> = blocked().filter_map(|(board, place)| place.failure(board)).collect();
         let commands: Vec<String> = blocked().map(|(board, place)| place.unmount_command(board)).collect();
         Some(format!(
-            "{}\nNo node can start while that share is mounted and does not work. Repair it, or go on without \
-             snapshots:\n    {}\n\
+            "{}\nNo node can start while that share is mounted and does not work. Repair it, or go on \
+             without snapshots:\n    {}\n\
              Or unmount it, and run this command again. The nodes then write snapshots as soon as it is \
              mounted again:\n    {}",
             failures.join("\n"),
@@ -110,6 +110,10 @@ impl<'s> Shares<'s> {
             && place.mount.is_some()
     }
 
+    pub(crate) fn has_dead_mount(&self, board: &Facts) -> bool {
+        self.of(board).is_some_and(|place| place.has_dead_mount)
+    }
+
     pub(crate) fn warnings(&self, settings: &Settings) -> Vec<String> {
         self.0.iter().filter_map(|(board, place)| self.warning(board, place, settings)).collect()
     }
@@ -119,7 +123,8 @@ impl<'s> Shares<'s> {
             let mut text = format!("warning: {failure} It writes no snapshots.");
             if place.blocks_start {
                 text += &format!(
-                    " Its node cannot restart until you repair or unmount the share, or run `{} --unset snapshots`.",
+                    " Its node cannot restart until you repair or unmount the share, or run \
+                     `{} --unset snapshots`.",
                     settings.site.command()
                 );
             }

@@ -17,7 +17,7 @@ use super::checks;
 use super::console::Console;
 use super::restore::{self, Snapshot};
 use super::rollout::observation;
-use super::rollout::plan::{self, Action, Goal, Step};
+use super::rollout::plan::{self, Action, Goal, Plan, Step};
 use super::rollout::report;
 use super::rollout::{Halt, Rollout};
 use super::settings::Settings;
@@ -226,14 +226,10 @@ impl<'u> Update<'u> {
         }
         let bundle = Bundle::pack(settings, application, &source.kept, &files, boards)?;
         let goal = Goal::new(bundle.version.clone(), bundle.stack.clone(), settings, application, boards);
-        let mut steps = plan::steps(settings, &goal, &files, boards);
+        let steps = plan::steps(settings, &goal, &files, boards);
         let places = boards.iter().filter_map(|board| Some((board, goal.snapshots_of(board)?)));
         let shares = Shares::survey(ssh, places.collect())?;
-        let lacking: Vec<usize> =
-            (0..boards.len()).filter(|&at| shares.is_created_again_by(&boards[at], settings)).collect();
-        if !lacking.is_empty() {
-            steps.insert(0, Step { action: Action::CreatePlace, boards: lacking });
-        }
+        let steps = plan::with_shares(steps, &Plan::new(settings, &goal, boards), &shares);
         let update = Self { ssh, settings, survey, source, files, snapshot, bundle, goal, steps, shares };
         update.check_shares().map_err(|it| refusal(&[it.1]))?;
         if !findings.removals.is_empty() {

@@ -31,6 +31,8 @@ def service_with_share(user: User, release: Path) -> None:
             user.type("ssh root@attic systemctl restart fogfun")
             user.edit(old, new)
             user.expect("fogfun deploy || [ $? = 4 ]", "Deployed.", "cannot reach /mnt/backup/home")
+            await_status(user, "attic", "The scheduled snapshot was not written")
+            user.expect("fogfun snapshot list --on attic", "cannot reach", code=1)
             refusal = user.expect("fogfun deploy --restore /mnt/backup", "cannot reach", code=1)
             assert "has state" not in refusal, refusal
 
@@ -66,23 +68,37 @@ def swarm_with_share(user: User, release: Path) -> None:
         nas.mount(*user.site.lan.engines)
         await_status(user, "attic", "All is well")
 
+    # The containers start again, so that each has the share itself and not only its mount point.
+    user.edit("degrees", "kelvin")
+    user.type("fogfun deploy")
+    with user.books("kelvin", "deploy restarts the nodes that keep a dead mount, even without a new version"):
+        nas.fail()
+        remount(user, nas)
+        user.expect("fogfun deploy", "let go of the dead share")
+        for name in NAMES:
+            user.expect(f"fogfun snapshot list --on {name}", ".snapshot")
+
     for die, verb in ((nas.hang, "hangs"), (nas.fail, "fails")):
-        with user.books("degrees", f"--unset brings back a node that has crashed while the share {verb}"):
+        with user.books("kelvin", f"--unset brings back a node that has crashed while the share {verb}"):
             die()
             crash(user, "cellar")
             user.expect(UNSET, "Deployed.")
             assert_all_run(user)
-        for name in NAMES:
-            user.type(f"ssh root@{name} '! grep /mnt/backup /proc/mounts || umount -cfl /mnt/backup'")
-        nas.mount(*user.site.lan.engines)
+        remount(user, nas)
         user.type("fogfun deploy --snapshots /mnt/backup")
 
-    with user.books("degrees", "--back hands over while the Swarm rolls out the earlier variables"):
+    with user.books("kelvin", "--back hands over while the Swarm rolls out the earlier variables"):
         user.type("echo TARIFF=0.31 >deploy.env; fogfun deploy; rm deploy.env")
         output = user.expect("fogfun deploy --back", "is active now")
         assert output.index("is active now") < output.index("start the new version"), output
 
     new_card_without_share(user, nas)
+
+
+def remount(user: User, nas: Nas) -> None:
+    for name in NAMES:
+        user.type(f"ssh root@{name} '! grep /mnt/backup /proc/mounts || umount -cfl /mnt/backup'")
+    nas.mount(*user.site.lan.engines)
 
 
 def assert_all_run(user: User) -> None:

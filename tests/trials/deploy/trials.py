@@ -220,6 +220,9 @@ def classes(site: Site, release: Release) -> None:
     user.broker = OF_STACK
     with user.books("°C", "a folder with nothing but app.py runs in a Swarm"):
         user.expect("fogfun deploy", "already")
+    user.edit("count", "tally")
+    user.expect("fogfun deploy --dry-run", "warning: app.py", "count")
+    user.edit("tally", "count")
     way_back(user, "°C")
 
     # No device can send while the broker's board is away.

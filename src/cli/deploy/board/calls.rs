@@ -84,6 +84,8 @@ pub(crate) enum Change<'c> {
     Users(&'c str),
     /// Creates this snapshot directory, and makes it writable for the node.
     CreatePlace(&'c str),
+    /// Restarts the node's container if this snapshot directory is dead inside it.
+    DropMount(&'c str),
     /// Unpacks the bundle from standard input, and prepares the snapshot directory. That must be writable
     /// only if it is new, so that an unreachable network share does not block the deployment of a fix.
     Stage {
@@ -165,6 +167,7 @@ impl Change<'_> {
             Self::Upgrade => line_of(&["upgrade"]),
             Self::Users(name) => line_of(&["set_users", name]),
             Self::CreatePlace(path) => line_of(&["create_place", path]),
+            Self::DropMount(path) => line_of(&["drop_mount", path]),
             Self::Stage { snapshots, is_new_place, baseline, staging } => {
                 let age = if is_new_place { "new" } else { "known" };
                 let program = staging.program.map_or("", Slot::name);

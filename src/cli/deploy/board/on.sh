@@ -47,6 +47,7 @@ logs() {
         service_log "$@"
     else
         echo "This machine has neither FogFun's service nor a container of its stack." >&2
+        [ ! -d /opt/fogfun/deploy/current ] || echo "\`fogfun status --on\` says why its node does not start." >&2
         return 3
     fi
 }

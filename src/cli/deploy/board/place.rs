@@ -17,6 +17,8 @@ pub(crate) struct Place {
     pub(crate) is_in_fstab: bool,
     /// Whether Docker or systemd would start no node, because the path has failed.
     pub(crate) blocks_start: bool,
+    /// Whether the node's container still has a dead share that the board has unmounted.
+    pub(crate) has_dead_mount: bool,
 }
 
 #[derive(PartialEq, Eq)]
@@ -48,6 +50,7 @@ impl Place {
             mount,
             is_in_fstab: fact("in-fstab").is_some(),
             blocks_start: fact("blocks-start").is_some(),
+            has_dead_mount: fact("dead-mount").is_some(),
         }
     }
 

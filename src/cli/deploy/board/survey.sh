@@ -144,14 +144,22 @@ failure_of() {
     esac
 }
 
-# survey_place PATH
+# has_dead_mount PATH: a container keeps the mount with which it has started, even after the board's unmount.
+has_dead_mount() {
+    local process
+    process=$(docker inspect --format '{{.State.Pid}}' "$(container)" 2>/dev/null) || return
+    [ "$(failure_of "/proc/$process/root$1")" ]
+}
+
+# survey_place PATH: `start_needs` is a back end's, so `--on` runs without it.
 survey_place() {
     failure=$(failure_of "$1")
     if [ "$failure" ]; then
         fact failure "$failure"
-        ! start_needs "$1" || fact blocks-start yes
+        ! has start_needs || ! start_needs "$1" || fact blocks-start yes
     else
         [ ! -e "$1" ] || fact exists yes
+        ! has_dead_mount "$1" || fact dead-mount yes
         fact real-path "$(realpath -m "$1")"
         content /etc/fstab | while read -r device target _ || [ "$device" ]; do
             [[ $device = '#'* || $target != /?* || $1/ != "${target%/}"/* ]] || fact in-fstab yes

@@ -13,6 +13,7 @@ use fogfun_process::clock::wall_ms;
 use self::address::Address;
 use super::board::calls::Call;
 use super::board::facts::{Facts, Role};
+use super::board::place::Place;
 use super::board::ssh::{Errors, Input, Ssh, SshError, is_named};
 use super::console::Console;
 use crate::cli::arguments::{ClusterCommand, Command, STANDARD_STREAM, SnapshotCommand, StateCommand};
@@ -52,6 +53,11 @@ pub(super) fn run(board: &str, mut command: Command, words: &[&str]) -> Result<E
             let missing =
                 || format!("{} writes no periodic snapshots: name a directory to list", board.login);
             let place = board.deployed.snapshots.as_deref().ok_or_else(missing)?;
+            if place.starts_with('/')
+                && let Some(failure) = Place::survey(&session.ssh, &board, place)?.failure(&board)
+            {
+                return Err(failure.into());
+            }
             session.run(&board, &with(&words, &[place]), Input::None)
         }
         Target::Advice => session.advise(&board, &words),
@@ -354,8 +360,8 @@ fn why_no_node(board: &Facts) -> String {
     };
     if let Some(place) = board.deployed.snapshots.as_ref().filter(|place| place.starts_with('/')) {
         text += &format!(
-            "\nIf the share for {place} fails or hangs, Docker cannot start the node. Then repair or unmount it, \
-             or run `fogfun deploy --unset snapshots`."
+            "\nIf the share for {place} fails or hangs, Docker cannot start the node. Then repair or \
+             unmount it, or run `fogfun deploy --unset snapshots`."
         );
     }
     text

@@ -74,7 +74,7 @@ impl Rollout<'_> {
                 Ok(()) => {}
                 Err(Halt::Paused(why)) => return Err(Halt::Paused(format!("{why}\n{AGAIN}"))),
                 // A failed clean-up causes no rollback, because all boards run the same version by now.
-                Err(Halt::Failed(why)) if matches!(step.action, Action::Finish) => {
+                Err(Halt::Failed(why)) if matches!(step.action, Action::Finish | Action::DropMount) => {
                     return Err(Halt::Paused(format!("{why}\n{AGAIN}")));
                 }
                 Err(Halt::Failed(why)) => {
@@ -112,7 +112,7 @@ impl Rollout<'_> {
         if matches!(step.action, Action::Stage) && self.settings.mode.properties().stages_side_by_side {
             return self.stage_side_by_side(&step.boards);
         }
-        if !matches!(step.action, Action::Upgrade | Action::Switch | Action::Revert) {
+        if !matches!(step.action, Action::Upgrade | Action::Switch | Action::DropMount | Action::Revert) {
             return step.boards.iter().try_for_each(|&board| self.act(step.action, board));
         }
         // The roles are read again before each restart, because another board may have become active.
@@ -152,6 +152,7 @@ impl Rollout<'_> {
             Action::Replace => self.replace(at),
             Action::Await => self.await_ready(board),
             Action::Finish => self.change(board, Change::Finish(&self.versions(board)?.retirement())),
+            Action::DropMount => self.restart(at, Change::DropMount(snapshots.unwrap_or_default())),
             Action::Revert if self.may_return(board)? => self.restart(at, Change::Revert),
             Action::Revert => Ok(()),
             Action::OfBackend(action) => action.run(self, board),

@@ -17,6 +17,7 @@ use crate::cli::deploy::application::release::Files;
 use crate::cli::deploy::application::users::{UserList, UserLists};
 use crate::cli::deploy::board::facts::{Facts, Node, Role, active, newest};
 use crate::cli::deploy::settings::Settings;
+use crate::cli::deploy::shares::Shares;
 
 /// What the boards are to run.
 #[derive(Default)]
@@ -52,6 +53,7 @@ pub(crate) enum Action {
     Replace,
     Await,
     Finish,
+    DropMount,
     Revert,
     OfBackend(&'static dyn BackendAction),
 }
@@ -158,6 +160,16 @@ pub(crate) fn steps(settings: &Settings, goal: &Goal, files: &Files, boards: &[F
     steps
 }
 
+/// Adds the steps after which the nodes can write snapshots again. A restart for a dead mount comes last,
+/// because one for a new version makes it unnecessary.
+pub(crate) fn with_shares(others: Vec<Step>, plan: &Plan<'_>, shares: &Shares<'_>) -> Vec<Step> {
+    let mut steps = Vec::new();
+    steps.extend(plan.step(Action::CreatePlace, |_, board| shares.is_created_again_by(board, plan.settings)));
+    steps.extend(others);
+    steps.extend(plan.step(Action::DropMount, |_, board| shares.has_dead_mount(board)));
+    steps
+}
+
 /// The inputs from which the steps are planned.
 pub(crate) struct Plan<'p> {
     pub(crate) settings: &'p Settings,
@@ -167,7 +179,7 @@ pub(crate) struct Plan<'p> {
 }
 
 impl<'p> Plan<'p> {
-    fn new(settings: &'p Settings, goal: &'p Goal, boards: &'p [Facts]) -> Self {
+    pub(crate) fn new(settings: &'p Settings, goal: &'p Goal, boards: &'p [Facts]) -> Self {
         Self { settings, goal, boards, newcomers: newcomers(settings, boards) }
     }
 
@@ -290,6 +302,7 @@ impl Action {
             Self::Switch => "start the new version",
             Self::Replace => "replace the lost board",
             Self::Await => "wait until it is ready",
+            Self::DropMount => "make the node let go of the dead share",
             Self::Finish => "clean up",
             Self::Revert if !files.programs.is_empty() => {
                 "roll back the failed update, unless the new binary has already run"

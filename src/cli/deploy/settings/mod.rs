@@ -214,8 +214,8 @@ fn conflict(arguments: &Deploy) -> Option<&'static str> {
         || arguments.unset.iter().any(|name| name != SNAPSHOTS);
     if arguments.back && changes_more {
         Some(
-            "--back changes only the application: leave out --snapshots, --replicas, --release, --restore and \
-             --unset, except --unset snapshots",
+            "--back changes only the application: leave out --snapshots, --replicas, --release, --restore \
+             and --unset, except --unset snapshots",
         )
     } else if arguments.restore.is_some() && !arguments.without.is_empty() {
         Some("--restore needs all boards, because a missing one may still have the old state")

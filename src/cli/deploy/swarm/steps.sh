@@ -132,6 +132,13 @@ copy() {
 
 create_place() { prepare_place 10001 "$1" new; }
 
+# drop_mount PLACE
+drop_mount() {
+    has_dead_mount "$1" || return 0
+    can_start current
+    stop
+}
+
 # stage PLACE new|known PROGRAM save|leave BASELINE UNPROVEN...: calls.rs explains the words.
 stage() {
     resume
@@ -170,7 +177,7 @@ unmount_hung_share() {
     while [ "$share" ] && ! grep -qF " $share " /proc/mounts; do share=${share%/*}; done
     [ "$share" ] || return 0
     umount --no-canonicalize --force --lazy "$share"
-    echo "Unmounted $share, because Docker was waiting for it. Mount it again when it works."
+    echo "Unmounted $share on $login, because Docker was waiting for it. Mount it again when it works."
 }
 
 # with_snapshot WORD...: runs the command `snapshot`.
