@@ -63,6 +63,7 @@ def fridge_on_five_boards(user: User) -> None:
     nas.mount(*user.site.lan.engines)
     run("git", "clone", CLONE, user.laptop.home / "fogfun")
     change_folder, deploy = commands("fridge.md", "Deploy", 1)
+    user.expect(f"cd fogfun; {deploy.line}", "FogFun's own sources", "examples/fridge/boards", code=1)
     # The laptop's commands run in the folder `home`.
     user.type(f"cd fogfun; {change_folder.line}; ln -s $PWD ~/home")
     output = user.expect(deploy.line, "with cross", "Deployed.")
@@ -80,6 +81,15 @@ def fridge_on_five_boards(user: User) -> None:
 
     until("a snapshot", nas.snapshots, seconds=PATIENCE_SECONDS)
     claim("the Fridge runs on five boards beside Mosquitto, and one of them writes a snapshot")
+
+    # These boards are chroots, in which `systemctl` succeeds even for a service that does not exist.
+    user.type("ssh root@cellar ln -sf false /usr/bin/systemctl")
+    user.type("ssh root@cellar mv /run/docker.sock /run/docker.away")
+    user.expect("fogfun logs --on cellar | cat", "`fogfun status --on` says why")
+    status = user.expect("fogfun status --on cellar", "docker.sock", code=1)
+    assert "--unset snapshots" not in status, status
+    user.type("ssh root@cellar mv /run/docker.away /run/docker.sock")
+    claim("a board whose Docker does not answer says so, and does not blame its share")
 
     user.edit("fridge/{caller.id}/alarm", "alarm/{caller.id}", "module.yaml")
     user.type("fogfun deploy")
