@@ -59,6 +59,7 @@ class Extension(NamedTuple):
     takes_partial_reply: bool
     zone: Zone | None
     limits: Limits | None
+    removes_rejection: bool
 
 
 class CallContext(UserFacingContext):
@@ -74,6 +75,7 @@ class CallContext(UserFacingContext):
         "argument",
         "has_ended",
         "headers",
+        "rejection",
         "sent",
         "states_before",
         "unawaited",
@@ -107,6 +109,8 @@ class CallContext(UserFacingContext):
         self.unawaited: CodeType | None = None
         # For each answer that a class could not read: who was asked, and the reason.
         self.unread: tuple[tuple[str, str], ...] = ()
+        # The `Reject` of a continuation whose message this call has sent.
+        self.rejection: Exception | None = None
 
     @property
     def address(self) -> SdkAddress:
@@ -129,6 +133,11 @@ class CallContext(UserFacingContext):
     @property
     def limits(self) -> Limits | None:
         return self._extension.limits
+
+    @property
+    def node_removes_rejection(self) -> bool:
+        """Whether the node stores the dead letter of a continuation without its key `rejection`."""
+        return self._extension.removes_rejection
 
     @property
     def state_names(self) -> frozenset[str]:

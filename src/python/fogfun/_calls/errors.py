@@ -31,6 +31,10 @@ class Reject(Exception):
     __module__ = "fogfun"
 
 
+class EarlierReject(Reject):
+    """Repeats the summary of a `Reject` that an earlier call has caught."""
+
+
 class Skipped:
     """What a function returns for a record that lacks a field. The reply tells the node of it."""
 
@@ -64,6 +68,9 @@ def report_unused(typename: str, state: str, attribute: str) -> None:
 
 def report(error: BaseException) -> bytes:
     """Returns the summary for the node. Prints the traceback too, unless it is known or a rejection's."""
+    if isinstance(error, EarlierReject):
+        return str(error).encode()
+
     summary, whole = explain(error)
     if not isinstance(error, Reject) and _is_new(error, traceback.walk_tb(error.__traceback__)):
         print(whole, file=sys.stderr)

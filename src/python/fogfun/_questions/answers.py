@@ -6,6 +6,7 @@
     ticket is open? ◀───── timeout (a timer)
     the last answer closes the ticket, and the continuation runs
     if that fails: ─── continuation (to itself) ─▶ attempts and a dead letter, as for any message
+    if it rejects: ─── the same, with `rejection` ▶ a dead letter, without running again
 
 Invariants:
 - Only the call that closes a ticket runs or sends its continuation. So that runs exactly once.
@@ -21,7 +22,7 @@ import inspect
 from functools import partial
 from typing import Any, Awaitable, Callable, Sequence
 
-from .._calls.errors import Reject, Skipped, report
+from .._calls.errors import EarlierReject, Reject, Skipped, report
 from .._calls.sending import send
 from .._classes.members import Members
 from .._classes.methods import Arguments, Method
@@ -63,7 +64,7 @@ class Answers:
         if typename == QUESTION:
             return self._on_question(context, content)
         if typename == CONTINUATION:
-            return self._continue(context, content, _raise)
+            return self._on_continuation(context, content)
         if not self._members.has_questions:
             raise Reject(
                 f"{self._members.cls.__name__} has lost the continuation of a question that was open: put it"
@@ -133,6 +134,12 @@ class Answers:
         answers = question["answers"]
         answers[:] = [{"failure": TIMED_OUT} if answer is None else answer for answer in answers]
         return self._close(context, questions, question)
+
+    def _on_continuation(self, context: Any, question: dict[str, Any]) -> Any:
+        # A caller that leaves the key in the message could never retry it.
+        if "rejection" in question and context.node_removes_rejection:
+            raise EarlierReject(question["rejection"])
+        return self._continue(context, question, _raise)
 
     def _close(self, context: Any, others: OpenQuestions, question: dict[str, Any]) -> Any:
         others.store()
@@ -254,14 +261,31 @@ def _is_operator(reply: dict[str, Any]) -> bool:
 def _send_continuation(context: Any, question: dict[str, Any], error: Exception) -> None:
     own = context.address
     answers = question["answers"]
+    if isinstance(error, Reject):
+        context.rejection = error
+        question = _with_rejection(context, question, error)
+
     # The last answer has never been in the state, so it may not fit a message beside the others.
-    if context.limits and len(CONTINUATION) + len(state_json(question)) > context.limits.value_bytes:
+    if not _fits_message(context, question):
         largest = max(range(len(answers)), key=lambda number: len(state_json(answers[number])))
         answers[largest] = too_large(answers[largest])
     context.send(LazyMessage(own.typename, own.id, Value(CONTINUATION, True, state_json(question))))
     reply = question.get("reply")
     if reply and _is_client(reply) and isinstance(error, Reject):
         context.send(LazyMessage(CLIENT, reply["to"][1], _REQUEST_FAILED))
+
+
+def _with_rejection(context: Any, question: dict[str, Any], error: Reject) -> dict[str, Any]:
+    """The node expects `rejection` as the first key. A reason for which there is no room is left out."""
+    if not context.node_removes_rejection:
+        return question
+
+    rejected = {"rejection": report(error).decode(), **question}
+    return rejected if _fits_message(context, rejected) else {"rejection": "Reject", **question}
+
+
+def _fits_message(context: Any, question: dict[str, Any]) -> bool:
+    return not context.limits or len(CONTINUATION) + len(state_json(question)) <= context.limits.value_bytes
 
 
 def _raise(error: Exception) -> None:

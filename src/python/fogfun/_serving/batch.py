@@ -2,7 +2,8 @@
 
     ToFunction           100 batch: 1 target, 2 state (1 name, 2 value), 3 invocation, 1000 extension
     extension            1 the node takes a partial reply, 2 name of the time zone, 3 its rules,
-                         4 and 5 the limits on one state and on all states of an id
+                         4 and 5 the limits on one state and on all states of an id,
+                         7 the node removes `rejection` from the dead letter of a continuation
     invocation           1 caller, 2 argument, 1000 the headers of a record
     FromFunction         100 result, see `_calls.effects`
                          1000 stop: 1 messages handled, 2 the next one's error, 3 it is a rejection
@@ -76,6 +77,7 @@ class Handler:
         self._bound = bound_functions(functions)
         self._clock = clock
         self.on_skipped: Callable[[str], None] = show_skipped
+        self.on_rejection: Callable[[Exception], None] = lambda _: None
         watch_coroutines()
 
     def is_async(self) -> bool:
@@ -161,6 +163,8 @@ class Handler:
                 effects.add(context, specs)
                 if context.unread:
                     unread += _unread(handled, context.unread)
+                if context.rejection is not None:
+                    self.on_rejection(context.rejection)
             except BaseException as error:
                 if forks.is_child:
                     forks.end_child(error)
@@ -294,7 +298,7 @@ def _read_extension(encoded: bytes) -> Extension:
     parts = dict(fields(encoded))
     zone = Zone(parts[2].decode(), parts.get(3, b"")) if 2 in parts else None
     limits = Limits(parts[4], parts[5]) if 4 in parts else None
-    return Extension(bool(parts.get(1)), zone, limits)
+    return Extension(bool(parts.get(1)), zone, limits, bool(parts.get(7)))
 
 
 def _read_address(encoded: bytes) -> AddressParts:

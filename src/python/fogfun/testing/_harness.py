@@ -26,7 +26,7 @@ from .._checks.review import warn_of_unserved
 from .._classes.fields import ANNOUNCE
 from .._classes.methods import CALL
 from .._classes.parameters import REQUEST
-from .._questions.answers import CLIENT
+from .._questions.answers import CLIENT, CONTINUATION
 from .._questions.asking import QUESTION
 from .._serving.batch import Handler, bound_functions
 from .._values.states import JSON_TYPE, check_keys
@@ -67,6 +67,9 @@ class Harness:
         self._has_started = False
         self._is_catching_up = False
         self._skipped: List[str] = []
+        self._caught: List[Exception] = []
+        # For the waiting message of each rejected continuation, the error that it raises instead of running.
+        self._rejections: Dict[Message, Exception] = {}
         self._clock = Clock()
         self._states: Dict[Address, Dict[str, TypedValue]] = {}
         self._waiting: List[Tuple[Message, Address]] = []
@@ -95,6 +98,7 @@ class Harness:
             self._module.check_targets(functions)
         self._handler = Handler(functions, lambda: self._unix_ms() / 1000)
         self._handler.on_skipped = self._skipped.append
+        self._handler.on_rejection = self._caught.append
         self._bound = bound_functions(functions)
         self._classes = classes_of(functions) if isinstance(functions, App) else {}
 
@@ -423,6 +427,8 @@ class Harness:
         return sorted(address for address in with_state if address[0] in targets)
 
     def _pass_on(self, message: Message, sender: Address, headers: bytes = b"") -> Effects:
+        if message in self._rejections:
+            raise self._rejections.pop(message)
         return self._call(message, sender, headers) if self._is_here(message.target_typename, sender[0]) else Effects()
 
     def _is_here(self, function: str, sender: str) -> bool:
@@ -439,6 +445,7 @@ class Harness:
         _rules.check_specs(specs)
         states = self._live_states(address)
         extension = _extension(self._zone, self._body_bytes_max(address[0]))
+        self._caught.clear()
         result = self._exchange(address[0], _request(message, caller, headers, specs, states, extension))
         _rules.check_result(result, self._module)
         _rules.check_total(states, result.state_mutations, self._body_bytes_max(address[0]))
@@ -449,6 +456,8 @@ class Harness:
         self._clock.apply(address, specs, result)
         _store(result.state_mutations, states)
         self._waiting += [(message, address) for message in messages]
+        continuations = (message for message in messages if message.value_typename() == CONTINUATION)
+        self._rejections.update(zip(continuations, self._caught))
         # As in the node, a record that cannot be published does not undo the call.
         effects = _effects(result)
         for sent in result.outgoing_egresses:

@@ -35,6 +35,7 @@ class Node:
     def __init__(self, *edits: tuple[str, str], limits: Sizes | None = None) -> None:
         self.app = load(SHOP, *edits)
         self.limits = limits
+        self.removes_rejection = True
         self.states = {"note": to_typed_value(StringType, "a note"), "_questions": None}
         self.tickets: list[str] = []
         self.notes: dict[int, Any] = {}
@@ -72,6 +73,8 @@ class Node:
             invocations=[{"caller": address(*caller), "argument": value}],
         )
         extension = b"\x08\x01"
+        if self.removes_rejection:
+            extension += b"\x38\x01"
         if self.limits:
             extension += b"\x20" + varint(self.limits[0]) + b"\x28" + varint(self.limits[1])
         return field(b"\xa2\x06", batch.SerializeToString() + field(b"\xc2\x3e", extension))
@@ -209,3 +212,33 @@ class Limits(unittest.TestCase):
         [sent] = node.answer(0, value="a" * 500).outgoing_messages
         expected = [{"failure": "too large", "bytes": 513}, {"value": "b"}]
         self.assertEqual(content_of(sent.argument)["answers"], expected)
+
+
+class Rejections(unittest.TestCase):
+    def rejected(self, node: Node) -> Any:
+        """Returns the message of a continuation that has rejected, and would succeed if it ran again."""
+        node.app = load(SHOP, ('self.log(f"{tag}{self.note}{answer}")', "raise Reject('no' * 150)"))
+        node.call("place", 2)
+        [sent] = node.answer(-1, value=2).outgoing_messages
+        node.app = load(SHOP)
+        return content_of(sent.argument)
+
+    def test_the_message_repeats_the_reason_until_the_node_removes_its_first_key(self) -> None:
+        node = Node()
+        message = self.rejected(node)
+        with self.assertRaisesRegex(Reject, r"^fogfun.Reject: (no)+ \(.*in reserved"):
+            node.send("continuation", message, ORDER)
+
+        del message[next(iter(message))]
+        self.assertEqual(log_of(node.send("continuation", message, ORDER)), ["a note2"])
+
+    def test_an_older_node_can_still_retry_the_message(self) -> None:
+        node = Node()
+        message = self.rejected(node)
+        node.removes_rejection = False
+        self.assertEqual(log_of(node.send("continuation", message, ORDER)), ["a note2"])
+        self.assertNotIn("rejection", self.rejected(node))
+
+    def test_a_long_reason_displaces_no_answer(self) -> None:
+        message = self.rejected(Node(limits=(300, AMPLE)))
+        self.assertEqual((message["rejection"], message["answers"]), ("Reject", [{"value": 2}]))

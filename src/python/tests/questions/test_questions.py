@@ -1,4 +1,4 @@
-"""Questions between objects. P1 to P8 are the schedules of docs/internals/protocols/questions.md."""
+"""Questions between objects. P1 to P9 are the schedules of docs/internals/protocols/questions.md."""
 
 from __future__ import annotations
 
@@ -194,15 +194,36 @@ class Schedules(unittest.TestCase):
             ("count: int) -> int", "count: int) -> str"),
             ("return self.taken", "return 'x' * 100_000"),
             ("list[int | Failed]", "list[str | Failed]"),
-            ('self.log(tag + ",".join(map(str, answers)))', "raise Reject(sum(map(bool, answers)))"),
+            ('self.log(tag + ",".join(map(str, answers)))', "raise ValueError(sum(map(bool, answers)))"),
         )
-        with self.assertRaisesRegex(Reject, "^2$"):
+        with self.assertRaisesRegex(ValueError, "^2$"):
             shop.call(*ORDER, "place_all", ["a", "b", "c"])
         self.assertEqual((shop.open(), shop.timeouts()), ({}, []))
 
     def test_p8_a_question_is_refused_if_the_state_has_no_room_for_its_failures(self) -> None:
         with self.assertRaisesRegex(Reject, "exceed the limits on its state"):
             Shop().begin("place_all", ["a"] * 1000, "x" * 230_000)
+
+    def test_p9_a_continuation_that_rejects_runs_again_only_as_a_retried_dead_letter(self) -> None:
+        logs = 'self.log(f"{tag}{self.note}{answer}")'
+        edits = [
+            (logs, f"if not self.note: raise TooEarly\n        {logs}"),
+            ("app =", "class TooEarly(Reject): pass\napp ="),
+        ]
+        for form in ["    def ", "    async def "]:
+            shop = Shop(*edits, ("    def ", form))
+            shop.begin("place", 2)
+            shop.step(), shop.step()
+            shop.set_state(*ORDER, "note", "later ")
+
+            [dead_letter] = shop._waiting
+            with self.assertRaises(Reject) as caught:
+                shop.step()
+            self.assertEqual(type(caught.exception).__name__, "TooEarly")
+            self.assertEqual((shop.open(), shop.timeouts()), ({}, []))
+
+            shop._waiting.append(dead_letter)
+            self.assertEqual(logged(shop.deliver()), ["later 2"])
 
     def test_questions_that_an_earlier_version_has_stored_go_on(self) -> None:
         shop = Shop()
