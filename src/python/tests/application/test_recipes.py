@@ -9,7 +9,7 @@ from fogfun.testing import Harness
 from tests.support import ROOT, load
 
 GUIDE = ROOT / "docs/guide"
-NAMES = ["recipes.md", "http-egress.md"]
+NAMES = ["recipes.md", "http-egress.md", "python.md"]
 PAGES = "".join((GUIDE / name).read_text(encoding="utf-8") for name in NAMES)
 LEAK = "Sending results over HTTP"
 FORECAST = "An answer from a web service"
@@ -96,6 +96,14 @@ class Recipes(unittest.TestCase):
         harness.call("home/plug", "new", "assign", "fridge")
         self.assertEqual(report("old", 20) + report("new", 0.25, 0.75), [2.5])
 
+    def test_a_dip_or_a_reset_of_the_assigned_plug_is_not_consumption(self) -> None:
+        for readings, expected in [([500, 501, 0.01, 502], 2), ([500, 501, 0, 0.25, 1], 1.75)]:
+            harness = harness_of("A new device with the old history")
+            harness.call("home/plug", "x", "assign", "fridge")
+            for kwh in readings:
+                harness.publish("zigbee2mqtt/x/plug", {"energy": kwh})
+            self.assertEqual(harness.state("home/appliance", "fridge", "total"), expected, readings)
+
     def test_a_record_without_a_reading_adds_no_energy(self):
         steps = [{"energy": 10}, *without_a_reading("energy"), {"energy": 10.5}]
         self.assertEqual(published("Energy per day", steps), [[0]] + [[]] * (len(steps) - 2) + [[0.5]])
@@ -150,6 +158,37 @@ class Recipes(unittest.TestCase):
                 effects = [harness.publish(TOPICS[title], record) for record in records]
             effects.append(harness.advance(1))
             self.assertEqual([value for each in effects for _, value in each.egress], expected, title)
+
+    def test_a_device_gets_at_most_the_last_of_its_queued_commands(self) -> None:
+        clicks = ["OFF", "ON", "OFF", "OFF", "ON"]
+        for title, topic, records, expected in [
+            ("A command that the device confirms", "home/x/set", clicks, [{"state": "ON"}]),
+            ("A debounce", "contacts/x", clicks, ["ON"]),
+            ("A wake-up time that the user sets", "home/x/wake/set", ["06:05", "06:08"], []),
+            (PAUSE, TOPICS[PAUSE], [{"humidity": 80}, {"humidity": 40}], []),
+        ]:
+            harness = harness_of(title, datetime(2027, 1, 11, 6))
+            with harness.downtime(600) as overdue:
+                effects = [harness.publish(topic, record) for record in records]
+            effects += [overdue, harness.advance(5)]
+
+            results = [result for each in effects for result in each.published]
+            commands = [value for to, value in results if not to.startswith("home/")]
+            self.assertEqual(commands, expected, title)
+
+    def test_two_switches_that_follow_each_other_come_to_rest_only_with_the_check(self) -> None:
+        source = block("Set a timer", "python")
+        for check, flickers in [("self.record.queued", False), ("False", True)]:
+            harness = Harness(load(source, ("self.record.queued", check)))
+            with harness.downtime(600):
+                effects = [harness.publish("stairs/x/upper", state) for state in ["ON", "OFF"]]
+            effects.append(harness.advance(1))
+
+            # Each switch reports the state that it was sent.
+            for _ in range(10):
+                commands = [command for each in effects for command in each.published]
+                effects = [harness.publish(topic[: -len("/set")], state) for topic, state in commands]
+            self.assertEqual(bool(effects), flickers)
 
     def test_a_record_that_has_waited_in_the_node_switches_nothing_on(self) -> None:
         harness = harness_of("A motion light")
