@@ -26,6 +26,7 @@ fn wake(context: &mut Context<'_>, text: &str) -> Result<(), FunctionError> {
             .iter()
             .try_for_each(|side| context.send(address("test/a", &format!("{}{side}", own.id())), text)),
         "own timer" => context.send_after(DELAY, own.clone(), "leaf"),
+        "tomorrow" => context.send_after(Duration::from_hours(24), own.clone(), "leaf"),
         _ => Ok(()),
     }
 }
@@ -135,6 +136,22 @@ fn a_burst_of_timers_for_a_slow_function_delays_no_timer_of_another() {
         assert_eq!(ear.take(), ["valve 1", "valve 2"], "{workers}");
         assert!(bench.status(0).messages_delayed > 100);
     }
+}
+
+#[test]
+fn a_timer_set_during_a_burst_is_on_time_although_tomorrows_is_pending() {
+    let ear = Ear::default();
+    let mut bench = in_burst_of_timers(1, &ear);
+    bench.send(&address("test/a", "report"), "tomorrow");
+    bench.live();
+    follow_timeouts(&mut bench, DELAY);
+
+    bench.send(&address("test/a", "valve"), "open");
+    bench.live();
+    follow_timeouts(&mut bench, DELAY);
+
+    assert_eq!(ear.take(), ["valve 1", "valve 2"]);
+    assert!(bench.status(0).messages_delayed > 100);
 }
 
 #[test]

@@ -15,14 +15,20 @@ use super::bench::*;
 
 static NAME: TypeName = TypeName::from_static("test/idle");
 
-/// An egress that notes each call. Its one timeout is an hour after the start.
-#[derive(Clone, Default, Debug)]
+/// An egress that notes each call. Its one timeout is some `hours` after the start.
+#[derive(Clone, Debug)]
 struct Probe {
+    name: TypeName,
+    hours: u64,
     calls: Arc<Mutex<Vec<&'static str>>>,
     due: Option<Instant>,
 }
 
 impl Probe {
+    fn new(name: TypeName, hours: u64) -> Self {
+        Self { name, hours, calls: Arc::default(), due: None }
+    }
+
     fn note(&self, call: &'static str) {
         self.calls.lock().unwrap().push(call);
     }
@@ -34,7 +40,7 @@ impl Probe {
 
 impl ConnectorConfig for Probe {
     fn name(&self) -> &TypeName {
-        &NAME
+        &self.name
     }
 
     fn role(&self) -> ConnectorRole {
@@ -46,10 +52,8 @@ impl ConnectorConfig for Probe {
     }
 
     fn open(self: Arc<Self>, now: Instant, _: Opening<'_>) -> Box<dyn Connector> {
-        Box::new(Self {
-            calls: Arc::clone(&self.calls),
-            due: Some(now + embassy_time::Duration::from_secs(3_600)),
-        })
+        let due = now + embassy_time::Duration::from_secs(self.hours * 3_600);
+        Box::new(Self { due: Some(due), ..Self::clone(&self) })
     }
 }
 
@@ -91,7 +95,7 @@ fn handle(bench: &mut Bench, text: &'static str) {
 /// Returns a node that has committed once since its start.
 fn idle() -> (Bench, Probe) {
     let sender = || module(|context, text| if text == "send" { context.egress(&NAME, "x") } else { Ok(()) });
-    let probe = Probe::default();
+    let probe = Probe::new(NAME.clone(), 1);
     let mut bench = Bench::new(1, limits(), sender());
     bench.restart_with_kind(sender(), probe.clone());
     handle(&mut bench, "count");
@@ -107,6 +111,27 @@ fn an_idle_egress_is_not_called_until_its_timeout() {
     assert_eq!(probe.take_calls(), [""; 0]);
     bench.pass_time(Duration::from_secs(3_600));
     assert!(probe.take_calls().contains(&"timeout"));
+}
+
+#[test]
+fn of_two_sleeping_egresses_the_earlier_timeout_wakes_the_worker() {
+    let silent = || module(|_, _| Ok(()));
+    let later = Probe::new(TypeName::from_static("test/later"), 2);
+    let earlier = Probe::new(TypeName::from_static("test/earlier"), 1);
+    let mut bench = Bench::new(1, limits(), silent());
+    bench.restart_with_kind(silent(), later.clone());
+    bench.restart_with_kind(silent(), earlier.clone());
+    bench.pass_time(Duration::from_millis(3_599_999));
+    // This commit puts both to sleep.
+    handle(&mut bench, "count");
+    assert!(!bench.is_timeout_due());
+
+    bench.now += embassy_time::Duration::from_millis(1);
+    assert!(bench.is_timeout_due());
+
+    bench.pass_time(Duration::ZERO);
+    assert!(earlier.take_calls().contains(&"timeout"));
+    assert!(!later.take_calls().contains(&"timeout"));
 }
 
 #[test]

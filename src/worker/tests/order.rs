@@ -256,8 +256,8 @@ fn o6_expired_dropped_or_damaged_results_hold_up_no_other() {
     }
 }
 
-#[test]
-fn o6_a_result_that_waits_for_the_clock_is_not_overtaken() {
+/// The node has restarted without a clock and has connected. Of its results 0 to 2, result 1 can expire.
+fn waiting_for_the_clock() -> Linked {
     let mut plant = start(&yaml(DEFAULT).replace("out/valve", "out/valve, giveUpAfter: 1 h"));
     let clock =
         WallClock { at: plant.bench.now, unix_ms: 1_800_000_000_000, source: ClockSource::Synchronised };
@@ -266,6 +266,12 @@ fn o6_a_result_that_waits_for_the_clock_is_not_overtaken() {
     send(&mut plant, 0..3, |number| ["pump", "valve", "pump"][number]);
     plant.restart(1);
     plant.reconnect();
+    plant
+}
+
+#[test]
+fn o6_a_result_that_waits_for_the_clock_is_not_overtaken() {
+    let mut plant = waiting_for_the_clock();
     assert_eq!(heard(&plant), [0]);
     assert_eq!(problems(&mut plant), [""; 0]);
     plant.wait(MINUTE);
@@ -408,6 +414,41 @@ fn an_egress_uses_the_storage_that_the_others_do_not_need_and_their_sum_is_bound
     assert!(said.contains("2 egresses fill 100 % of their storage, and test/valve has the most"), "{said}");
     plant.reconnect();
     assert_eq!(heard(&plant), Vec::from_iter(0..180));
+}
+
+#[test]
+fn a_shared_outbox_keeps_qos_2_although_its_first_output_has_qos_1() {
+    let mut plant = start(&yaml(DEFAULT).replace("out/valve", "out/valve, qos: 1"));
+    plant.ignores_qos_2 = true;
+    send(&mut plant, 0..3, |_| "pump");
+    plant.wait(2 * MINUTE);
+    assert_eq!(plant.heard_on("out/pump"), numbers(0..0), "the session has fallen back to QoS 1");
+
+    plant.ignores_qos_2 = false;
+    plant.wait(2 * MINUTE);
+    assert_eq!(plant.heard_on("out/pump"), numbers(0..3));
+}
+
+#[test]
+fn an_output_that_can_expire_does_not_pause_the_functions() {
+    let mut plant = start(&yaml(DEFAULT).replace("out/valve", "out/valve, giveUpAfter: 1 h"));
+    for round in 0..7 {
+        send(&mut plant, round * 100..(round + 1) * 100, |_| "valve");
+    }
+
+    let status = plant.bench.status(0);
+    assert_eq!((status.messages_waiting, status.intake_closed), (0, None));
+}
+
+#[test]
+fn an_output_that_waits_for_the_clock_does_not_pause_the_functions() {
+    let mut plant = waiting_for_the_clock();
+    for round in 1..8 {
+        send(&mut plant, round * 100..(round + 1) * 100, |_| "pump");
+    }
+
+    let status = plant.bench.status(0);
+    assert_eq!((status.messages_waiting, status.intake_closed), (0, None));
 }
 
 #[test]

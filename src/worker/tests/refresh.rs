@@ -54,6 +54,43 @@ fn only_the_fixed_id_restores_a_topic_without_an_id() {
 }
 
 #[test]
+fn a_field_on_a_topic_that_the_application_subscribes_to_is_not_published_again() {
+    #[derive(Default, State)]
+    struct Bill {
+        sum: i64,
+    }
+    #[function("test/bill")]
+    impl Bill {
+        #[on("m/{id}/added")]
+        fn added(&mut self, value: i64) {
+            self.sum += value;
+        }
+    }
+    let mut home = Home::new(Version::Sensors.app().with::<Bill>(), "");
+    home.publish("in/a", "5");
+    assert!(home.retained.contains_key("m/a/added"));
+
+    home.forget();
+
+    let repeated = home::values(home.rest()).into_iter().map(|(topic, _)| topic);
+    assert_eq!(Vec::from_iter(repeated), ["m/a/total", "m/last"]);
+}
+
+#[test]
+fn an_announcement_that_an_object_answers_with_an_error_is_asked_for_again() {
+    let mut home = with_reading(Version::Sensors, "");
+    home.objects_fail = true;
+    home.restart(Version::UpTo25.app(), 1);
+    home.rest();
+    assert!(!home.retained.contains_key(LIMIT));
+
+    home.objects_fail = false;
+    home.restart(Version::UpTo25.app(), 1);
+    home.rest();
+    assert!(home.retained.contains_key(LIMIT));
+}
+
+#[test]
 fn a_control_waits_until_all_boards_know_announcements() {
     let mut home = with_reading(Version::Sensors, "");
     home.linked.bench.features = Features::before(Feature::Announcements);

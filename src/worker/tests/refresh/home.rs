@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fogfun_core::admin::objects::{Class, Declarations, ObjectAsk, ObjectRequest};
+use fogfun_core::admin::objects::{Class, Declarations, ObjectAnswer, ObjectAsk, ObjectRequest};
 use fogfun_core::admin::{AdminReply, AdminRequest};
 use fogfun_core::value::key_group::Placement;
 use fogfun_module::{Application, Module, REVIEW_MARK};
@@ -23,6 +23,8 @@ pub(super) struct Home {
     /// The payload of each topic that the broker retains.
     pub(super) retained: BTreeMap<String, String>,
     pub(super) refuses_reads: bool,
+    /// Whether the objects answer each request with an error.
+    pub(super) objects_fail: bool,
     /// How often the node has tried to read the retained values since its start.
     pub(super) reads: usize,
     pub(super) warnings: usize,
@@ -102,6 +104,7 @@ impl Home {
             classes,
             retained: BTreeMap::new(),
             refuses_reads: false,
+            objects_fail: false,
             reads: 0,
             warnings: 0,
             heard: Vec::new(),
@@ -215,6 +218,13 @@ impl Home {
     }
 
     fn ask(&mut self, request: &AdminRequest) -> AdminReply {
+        if self.objects_fail
+            && let AdminRequest::Objects { asks, .. } = request
+        {
+            let refusal = |_| ObjectAnswer { error: Some("it failed".to_owned()), ..ObjectAnswer::default() };
+            return AdminReply::Objects { answers: asks.iter().map(refusal).collect() };
+        }
+
         let bench = &mut self.linked.bench;
         let mut replies = Vec::new();
         for worker in request.workers(Placement::new(bench.workers.len())) {
