@@ -218,7 +218,7 @@ fn a_node_goes_on_from_a_released_directory() {
 #[test]
 fn names_of_released_versions_keep_working() {
     let binary = env!("CARGO_BIN_EXE_fogfun");
-    let commits = ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc", "0d7a165"];
+    let commits = ["251d80b", "638647f", "0b7a19d", "ef6d19e", "b7648e9", "8ab88cc", "0d7a165", "da97ada"];
     let names = commits.map(|commit| released(commit).join("names.txt"));
     let names = names.map(|path| std::fs::read_to_string(path).unwrap()).concat();
     let mut missing = parse_names(&names);
@@ -260,6 +260,8 @@ fn names_of_released_versions_keep_working() {
     while !missing.is_empty() {
         assert!(begin.elapsed() < PATIENCE, "{missing:#?}\n{}", node.log_tail());
         take_fields(&mut missing, "status", "", &node.status().0);
+        let boards = serde_json::from_slice(&node.command(&["cluster", "status", "--json"]).stdout);
+        take_fields(&mut missing, "cluster status", "", &boards.unwrap_or_default());
         take_metrics(&mut missing, metrics);
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -330,7 +332,7 @@ fn keys_of_released_versions_keep_working() {
 
 #[test]
 fn keys_of_later_releases_keep_working() {
-    for module in ["b7648e9/module.yaml", "8ab88cc/keys.yaml"] {
+    for module in ["b7648e9/module.yaml", "8ab88cc/keys.yaml", "da97ada/keys.yaml"] {
         let arguments = format!("check {}", released(module).display());
         let checked = run(env!("CARGO_BIN_EXE_fogfun"), &arguments);
         assert!(checked.status.success(), "{module}: {checked:?}");

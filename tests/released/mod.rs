@@ -100,3 +100,8 @@ mod commit_0d7a165 {
     #[path = "order/main.rs"]
     mod order;
 }
+
+#[path = "da97ada"]
+mod commit_da97ada {
+    mod names;
+}

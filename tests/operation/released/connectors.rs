@@ -29,6 +29,7 @@ fn states_timer_dead_letter_and_snapshot_are_whole() {
     assert_fridges_are_whole("b7648e9-fridges");
     assert_fridges_are_whole("8ab88cc-fridges");
     assert_fridges_are_whole("0d7a165-fridges");
+    assert_fridges_are_whole("da97ada-fridges");
 }
 
 fn assert_fridges_are_whole(archive: &str) {
@@ -61,6 +62,7 @@ fn a_persistent_session_and_retained_values_are_whole() {
     assert_listener_is_whole("b7648e9-listener");
     assert_listener_is_whole("8ab88cc-listener");
     assert_listener_is_whole("0d7a165-listener");
+    assert_listener_is_whole("da97ada-listener");
 }
 
 fn assert_listener_is_whole(archive: &str) {

@@ -14,15 +14,23 @@ use crate::support::publisher::{Pace, ToPublish, publish};
 use crate::support::subscriber::Subscriber;
 use crate::support::wire::{Qos, Version};
 
-/// The `Idempotency-Key` with which 0d7a165 sends the open question. With another key, the supplier would
-/// deliver twice.
-const KEY: &str = "8209854706ec64c1-1c-1-ffdb139e";
+const SAMPLES: [Sample; 2] = [
+    Sample { archive: "0d7a165-objects", key: "8209854706ec64c1-1c-1-ffdb139e" },
+    Sample { archive: "da97ada-objects", key: "51962a5886efd096-1c-1-ffdb139e" },
+];
 
 /// The Unix time of the first reading in the open window.
 const FIRST_READING_SECONDS: u64 = 1_780_000_000;
 const DAY_SECONDS: u64 = 86_400;
 
-/// A node on the sample, the port of its listener, and the requests that its supplier gets.
+struct Sample {
+    archive: &'static str,
+    /// The `Idempotency-Key` with which the sample's commit sends the open question. With another key, the
+    /// supplier would deliver twice.
+    key: &'static str,
+}
+
+/// A node on a sample, the port of its listener, and the requests that its supplier gets.
 struct Shelf {
     node: Node,
     port: u16,
@@ -30,9 +38,9 @@ struct Shelf {
 }
 
 impl Shelf {
-    fn start() -> Self {
+    fn start(archive: &str) -> Self {
         let mut node = Node::new(&example("released_shelf"), "", &["--page", "off"]);
-        unpack("0d7a165-objects", &node);
+        unpack(archive, &node);
         let port = free_port();
         let (web, requests) = serve(200, |_| "1200".to_owned());
         node.start_with(&[("PORT", &port.to_string()), ("SUPPLIER", &format!("http://127.0.0.1:{web}/"))]);
@@ -77,53 +85,62 @@ impl Shelf {
 
 #[test]
 fn fields_the_table_and_the_retained_value_are_whole() {
-    let mut shelf = Shelf::start();
-    shelf.assert_result("shelf/a/count", "1");
-    shelf.publish("show", &["now"]);
-    let expected = concat!(
-        "Shelf { count: 1, large: 18446744073709551615, kilos: 0.30000000000000004, open: true, ",
-        r#"label: "Süd", missing: None, since: Some(2026-05-28T20:26:40Z), bytes: [0, 255], "#,
-        r#"prices: {"tea": -3}, phase: Filled { by: "ann" } } [("rice", 2), ("tea", 7)]"#,
-    );
-    shelf.assert_result("out/a/fields", expected);
-    shelf.assert_healthy_and_stop();
+    for Sample { archive, .. } in SAMPLES {
+        let mut shelf = Shelf::start(archive);
+        shelf.assert_result("shelf/a/count", "1");
+        shelf.publish("show", &["now"]);
+        let expected = concat!(
+            "Shelf { count: 1, large: 18446744073709551615, kilos: 0.30000000000000004, open: true, ",
+            r#"label: "Süd", missing: None, since: Some(2026-05-28T20:26:40Z), bytes: [0, 255], "#,
+            r#"prices: {"tea": -3}, phase: Filled { by: "ann" } } [("rice", 2), ("tea", 7)]"#,
+        );
+        shelf.assert_result("out/a/fields", expected);
+        shelf.assert_healthy_and_stop();
+    }
 }
 
 #[test]
 fn the_continuation_gets_the_answer_and_its_stored_argument() {
-    let mut shelf = Shelf::start();
-    shelf.assert_result("out/a/answer", "tea Ok(1200)");
-    let request = shelf.requests.try_recv().unwrap();
-    assert_eq!([request.body, request.idempotency_key], ["12", KEY]);
-    shelf.assert_healthy_and_stop();
+    for Sample { archive, key } in SAMPLES {
+        let mut shelf = Shelf::start(archive);
+        shelf.assert_result("out/a/answer", "tea Ok(1200)");
+        let request = shelf.requests.try_recv().unwrap();
+        assert_eq!([request.body, request.idempotency_key], ["12", key]);
+        shelf.assert_healthy_and_stop();
+    }
 }
 
 #[test]
 fn stored_timers_keep_their_arguments_due_times_and_keys() {
-    let mut shelf = Shelf::start();
-    // The answer cancels the question's timeout, and shows that the node has loaded its timers.
-    shelf.assert_result("out/a/answer", "tea Ok(1200)");
-    assert_eq!(shelf.reminders(), [17, 18]);
-    let answer = shelf.node.ask(&["timers"]);
-    let timers = answer["timers"].as_array().unwrap().iter();
-    let reminders = timers.filter(|timer| timer["token"].as_str().is_some_and(|it| it.contains("remind")));
-    let due_days = reminders.map(|timer| timer["due_ms"].as_u64().unwrap() / 1_000 / DAY_SECONDS);
-    assert_eq!(Vec::from_iter(due_days), [50 * 365; 2], "{answer}");
+    for Sample { archive, .. } in SAMPLES {
+        let mut shelf = Shelf::start(archive);
+        // The answer cancels the question's timeout, and shows that the node has loaded its timers.
+        shelf.assert_result("out/a/answer", "tea Ok(1200)");
+        assert_eq!(shelf.reminders(), [17, 18]);
+        let answer = shelf.node.ask(&["timers"]);
+        let timers = answer["timers"].as_array().unwrap().iter();
+        let reminders =
+            timers.filter(|timer| timer["token"].as_str().is_some_and(|it| it.contains("remind")));
+        let due_days = reminders.map(|timer| timer["due_ms"].as_u64().unwrap() / 1_000 / DAY_SECONDS);
+        assert_eq!(Vec::from_iter(due_days), [50 * 365; 2], "{answer}");
 
-    shelf.publish("hurry", &["17"]);
-    shelf.assert_result("out/a/timer", "reminder 17");
-    assert_eq!(shelf.reminders(), [18]);
-    shelf.assert_healthy_and_stop();
+        shelf.publish("hurry", &["17"]);
+        shelf.assert_result("out/a/timer", "reminder 17");
+        assert_eq!(shelf.reminders(), [18]);
+        shelf.assert_healthy_and_stop();
+    }
 }
 
 /// From 2028 on, the window's silence has passed, so its timer may close it first, with the same result.
 #[test]
 fn later_readings_close_the_open_window() {
-    let mut shelf = Shelf::start();
-    let seconds = UNIX_EPOCH.elapsed().unwrap().as_secs().max(FIRST_READING_SECONDS + DAY_SECONDS);
-    let reading = format!("[{seconds}, 9]");
-    // The first reading leaps ahead, and the second confirms it.
-    shelf.publish("weigh", &[&reading, &reading]);
-    shelf.assert_result("out/a/window", "2026-05-28T00:00:00Z 2 3.75");
-    shelf.assert_healthy_and_stop();
+    for Sample { archive, .. } in SAMPLES {
+        let mut shelf = Shelf::start(archive);
+        let seconds = UNIX_EPOCH.elapsed().unwrap().as_secs().max(FIRST_READING_SECONDS + DAY_SECONDS);
+        let reading = format!("[{seconds}, 9]");
+        // The first reading leaps ahead, and the second confirms it.
+        shelf.publish("weigh", &[&reading, &reading]);
+        shelf.assert_result("out/a/window", "2026-05-28T00:00:00Z 2 3.75");
+        shelf.assert_healthy_and_stop();
+    }
 }

@@ -24,7 +24,7 @@ use crate::support::wire::{Qos, Version};
 
 const NEW: &str = "35cf874/python/new";
 pub(super) const MODULE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/python");
-const TESTED_FOLDERS: [&str; 14] = [
+const TESTED_FOLDERS: [&str; 15] = [
     NEW,
     "35cf874/python",
     "638647f/python",
@@ -39,6 +39,7 @@ const TESTED_FOLDERS: [&str; 14] = [
     "8ab88cc/python",
     "0d7a165/python",
     "0d7a165/python/water",
+    "da97ada/python",
 ];
 
 /// Returns a `PATH` whose `python3` has StateFun's SDK.
@@ -162,6 +163,7 @@ fn waiting_requests_and_an_open_window_are_whole() {
     assert_home_is_whole("b7648e9-home", &python);
     assert_home_is_whole("8ab88cc-home", &python);
     assert_home_is_whole("0d7a165-home", &python);
+    assert_home_is_whole("da97ada-home", &python);
 }
 
 /// The node gives the client a minute to reconnect, so only a thorough run waits for the will.
@@ -171,8 +173,13 @@ fn a_stored_will_is_published() {
         return;
     }
     let Some(python) = is_there("the python SDK", python_sdk()) else { return };
+    assert_will_is_published("0d7a165-home", &python);
+    assert_will_is_published("da97ada-home", &python);
+}
+
+fn assert_will_is_published(archive: &str, python: &Path) {
     let port = free_port();
-    let mut node = start_home("0d7a165-home", &python, port, free_port());
+    let mut node = start_home(archive, python, port, free_port());
     let wills = Subscriber::start(port, Version::Mqtt5, "s", "lamp/state", Qos::ExactlyOnce);
     wait_until("the will is published", 6 * PATIENCE, || {
         wills.records().iter().any(|record| record.text() == "offline")
