@@ -106,7 +106,7 @@ impl Driver {
 }
 
 /// Reads the broker's retained values on a separate connection. MQTT does not signal the last retained value,
-/// so this stops when none has arrived for a moment.
+/// so this stops when the broker has confirmed the subscription, and then sent none for a moment.
 async fn read_retained(
     session: &Declared<SessionConfig>,
     filters: Vec<String>,
@@ -116,29 +116,63 @@ async fn read_retained(
         Dialer::of(session).connect(Connect::of_session(session, client_id).clean()).await?;
     let filter = |filter| Filter { filter, qos: Qos::AtMostOnce, retain_handling: RetainHandling::Always };
     client.send(&[Packet::Subscribe { id: 1, filters: filters.into_iter().map(filter).collect() }]).await?;
+
     let mut retained = RetainedValues::default();
     let mut heard_at = Instant::now();
-    while !retained.is_full()
-        && let Some(packet) = client.receive_until(heard_at + QUIET).await?
-    {
-        match packet {
-            Packet::Publish(publish) => {
+    let mut is_subscribed = false;
+    while !retained.is_full() {
+        let silence_max = if is_subscribed { QUIET } else { SUBSCRIBE_TIMEOUT };
+        match client.receive_until(heard_at + silence_max).await? {
+            Some(Packet::Publish(publish)) => {
                 if publish.retain {
                     heard_at = Instant::now();
                 }
                 retained.insert(&publish.topic, &publish.payload);
             }
-            Packet::SubAck { reasons, .. } => {
+            Some(Packet::SubAck { reasons, .. }) => {
                 if let Some(reason) = reasons.iter().find(|reason| **reason >= REFUSED) {
                     return Err(ClientError::Reason(*reason));
                 }
+                is_subscribed = true;
                 heard_at = Instant::now();
             }
-            _ => {}
+            Some(_) => {}
+            None if is_subscribed => break,
+            None => return Err(ClientError::Silent),
         }
     }
+
     client.disconnect().await;
     Ok(retained)
 }
 
 const QUIET: Duration = Duration::from_secs(1);
+/// How long a broker may take to answer the subscription (chosen: a busy one searches all retained topics).
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use fogfun_mqtt::config::Protocol;
+    use smol::future::zip;
+
+    use super::*;
+    use crate::connections::mqtt_client::tests::{ACCEPTED, MockBroker, run};
+
+    #[test]
+    fn silence_before_the_suback_does_not_end_the_read() {
+        let mock = MockBroker::new(Protocol::V5);
+        let module = mock.module(&["home"]);
+        let broker = async {
+            let (mut peer, _) = mock.answer(ACCEPTED).await;
+            assert!(matches!(peer.receive().await, Some(Packet::Subscribe { .. })));
+            assert_eq!(timeout(2 * QUIET, peer.receive()).await, None, "the client must stay connected");
+
+            peer.send(&Packet::SubAck { id: 1, reasons: vec![0] }).await;
+            assert_eq!(peer.receive().await, Some(Packet::Disconnect { reason: 0 }));
+        };
+
+        let ((), retained) =
+            run(zip(broker, read_retained(&module.at_brokers[0], vec!["water/#".to_owned()])));
+        assert!(retained.is_ok());
+    }
+}
