@@ -76,6 +76,8 @@ impl Specification {
         module.check_entities(&mut report);
         module.check_echoes(&mut report);
         module.gather_at_listener(&mut report);
+        module.warn_of_assumed_window(&mut report);
+        module.warn_of_unused_expiry(&mut report);
         module.check_results_for_sites(&[], &mut report);
         module.choose_reporters(&documents, &mut report);
         module.check_client_ids(&mut report);

@@ -1,9 +1,11 @@
 //! `fogfun.mqtt.v1/egress`: how records leave over MQTT.
 
 use fogfun_core::connector::expiry::{AGE_MAX, AGE_MIN};
-use fogfun_mqtt::config::{EgressConfig, Format, Role, SessionConfig};
+use fogfun_mqtt::codec::RECEIVE_MAXIMUM_V311;
+use fogfun_mqtt::config::{EgressConfig, Format, Protocol, Role, SessionConfig};
 
-use super::{home_assistant, mqtt, result_sources};
+use super::mqtt_one_session::has_qos_2;
+use super::{Specification, home_assistant, mqtt, result_sources};
 use crate::error::Report;
 use crate::fields::{self, Fields};
 use crate::keys;
@@ -57,6 +59,32 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
     reject_url_arguments(&mut fields, report);
     fields.finish(report);
     session.map(|(config, files)| Declared::new(config, spec, files))
+}
+
+impl Specification {
+    /// Warns once if results with QoS 2 use MQTT 3.1.1. Only these stay in flight at Mosquitto.
+    pub(crate) fn warn_of_assumed_window(&self, report: &mut Report) {
+        let mut egresses = self.mqtt().filter(|session| has_qos_2(session) && !session.broker.is_listener());
+        let Some(egress) = egresses.find(|egress| egress.broker.protocol == Protocol::V311) else { return };
+
+        let message = format!(
+            "with MQTT 3.1.1, Mosquitto silently drops results if its `max_inflight_messages` is below \
+             {RECEIVE_MAXIMUM_V311}"
+        );
+        let help =
+            "keep that setting at its default or higher, or use MQTT 5, where the broker states its limit";
+        report.warn(egress.place(&["protocol"]), message, help.to_owned());
+    }
+
+    pub(crate) fn warn_of_unused_expiry(&self, report: &mut Report) {
+        for node in self.at_listener.iter().filter_map(|egress| egress.explicit("giveUpAfter")) {
+            let key = if report.is_wiring(node.place) { "give_up_after" } else { "giveUpAfter" };
+            let message = format!("`{key}` has no effect at the listener, which accepts each result at once");
+            let help = "a device with a persistent session still gets an old result when it returns; to prevent \
+                that, let it connect with a clean session, and do not retain the result";
+            report.warn(node.place, message, help.to_owned());
+        }
+    }
 }
 
 /// Reports the arguments of an `Output` that only an HTTP egress has, in the spelling of Python and Rust.
