@@ -137,7 +137,7 @@ explain! {
         ResultsLate =>
             "Results, questions or a subscriber's records are [a minute late](#late-or-refused-work), and \
              not catching up. Raise the egress's `rate` or `requestsMax` (`requests_max` in Python and \
-             Rust), or make the receiver faster.";
+             Rust) or Mosquitto's `max_inflight_messages`, or make the receiver faster.";
         NothingComesIn =>
             "The node has accepted no record for 5 s, because `memory_bytes` is used up or too many messages \
              wait. Fix other alarms first.";
@@ -279,7 +279,8 @@ explain! {
             "Results wait for an egress that was removed, or replaced by one of another kind.";
         FormerSession, SessionNotEnded =>
             "The node cannot delete a removed ingress's session at the broker, and gives up after a day. \
-             Delete the session there yourself, if the broker still exists.";
+             Delete the session there yourself, if the broker still exists. Or an egress [waits for its former \
+             session](mqtt.md#the-sessions-of-objects).";
         KafkaNoOffsets =>
             "No Kafka offsets are stored under the id in `storedAs`, so the ingress starts reading at its \
              `startupPosition`.";

@@ -172,6 +172,7 @@ pub fn judge(status: &Status, wall_ms: u64) -> Judgement {
         problems.extend(status.workers.iter().filter_map(backlogs::of_backlogs));
         problems.extend(listener::of_listener(status));
         problems.extend(former_sessions::of_former_sessions(node));
+        problems.extend(former_sessions::of_former_outboxes(status, &clock));
         problems.extend(former_sessions::of_removed_egresses(status));
         let stalls = stalls::find(status, &clock);
         problems.extend(of_endpoints(status, &clock, &stalls));

@@ -26,7 +26,7 @@ impl Support {
 
 /// A kind of stored data that older versions do not understand. A board gossips only how many of these
 /// variants it knows, so their order must never change.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
     Migrations,
     /// A rename of a state that holds windows, which must also rewrite the windows' pending messages.
@@ -45,6 +45,9 @@ pub enum Feature {
     Announcements,
     /// An operator's call of an object's method.
     Calls,
+    /// Values in the fields' shared outbox whose topics cross an output's. An older board would send later
+    /// values of these fields through the outputs' outbox, without waiting for the earlier ones.
+    CrossingFields,
     /// A new feature goes before this variant.
     End,
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 pub use fogfun_core::connector::format::Format;
 pub use fogfun_core::connector::id::{IdPart, IdSource, MessageIdSource, Scope};
 use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_core::support::{Feature, Features};
 use fogfun_core::value::credentials::{Secret, TlsFiles};
 use fogfun_core::value::{TypeName, Value as _};
 use serde_json::{Map, Value};
@@ -50,6 +51,8 @@ pub struct SharedSession {
     /// Whether any egress of the session publishes with QoS 2. The broker then remembers unfinished packet
     /// ids.
     pub has_qos_2: bool,
+    /// The egress keeps a session of its own until all boards of the cluster support this feature.
+    pub separate_until: Option<Feature>,
 }
 
 /// Which connectors share a session.
@@ -100,6 +103,12 @@ impl SessionConfig {
     /// The connector whose session this one uses. `None` if it has a session of its own.
     pub fn owner(&self) -> Option<&TypeName> {
         self.shared.as_ref().map(|shared| &shared.owner).filter(|owner| **owner != self.name)
+    }
+
+    /// Whether this egress cannot use its shared outbox yet, because the cluster has only these features.
+    pub(crate) fn stays_separate(&self, features: Features) -> bool {
+        let needed = self.shared.as_ref().and_then(|shared| shared.separate_until);
+        needed.is_some_and(|feature| !features.has(feature))
     }
 
     /// Whether the broker has `oneSession: true`, and so may allow the node only one connection.

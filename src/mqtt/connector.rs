@@ -3,19 +3,21 @@
 //!
 //! Several ingresses and egresses may also use one session, which `shared_session` describes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectorStatus, SiteReport};
-use fogfun_core::connector::io::{ConnectorInput, Notice, Parcel, SocketRequest};
-use fogfun_core::connector::shared_session::{News, OrderKey, RESULT_TYPENAME};
+use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Notice, Parcel, SocketRequest};
+use fogfun_core::connector::shared_session::{News, OrderKey, OutboxLoad, RESULT_TYPENAME};
 use fogfun_core::connector::{
-    BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening, Outgoing,
-    SendError, WorkerApi,
+    AllConfigs, BrokerAddress, Condition, Connector, ConnectorConfig, ConnectorRole, MemoryUse, Opening,
+    Outgoing, SendError, WorkerApi,
 };
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::value::Envelope;
+use fogfun_core::support::Features;
 use fogfun_core::value::credentials::TlsFiles;
 use fogfun_core::value::{Address, TypeName};
 use smol_str::SmolStr;
@@ -96,18 +98,22 @@ impl ConnectorConfig for SessionConfig {
     }
 
     fn open_without_storage(self: Arc<Self>, opening: Opening<'_>) -> Option<Box<dyn Connector>> {
-        if self.shares_outbox() { Some(Box::new(Member::damaged(self, &opening))) } else { None }
+        if self.outbox_owner().is_some() { Some(Box::new(Member::damaged(self, &opening))) } else { None }
     }
 
-    fn shares_outbox(&self) -> bool {
-        self.is_egress() && self.owner().is_some()
+    fn outbox_owner(&self) -> Option<&TypeName> {
+        if self.is_egress() { self.owner() } else { None }
+    }
+
+    fn possible_former_members(&self, module: &AllConfigs, features: Features) -> Vec<ConnectorIndex> {
+        shared_session::possible_former_members(self, module, features)
     }
 
     /// In a session with a `rate`, the egresses take turns, because one backlog can last for hours.
     fn order_key(&self) -> Option<OrderKey<'_>> {
         let shared = self.shared.as_ref()?;
         let key = OrderKey { owner: &shared.owner, source: shared.source };
-        (self.shares_outbox() && !self.is_paced()).then_some(key)
+        (self.outbox_owner().is_some() && !self.is_paced()).then_some(key)
     }
 
     fn follows_clock(&self) -> bool {
@@ -349,6 +355,22 @@ impl Connector for MqttConnector {
 
     fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         self.results.has_expired(now, waiting)
+    }
+
+    fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
+        self.results.deadline_of(waiting)
+    }
+
+    fn outbox_load(&self) -> Option<OutboxLoad> {
+        Some(self.session.outbox_load())
+    }
+
+    fn egresses_in_outbox(&self) -> BTreeSet<&str> {
+        self.session.stored_records().filter_map(OutboxRecord::egress).collect()
+    }
+
+    fn log_progress(&mut self, now: Instant) -> bool {
+        self.session.log_outbound_progress(now)
     }
 
     fn topic_of(&self, value: &Envelope) -> Option<SmolStr> {

@@ -64,7 +64,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
                     let is_late = self.channels.receive_post(from);
                     self.receive(now, message, is_late);
                 }
-                ChannelItem::News(news) => self.send_news(news.0, news.1),
+                ChannelItem::News(news) => self.send_news(now, news.0, news.1),
                 ChannelItem::Barrier(epoch) if epoch == self.epochs.working() => {
                     self.cut(now, epoch, Some(from))
                 }

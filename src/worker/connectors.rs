@@ -16,7 +16,7 @@ use std::sync::Arc;
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorStatus, QueueKind, Stopped, WorkerStatus};
 use fogfun_core::connector::moving::Phase;
-use fogfun_core::connector::shared_session::{News, RESULT_TYPENAME};
+use fogfun_core::connector::shared_session::{News, OutboxLoad, RESULT_TYPENAME};
 use fogfun_core::connector::{
     Condition, Connector, ConnectorConfig, ConnectorRole, KeptKeys, MemoryUse, MessageId, Residence,
     SenderQueue, StoredEntries,
@@ -38,9 +38,11 @@ use super::io::ConnectorIndex;
 
 mod awake;
 mod backlog;
+mod deadlines;
 mod discard;
 mod drive;
 mod expired_results;
+mod former_outboxes;
 mod growth;
 mod held_senders;
 mod listings;
@@ -58,6 +60,8 @@ mod stored_keys;
 
 use awake::Awake;
 use backlog::Backlog;
+use deadlines::LoadReport;
+use former_outboxes::FormerOutbox;
 use growth::Growth;
 use held_senders::{Allowance, Room};
 use listings::Listings;
@@ -80,6 +84,8 @@ pub(super) struct Connectors {
     by_name: BTreeMap<SmolStr, usize>,
     awake: Awake,
     order_groups: Vec<OrderGroup>,
+    former_outboxes: Vec<FormerOutbox>,
+    load_reports: Vec<LoadReport>,
     /// The number of egresses that share the storage for backlogs, and of those among them on this worker.
     all_egresses: usize,
     own_egresses: usize,
@@ -117,7 +123,7 @@ struct Slot {
     role: ConnectorRole,
     orders_by_sender: bool,
     has_expiring_backlog: bool,
-    shares_outbox: bool,
+    outbox_owner: Option<ConnectorIndex>,
     posted_types: &'static [&'static str],
     /// An index into the order groups.
     order_group: Option<usize>,
@@ -135,6 +141,10 @@ struct Slot {
     /// Updates about a shared MQTT session from its other connectors, delivered at this connector's next
     /// flush.
     news: Vec<News>,
+    /// The owners of the other sessions that may still have results of this egress. It is closed meanwhile.
+    awaited_outboxes: Vec<ConnectorIndex>,
+    /// The load of a shared outbox on another worker, with the results that were posted since its report.
+    reported_load: Option<OutboxLoad>,
     backlog: Backlog,
     /// Counts since the start the records that an ingress has received, or the results that have entered an
     /// egress's outbox.
@@ -151,6 +161,8 @@ struct Home {
 
 impl Connectors {
     pub(super) fn new(module: &[Arc<dyn ConnectorConfig>]) -> Self {
+        let index_of =
+            |name: &TypeName| module.iter().position(|config| config.name() == name).map(ConnectorIndex);
         let slot = |(config, order_group): (&Arc<dyn ConnectorConfig>, Option<usize>)| {
             // The name's length was checked when the module was read.
             let address = Address::new(SESSION_TYPE, config.home_id()).ok();
@@ -160,7 +172,7 @@ impl Connectors {
                 role: config.role(),
                 orders_by_sender: config.orders_by_sender(),
                 has_expiring_backlog: config.has_expiring_backlog(),
-                shares_outbox: config.shares_outbox(),
+                outbox_owner: config.outbox_owner().and_then(index_of),
                 posted_types: config.posted_types(),
                 order_group,
                 home: address.map(|address| Home { group: address.key_group(), address }),
@@ -171,6 +183,8 @@ impl Connectors {
                 condition: Condition::default(),
                 is_unflushed: false,
                 news: Vec::new(),
+                awaited_outboxes: Vec::new(),
+                reported_load: None,
                 backlog: Backlog::default(),
                 records: 0,
                 away_since: None,
@@ -191,6 +205,8 @@ impl Connectors {
             by_name: BTreeMap::new(),
             awake: Awake::new(module.len()),
             order_groups,
+            former_outboxes: Vec::new(),
+            load_reports: Vec::new(),
             may_have_backlog: true,
             growth: Growth::default(),
             unflushed: Vec::new(),
@@ -335,6 +351,10 @@ impl Connectors {
                 connector.backlog_full_in_ms = self.growth.full_in_ms();
             } else if slot.is_held_up() {
                 connector.backlog_percent = self.growth.percent_of(slot.backlog.bytes());
+            }
+            if let Some(owner) = slot.awaited_outboxes.first() {
+                connector.waits_for = Some(self.slots[owner.0].config.name().to_string());
+                connector.unmoved_since_ms = None;
             }
             status.connectors.push(connector);
         }
@@ -542,6 +562,11 @@ impl Slot {
         !matches!(self.role, ConnectorRole::Ingress | ConnectorRole::SharedOutbox)
     }
 
+    #[inline]
+    fn shares_outbox(&self) -> bool {
+        self.outbox_owner.is_some()
+    }
+
     fn is_separate(&self) -> bool {
         self.connector.as_ref().is_some_and(|connector| connector.is_separate())
     }
@@ -572,7 +597,7 @@ impl Slot {
     /// Whether values beyond the outbox's share of memory wait in the backlog, without pausing the functions.
     #[inline]
     fn overflows_to_backlog(&self) -> bool {
-        self.condition.is_away || self.has_expiring_backlog
+        self.condition.is_away || self.has_expiring_backlog || !self.awaited_outboxes.is_empty()
     }
 
     /// Whether this value comes from another connector of the node, and not from a function. It is recognised
@@ -676,7 +701,9 @@ impl Slot {
     }
 
     fn current_condition(&self) -> Condition {
-        self.connector.as_ref().map_or(self.condition, |connector| connector.condition())
+        let mut condition = self.connector.as_ref().map_or(self.condition, |connector| connector.condition());
+        condition.is_closed |= !self.awaited_outboxes.is_empty();
+        condition
     }
 
     fn room(&self) -> usize {

@@ -606,8 +606,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         if self.timers.waits_for_room() {
             self.fire_timers(now);
         }
+        self.release_waiting_egresses(now);
         self.flush_connectors(now);
         self.advance_backlogs(now);
+        self.report_outbox_loads(now);
         self.balance_memory(now);
         self.observe_lateness(now);
         let has_room = !self.channels.is_empty() && self.has_room();

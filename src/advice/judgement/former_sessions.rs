@@ -2,7 +2,7 @@
 
 use fogfun_core::admin::status::{FormerSessionStatus, HostStatus};
 
-use super::{AlarmKind, Problem, Status, because};
+use super::{AlarmKind, Clock, GRACE_MS, Problem, Status, because};
 
 pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
     let problem = |FormerSessionStatus { name, broker, last_error }: &FormerSessionStatus| {
@@ -12,6 +12,30 @@ pub(super) fn of_former_sessions(node: &HostStatus) -> Vec<Problem> {
         Problem::new(AlarmKind::FormerSession, because(what, last_error), advice)
     };
     node.former_sessions.iter().map(problem).collect()
+}
+
+/// Reports each shared session that cannot connect, although a connected egress waits for its results.
+pub(super) fn of_former_outboxes(status: &Status, clock: &Clock) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for owner in status.connectors().filter(|connector| !connector.is_connected()) {
+        let name = &owner.name;
+        let waiting = status.connectors().find(|it| it.waits_for.as_ref() == Some(name) && it.is_connected());
+        let Some(egress) = waiting else { continue };
+        if owner.away_since_ms.is_some_and(|since| clock.age_ms(since) < GRACE_MS) {
+            continue;
+        }
+
+        let text = format!(
+            "{} sends nothing, because its earlier results wait in the session {name}, which cannot connect",
+            egress.name
+        );
+        let advice = "The node reconnects automatically. If the broker refuses that session's client id, allow \
+            it until the results are sent. Drop them only if you cannot.";
+        // The results that an ingress has kept from `oneSession` cannot be dropped.
+        let command = name.starts_with("fogfun/").then(|| format!("fogfun messages drop {name}"));
+        problems.push(Problem { command, ..Problem::new(AlarmKind::FormerSession, text, advice) });
+    }
+    problems
 }
 
 pub(super) fn of_removed_egresses(status: &Status) -> Option<Problem> {

@@ -44,6 +44,9 @@ pub(super) fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     if status.node.shut_out.as_ref().is_some_and(|shut_out| shut_out.for_ms >= LATE_AFTER_MS) {
         return Some("the listener to admit clients".to_owned());
     }
+    if let Some(owner) = status.connectors().find_map(|connector| connector.waits_for.as_ref()) {
+        return Some(format!("{owner} to send its results"));
+    }
     let mut connectors = status.connectors().filter(|connector| connector.flink.is_none());
     let connector = connectors.find(|connector| has_lasted(connector.unmoved_since_ms))?;
     Some(format!("{} to send its results", connector.name))

@@ -7,7 +7,10 @@
 //! - Lateness and refusals do not count as stalls. So they never fail `--healthy`, and cause no takeover.
 //! - A symptom that another problem explains is not reported twice.
 
-use fogfun_core::admin::wording::{duration, grouped};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use fogfun_core::admin::wording::{count, duration, grouped};
 use fogfun_core::admin::{LISTENER_NAME, QueueKind, QueueStatus, RefusalStatus};
 
 use super::progress::has_need_of_its_own;
@@ -28,8 +31,52 @@ pub(super) fn of_symptoms(status: &Status, clock: &Clock, reported: &[Problem]) 
         late.retain(|queue| !matches!(queue.kind, QueueKind::Timers | QueueKind::Kafka));
     }
     let refused = status.refusals().filter(|it| it.is_mostly_refused() && !causes.explain_refusals(&it.name));
-    late.iter().map(of_late).chain(refused.map(of_refused)).collect()
+
+    let mut problems = of_small_windows(status, &mut late);
+    problems.extend(late.iter().map(of_late));
+    problems.extend(refused.map(of_refused));
+    problems
 }
+
+/// Removes the queues that a broker's small window holds up from `late`. Returns one problem for each of
+/// their sessions, about the queue that is furthest behind.
+fn of_small_windows(status: &Status, late: &mut Vec<QueueStatus>) -> Vec<Problem> {
+    let egress_and_window = |queue: &QueueStatus| {
+        let egress =
+            status.connectors().find(|it| queue.kind == QueueKind::Results && it.name == queue.name)?;
+        Some((egress, egress.full_window.filter(|window| *window < AMPLE_WINDOW)?))
+    };
+    let mut held_up: Vec<_> = late.extract_if(.., |queue| egress_and_window(queue).is_some()).collect();
+    held_up.sort_by_key(|queue| Reverse(queue.age_ms));
+
+    let mut sessions = BTreeSet::new();
+    let mut problems = Vec::new();
+    for queue in &held_up {
+        let Some((egress, window)) = egress_and_window(queue) else { continue };
+        let session = egress.shares.as_ref().unwrap_or(&egress.name);
+        if !sessions.insert(session) {
+            continue;
+        }
+
+        let advice = if egress.shares.is_some() {
+            "Set `max_inflight_messages 1000` in mosquitto.conf, and restart Mosquitto. That helps only with \
+             MQTT 5, the default. If you cannot change the broker, write `oneSession: false` in the broker's \
+             document in module.yaml, and restart the node. Each output and field then has its own \
+             connection, and keeps only its own order."
+        } else {
+            "Send less, or set `max_inflight_messages 1000` in mosquitto.conf and restart Mosquitto. That \
+             setting helps only with MQTT 5, the default."
+        };
+        let symptom = of_late(queue).text;
+        let text =
+            format!("{symptom}; the session {session} may have only {} in flight", count(window, "result"));
+        problems.push(Problem::new(AlarmKind::ResultsLate, text, advice));
+    }
+    problems
+}
+
+/// With this many results in flight, a session carries about 1,000 a second even on a slow card.
+const AMPLE_WINDOW: u64 = 100;
 
 fn of_late(queue: &QueueStatus) -> Problem {
     let (kind, advice) = match queue.kind {
@@ -128,6 +175,11 @@ impl Causes<'_> {
     }
 
     fn concern_connector(&self, name: &str) -> bool {
-        self.status.connectors().any(|it| it.name == name && has_need_of_its_own(it, self.clock))
+        let named = |name: &str| self.status.connectors().find(|it| it.name == name);
+        let Some(connector) = named(name) else { return false };
+        let former_owner = connector.waits_for.as_deref().and_then(named);
+
+        has_need_of_its_own(connector, self.clock)
+            || former_owner.is_some_and(|owner| has_need_of_its_own(owner, self.clock))
     }
 }

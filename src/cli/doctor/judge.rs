@@ -10,7 +10,7 @@ use fogfun_host::connections::mqtt_client::ClientError;
 use fogfun_host::ram;
 use fogfun_module::BoardProfile;
 use fogfun_mqtt::client::reason::describe_connack;
-use fogfun_mqtt::config::{Qos, Role, SessionConfig};
+use fogfun_mqtt::config::{Protocol, Qos, Role, SessionConfig};
 
 use super::examine::Storage;
 use crate::cli::check_result::CheckResult;
@@ -299,7 +299,15 @@ pub(super) fn broker(
         found.push(CheckResult::fail(&name, text, advice));
     }
     let receive_maximum = ack.receive_maximum.unwrap_or(u16::MAX);
-    if receive_maximum < RECEIVE_MAXIMUM_MIN {
+    if session.broker.protocol == Protocol::V311 {
+        let text = format!(
+            "{place} cannot state its limit of messages in flight with MQTT 3.1.1, so the node assumes \
+             {receive_maximum}"
+        );
+        let advice = "use MQTT 5 if the broker has it: with a lower `max_inflight_messages`, Mosquitto silently \
+            drops results";
+        found.push(CheckResult::warn(&name, text, advice));
+    } else if receive_maximum < RECEIVE_MAXIMUM_MIN {
         let text = format!("{place} allows only {receive_maximum} messages in flight");
         let advice =
             "set `max_inflight_messages 1000` in mosquitto.conf: a low value limits the messages per commit";
@@ -360,7 +368,7 @@ mod tests {
     use fogfun_core::connector::shared_session::ResultSource;
     use fogfun_host::connections::tls::TlsError;
     use fogfun_mqtt::codec::ConnAck;
-    use fogfun_mqtt::config::{Protocol, SharedSession, Sharing};
+    use fogfun_mqtt::config::{SharedSession, Sharing};
 
     use super::*;
     use crate::cli::check_result::Severity::{Fail, Ok as Good, Warn};
@@ -496,6 +504,11 @@ mod tests {
         assert_eq!(down[0].severity, Fail);
         let refused = super::broker(&session, &roles, &Ok(with(|ack| ack.reason = 0x86)));
         assert!(refused[0].text.contains("bad user name or password"));
+
+        let mut older = session.clone();
+        older.broker.protocol = Protocol::V311;
+        let assumed = super::broker(&older, &roles, &Ok(with(|ack| ack.receive_maximum = Some(20))));
+        assert!(assumed[0].text.ends_with("the node assumes 20"), "{}", assumed[0].text);
     }
 
     #[test]
@@ -512,6 +525,7 @@ mod tests {
             source: ResultSource::Output,
             spacing: Duration::ZERO,
             has_qos_2: false,
+            separate_until: None,
         };
         let one = SessionConfig { shared: Some(shared), ..session() };
         assert_eq!(session_in_use(&one, &status("connected")).unwrap().severity, Good);

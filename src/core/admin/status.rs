@@ -68,9 +68,14 @@ impl Status {
         for owner in &mut owners {
             // While one egress pauses on purpose, the later results of the others wait behind it.
             let members = self.connectors().filter(|it| it.shares.as_ref() == Some(&owner.name));
-            let pauses = members.filter_map(|it| it.unmoved_since_ms).filter(|ms| *ms > self.node.runtime_ms);
+            let now_ms = self.node.runtime_ms;
+            let pauses = members.filter_map(|member| match member.waits_for {
+                Some(_) => Some(now_ms),
+                None => member.unmoved_since_ms.filter(|ms| *ms > now_ms),
+            });
             owner.moved_ms = owner.moved_ms.max(pauses.max());
         }
+
         for member in self.workers.iter_mut().flat_map(|worker| &mut worker.connectors) {
             let Some(owner) = owners.iter().find(|owner| member.shares.as_ref() == Some(&owner.name)) else {
                 continue;
@@ -79,6 +84,7 @@ impl Status {
             member.away_since_ms = owner.away_since_ms;
             member.silent_since_ms = owner.silent_since_ms;
             member.last_error.clone_from(&owner.last_error);
+            member.full_window = owner.full_window;
             member.is_refused = owner.is_refused;
             member.is_id_refused = owner.is_id_refused;
             member.has_tls_failed = owner.has_tls_failed;

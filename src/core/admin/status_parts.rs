@@ -287,6 +287,9 @@ pub struct ConnectorStatus {
     /// The ingress whose session this ingress or egress shares.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shares: Option<String>,
+    /// The owner of this egress's former session, which must first send the egress's earlier results.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
     pub connection: ConnectionStatus,
     /// Since when the session is not connected, in milliseconds of runtime time.
     pub away_since_ms: Option<u64>,
@@ -300,6 +303,9 @@ pub struct ConnectorStatus {
     pub accepted_unfinished: u64,
     pub outbox_entries: u64,
     pub outbox_in_flight: u64,
+    /// The session's limit of results in flight, while further results wait only because of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_window: Option<u64>,
     /// Since when results have waited at an egress without any being sent, in milliseconds of runtime time.
     pub unmoved_since_ms: Option<u64>,
     /// When the outbox of a shared MQTT session last made progress, or until when its `rate` limit pauses it.

@@ -35,17 +35,18 @@ pub mod shared_session;
 mod worker_api;
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use answers::{BrokerAddress, Source, StandIn};
 use embassy_time::Instant;
-use io::{ConnectorInput, Parcel, SessionStart};
+use io::{ConnectorIndex, ConnectorInput, Parcel, SessionStart};
 pub use leftover::{KeptKeys, Leftover, Retired};
 pub use message_id::MessageId;
 use probe::{PeerProbe, Purpose};
-use shared_session::{News, OrderKey};
+use shared_session::{News, OrderKey, OutboxLoad};
 use smol_str::SmolStr;
 pub use worker_api::*;
 
@@ -116,11 +117,17 @@ pub trait ConnectorConfig: Any + Debug + Send + Sync {
         false
     }
 
-    /// Whether the egress passes its results to the owner of a [shared session](shared_session),
-    /// instead of having its own outbox. The worker then always limits the egress's part of that outbox, and
+    /// The owner of the [shared session](shared_session) to which the egress passes its results, if it has no
+    /// outbox of its own. The worker then always limits the egress's part of that outbox, and
     /// delivers messages from the owner ahead of the egress's backlog.
-    fn shares_outbox(&self) -> bool {
-        false
+    fn outbox_owner(&self) -> Option<&TypeName> {
+        None
+    }
+
+    /// The egresses that do not use this connector's session, but may have shared it before the start. Each
+    /// stays closed while [the outbox has its results](Connector::egresses_in_outbox).
+    fn possible_former_members(&self, _module: &AllConfigs, _features: Features) -> Vec<ConnectorIndex> {
+        Vec::new()
     }
 
     /// The results of the egresses with the same key leave in the order in which their worker has got them.
@@ -344,6 +351,28 @@ pub trait Connector {
         false
     }
 
+    /// When a value expires. The worker keeps it in the backlog while [the outbox's load](Self::outbox_load)
+    /// would delay it beyond that time.
+    fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
+        None
+    }
+
+    /// The load of the connector's own outbox, if results cannot expire there.
+    fn outbox_load(&self) -> Option<OutboxLoad> {
+        None
+    }
+
+    /// The names of the egresses whose results wait in the outbox of a session that is or was shared.
+    fn egresses_in_outbox(&self) -> BTreeSet<&str> {
+        BTreeSet::new()
+    }
+
+    /// Makes the next flush log which results the peer has acknowledged. Returns whether there is anything
+    /// to log.
+    fn log_progress(&mut self, now: Instant) -> bool {
+        false
+    }
+
     /// Returns the topic of an outgoing value, so that the worker can keep each topic's values in order if
     /// the egress [refuses topics](PeerApi::refuse_topic). `None` if the value's order does not matter.
     fn topic_of(&self, value: &Envelope) -> Option<SmolStr> {
@@ -376,7 +405,7 @@ pub trait Connector {
         Condition::default()
     }
 
-    /// Whether an egress that is configured to [share an outbox](ConnectorConfig::shares_outbox) still uses
+    /// Whether an egress that is configured to [share an outbox](ConnectorConfig::outbox_owner) still uses
     /// its own, because an older board of the cluster would do so too.
     fn is_separate(&self) -> bool {
         false

@@ -10,6 +10,8 @@
 //! What connectors post to each other survives a crash, like any message. [`News`] is never stored, and is
 //! sent again after each restart.
 
+use embassy_time::{Duration, Instant};
+
 use super::io::ConnectorIndex;
 use crate::value::TypeName;
 
@@ -35,7 +37,40 @@ pub enum News {
     FormerSession { of: ConnectorIndex, is_finished: bool },
     /// The state of the shared session. The owner sends this to each member whenever it changes.
     Session(SessionView),
+    /// The outbox of `owner`, which this egress does not use, holds none of its results any more. The
+    /// egress's worker handles this.
+    FormerOutboxSent { owner: ConnectorIndex },
+    /// The load of the outbox that this egress uses. The egress's worker handles this.
+    OutboxLoad { owner: ConnectorIndex, load: OutboxLoad },
 }
+
+/// What decides how long a new result would wait in an outbox.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OutboxLoad {
+    /// The number of results that have not been published on this connection.
+    pub queued: u64,
+    pub in_flight: u64,
+    /// The most results that may be in flight.
+    pub window: u64,
+    /// The time that a `rate` leaves between two results.
+    pub spacing: Duration,
+    /// The end of the current pause, if the `rate` or the peer's quota has caused one.
+    pub paused_until: Instant,
+}
+
+impl OutboxLoad {
+    /// Estimates when a result would be published that enters the outbox now.
+    pub fn next_turn(&self, now: Instant) -> Instant {
+        let windows = (self.queued + self.in_flight) / self.window.max(1);
+        let wait_for_window = windows * WINDOW_TIME.as_ticks();
+        let wait_for_rate = self.queued * self.spacing.as_ticks();
+
+        now.max(self.paused_until) + Duration::from_ticks(wait_for_window.max(wait_for_rate))
+    }
+}
+
+/// The time that a full window of results is assumed to take. Chosen: ten times what it takes on a slow card.
+const WINDOW_TIME: Duration = Duration::from_secs(1);
 
 /// The state of a shared MQTT session, as far as it concerns one of the connectors that share it. Counts are
 /// since the start.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use fogfun_core::connector::shared_session::ResultSource;
 use fogfun_mqtt::config::{Qos, Role, SessionConfig, SharedSession, Sharing};
 
-use super::result_sources::sources_of;
+use super::result_sources::{SourcedEgress, sources_of};
 use super::{Specification, mqtt};
 use crate::error::{Report, Span};
 use crate::fields::{self, Fields};
@@ -80,11 +80,13 @@ impl Specification {
                 source: ResultSource::Output,
                 spacing: party.iter().map(|session| session.spacing()).max().unwrap_or_default(),
                 has_qos_2: party.iter().any(|session| has_qos_2(session)),
+                separate_until: None,
             };
             for session in self.at_brokers.iter_mut().filter(|session| is_at(&session.spec, broker)) {
                 Arc::make_mut(&mut session.config).shared = Some(shared.clone());
             }
-            for (index, source) in sources_of(&self.at_brokers, |session| uses(&session)) {
+            for SourcedEgress { index, source, .. } in sources_of(&self.at_brokers, |session| uses(&session))
+            {
                 let config = Arc::make_mut(&mut self.at_brokers[index].config);
                 config.shared = Some(SharedSession { source, ..shared.clone() });
             }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fogfun_core::connector::shared_session::ResultSource;
+use fogfun_core::support::Feature;
 use fogfun_core::value::TypeName;
 use fogfun_mqtt::config::{IDENTITY, Protocol, SessionConfig, SharedSession, Sharing};
 
@@ -27,9 +28,11 @@ impl Specification {
         let Some(first) = self.at_brokers.iter().find(|it| is_here(it) && source_of(it).is_some()) else {
             return;
         };
+
         let application = first.name.namespace().to_owned();
         let sources = sources_of(&self.at_brokers, |it| is_here(it) && !has_own_settings(it, broker));
         let is_allowed = self.allows_shared_outboxes(broker);
+
         for (source, name) in OUTBOXES {
             if self.ids().iter().any(|(id, _)| **id == name) {
                 continue;
@@ -37,24 +40,32 @@ impl Specification {
             // The broker's own document has already reported the mistakes in its keys.
             let unheard = Report::new(Arc::clone(&self.source));
             let Some(mut owner) = outbox_at(document, &name, unheard) else { return };
+
             // With MQTT 3.1.1 a session has 20 results in flight, which is too few for all fields.
             let is_too_slow = source == ResultSource::Field && owner.broker.protocol == Protocol::V311;
             let mut members = Vec::new();
             if is_allowed && !is_too_slow && !owner.broker.is_listener() {
-                members.extend(sources.iter().filter(|(_, other)| *other == source).map(|(index, _)| *index));
+                members.extend(sources.iter().filter(|egress| egress.source == source));
             }
-            let config = Arc::make_mut(&mut owner.config);
-            config.client_id = format!("fogfun-{application}-mqtt-{}-{IDENTITY}", name.name());
-            config.shared = Some(SharedSession {
-                owner: name,
+
+            let shared = SharedSession {
+                owner: name.clone(),
                 sharing: Sharing::Outbox,
                 source,
                 spacing: Duration::ZERO,
-                has_qos_2: members.iter().any(|&index| has_qos_2(&self.at_brokers[index])),
-            });
-            for index in members {
-                Arc::make_mut(&mut self.at_brokers[index].config).shared.clone_from(&owner.shared);
+                has_qos_2: members.iter().any(|member| has_qos_2(&self.at_brokers[member.index])),
+                separate_until: None,
+            };
+            for member in members {
+                let feature =
+                    if member.crosses_output { Feature::CrossingFields } else { Feature::SharedOutboxes };
+                let config = Arc::make_mut(&mut self.at_brokers[member.index].config);
+                config.shared = Some(SharedSession { separate_until: Some(feature), ..shared.clone() });
             }
+
+            let config = Arc::make_mut(&mut owner.config);
+            config.client_id = format!("fogfun-{application}-mqtt-{}-{IDENTITY}", name.name());
+            config.shared = Some(shared);
             self.at_brokers.push(owner);
         }
     }

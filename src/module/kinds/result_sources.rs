@@ -22,24 +22,40 @@ pub fn without_sources(text: &str) -> String {
     text.split_inclusive('\n').filter(|line| !matches!(key_of(*line), Some(SOURCE | SOURCE_TOPIC))).collect()
 }
 
-/// Returns the index and the source of each egress that has one, among the sessions that `is_wanted` accepts.
-/// A field whose topic can be that of an output counts as an output, so that the later value stays retained.
+/// An egress of objects, and the queue in which its results wait.
+pub(super) struct SourcedEgress {
+    pub(super) index: usize,
+    pub(super) source: ResultSource,
+    /// Whether this is a field whose topic equals an output's only for particular ids, as `home/{id}/power`
+    /// can equal `home/alarm/{id}`.
+    pub(super) crosses_output: bool,
+}
+
+/// Returns the egresses that have a source, among the sessions that `is_wanted` accepts. A field counts as an
+/// output if either's topic covers the other's, so that the later value stays retained.
 pub(super) fn sources_of(
     sessions: &[Declared<SessionConfig>],
     is_wanted: impl Fn(&Declared<SessionConfig>) -> bool,
-) -> Vec<(usize, ResultSource)> {
-    let wanted = sessions.iter().enumerate().filter(|(_, session)| is_wanted(session));
-    let mut sources: Vec<_> = wanted.filter_map(|(index, it)| Some((index, source_of(it)?))).collect();
-    let outputs = sources.iter().filter(|(_, source)| *source == ResultSource::Output);
-    let of_outputs: Vec<_> = outputs.filter_map(|(index, _)| levels_of(&sessions[*index])).collect();
-    for (index, source) in &mut sources {
-        if let Some(own) = levels_of(&sessions[*index])
-            && of_outputs.iter().any(|other| may_be_equal(&own, other))
-        {
-            *source = ResultSource::Output;
+) -> Vec<SourcedEgress> {
+    let mut egresses = Vec::new();
+    let mut output_topics = Vec::new();
+    for (index, session) in sessions.iter().enumerate().filter(|(_, session)| is_wanted(session)) {
+        let Some(source) = source_of(session) else { continue };
+        egresses.push(SourcedEgress { index, source, crosses_output: false });
+        if source == ResultSource::Output {
+            output_topics.extend(levels_of(session));
         }
     }
-    sources
+
+    for field in egresses.iter_mut().filter(|egress| egress.source == ResultSource::Field) {
+        let Some(topic) = levels_of(&sessions[field.index]) else { continue };
+        if output_topics.iter().any(|other| covers(&topic, other) || covers(other, &topic)) {
+            field.source = ResultSource::Output;
+        } else {
+            field.crosses_output = output_topics.iter().any(|other| may_be_equal(&topic, other));
+        }
+    }
+    egresses
 }
 
 pub(super) fn source_of(egress: &Declared<SessionConfig>) -> Option<ResultSource> {
@@ -61,6 +77,21 @@ fn levels_of(egress: &Declared<SessionConfig>) -> Option<Vec<Level<'_>>> {
         _ => Level::Literal(text),
     };
     Some(topic.split('/').map(level).collect())
+}
+
+/// Whether `wide` can be every topic that `narrow` can be.
+fn covers(wide: &[Level<'_>], narrow: &[Level<'_>]) -> bool {
+    let covers_level = |levels: (&Level<'_>, &Level<'_>)| match levels {
+        (Level::Literal(one), Level::Literal(other)) => one == other,
+        (Level::Literal(_), Level::Between(..)) => false,
+        (Level::Between(prefix, suffix), Level::Literal(text)) => {
+            text.starts_with(prefix) && text.ends_with(suffix)
+        }
+        (Level::Between(prefix, suffix), Level::Between(start, end)) => {
+            start.starts_with(prefix) && end.ends_with(suffix)
+        }
+    };
+    wide.len() == narrow.len() && wide.iter().zip(narrow).all(covers_level)
 }
 
 fn may_be_equal(one: &[Level<'_>], other: &[Level<'_>]) -> bool {

@@ -48,6 +48,8 @@ fn outputs_share_one_session_and_fields_another_unless_their_settings_need_their
         ("level/{caller.id}", "lamp/{caller.id}/set", ["outputs", "outputs"]),
         ("level/{caller.id}", "lamp/room-hall/set", ["outputs", "outputs"]),
         ("level/{caller.id}", "lamp/floor-{caller.id}/set", ["outputs", "fields"]),
+        ("level/{caller.id}", "lamp/room-hall/{caller.id}", ["outputs", "fields"]),
+        ("level/{caller.id}", "lamp/{caller.id}-east/set", ["outputs", "fields"]),
         ("level/{caller.id}", "lamp/{caller.id}", ["outputs", "fields"]),
     ] {
         assert_eq!(owners(&parse(&MODULE.replace(before, after)).unwrap()), expected, "{after}");
@@ -62,6 +64,40 @@ fn the_shared_outboxes_log_in_as_the_broker_says_and_are_no_egresses() {
     assert!(module.sessions().all(|session| session.user.as_deref() == Some("home")));
     assert_eq!(module.named(Direction::Out).len(), 2);
     assert_eq!(module.brokered_count(), 3, "an older board compares this number");
+}
+
+#[test]
+fn nine_hundred_fields_need_one_connection() {
+    let field = |number| {
+        let spec =
+            format!("id: home/f{number}, source: field, topic: 'lamp/{{caller.id}}/f{number}', format: text");
+        format!("---\nkind: fogfun.mqtt.v1/egress\nspec: {{{spec}}}\n")
+    };
+    let yaml = MODULE.to_owned() + &(0..900).map(field).collect::<String>();
+    assert_eq!(parse(&yaml).unwrap().sessions().count(), 3);
+}
+
+fn warnings(yaml: &str) -> String {
+    parse(yaml).unwrap().warnings.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn results_with_qos_2_over_mqtt_311_cause_one_warning_about_the_brokers_window() {
+    let count = |yaml: &str| warnings(yaml).matches("`max_inflight_messages` is below 20").count();
+    let older = MODULE.replace("user: home", "user: home, protocol: 3.1.1");
+
+    assert_eq!(count(&older), 1);
+    assert_eq!(count(&older.replace("source: ", "qos: 1, source: ")), 0);
+    assert_eq!(count(MODULE), 0);
+}
+
+#[test]
+fn give_up_after_causes_a_warning_only_at_the_listener() {
+    let at_broker = MODULE.replace("source: output", "source: output, giveUpAfter: 5 s");
+    let at_listener = at_broker.replace("'mqtt://attic', user: home", "listener");
+
+    assert!(warnings(&at_listener).contains("`giveUpAfter` has no effect at the listener"));
+    assert!(!warnings(&at_broker).contains("giveUpAfter"));
 }
 
 #[test]

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::AlarmKind;
 use fogfun_core::connector::queue::shrink;
+use fogfun_core::connector::shared_session::OutboxLoad;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::state::key::{Direction, Key};
@@ -253,6 +254,10 @@ impl Outbound {
         while self.cursor < end {
             let number = self.cursor;
             let is_open = self.window.entry(number).is_some_and(|entry| entry.state == State::Open);
+            // A suspect waits for the handshakes before it, or a lost session would repeat those for ever.
+            if is_open && self.suspects.contains(number) && number > self.window.first() {
+                break;
+            }
             if is_open && !(self.pace.admit(now) && self.suspects.admit(number, is_quiet)) {
                 break;
             }
@@ -534,12 +539,17 @@ impl Outbound {
     /// Requeues the unfinished records in order under new numbers, after the broker has lost the session.
     /// Returns how many of them the broker may have got.
     pub(super) fn start_over(&mut self, incarnation: u64) -> usize {
+        // RabbitMQ reports a lost session at every connect of a client without subscriptions, so the search
+        // for a record that causes disconnects must outlast this.
+        let unfinished = self.window.iter().filter(|(_, entry)| entry.of.record.is_some());
+        self.suspects.renumber(unfinished.map(|(number, _)| number));
+
         let refused = self.refused.drain(..).filter(|(_, cut)| cut.is_none());
         self.window.delete(refused.map(|(number, _)| (incarnation, number)));
         let again = self.window.start_over(incarnation);
         self.cursor = 0;
         self.doubted.clear();
-        self.suspects = Suspects::default();
+
         let mut count = 0;
         for SentRecord { record, was_sent, qos } in again.into_iter().map(|entry| entry.of) {
             let Some(record) = record else { continue };
@@ -560,6 +570,23 @@ impl Outbound {
 
     pub(super) fn in_flight(&self) -> u64 {
         self.cursor.saturating_sub(self.window.first())
+    }
+
+    pub(super) fn load(&self, peer: &Peer) -> OutboxLoad {
+        let in_flight = self.in_flight();
+        OutboxLoad {
+            queued: (self.entries() as u64).saturating_sub(in_flight),
+            in_flight,
+            window: self.learned.limit(peer).window,
+            spacing: self.pace.spacing(),
+            paused_until: self.pace.paused_until(),
+        }
+    }
+
+    /// Returns the size of the window if it is all that holds back further records.
+    pub(super) fn full_window(&self, peer: &Peer) -> Option<u64> {
+        let OutboxLoad { queued, in_flight, window, .. } = self.load(peer);
+        (queued > 0 && in_flight >= window && self.pace.poll_timeout().is_none()).then_some(window)
     }
 
     /// Returns the packet of the oldest record in flight that the broker has yet to answer. Returns `None` if

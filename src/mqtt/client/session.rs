@@ -30,6 +30,7 @@ use fogfun_core::admin::{AlarmKind, ConnectionStatus, ConnectorProblem, Connecto
 use fogfun_core::backoff::Decorrelated;
 use fogfun_core::backoff::ticks;
 use fogfun_core::connector::io::{Hold, Notice};
+use fogfun_core::connector::shared_session::OutboxLoad;
 use fogfun_core::state::epoch::Epoch;
 use fogfun_core::state::frame::FrameBuilder;
 use fogfun_core::value::credentials::Secret;
@@ -413,6 +414,20 @@ impl Session {
         self.outbound.entries()
     }
 
+    pub(crate) fn outbox_load(&self) -> OutboxLoad {
+        self.outbound.load(&self.peer)
+    }
+
+    /// Logs the finished handshakes of outgoing records without the usual delay. Returns whether any were
+    /// not logged yet.
+    pub(crate) fn log_outbound_progress(&mut self, now: Instant) -> bool {
+        let window = &mut self.outbound.window;
+        let is_pending = window.recorder.poll_timeout().is_some();
+        window.recorder.make_due(now);
+        window.emit(now, self.config.name.as_str(), self.identity.incarnation(), &mut self.wire);
+        is_pending
+    }
+
     /// The number of entries with QoS 1 or 2, from the first unfinished one on.
     pub(crate) fn stored_entries(&self) -> usize {
         self.outbound.window.count()
@@ -484,6 +499,7 @@ impl Session {
             accepted_unfinished: self.inbound.unfinished() as u64,
             outbox_entries: self.outbound.entries() as u64,
             outbox_in_flight: self.outbound.in_flight(),
+            full_window: if self.is_ready() { self.outbound.full_window(&self.peer) } else { None },
             received: self.received_by_qos.iter().sum(),
             published: self.outbound.published,
             received_by_qos: self.received_by_qos,
@@ -722,9 +738,7 @@ impl Session {
             return;
         }
         // A stopped session has no timeout, so handshakes that finished during the stop are recorded now.
-        let id = self.config.name.as_str();
-        self.outbound.window.recorder.make_due(now);
-        self.outbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
+        self.log_outbound_progress(now);
         if self.wire.connection.is_some() {
             self.disconnect(0);
         } else if let Some(connection) = self.connection() {

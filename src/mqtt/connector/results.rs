@@ -132,8 +132,16 @@ impl Results {
 
     pub(super) fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         let Some(expiry) = &mut self.expiry else { return false };
-        expiry.sweep(now, Age { sent: SentAt::read(waiting), timeout_ms: None })
+        expiry.sweep(now, age_of(waiting))
     }
+
+    pub(super) fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
+        self.expiry.as_ref()?.deadline(age_of(waiting))
+    }
+}
+
+fn age_of(waiting: &Envelope) -> Age {
+    Age { sent: SentAt::read(waiting), timeout_ms: None }
 }
 
 /// Returns the topic within which a value must keep its order. Returns `None` with QoS 0, which promises

@@ -8,13 +8,36 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use fogfun_core::connector::ConnectorConfig;
 use fogfun_core::connector::io::ConnectorIndex;
+use fogfun_core::connector::{ConnectorConfig, ConnectorRole};
+use fogfun_core::support::Features;
 
 use crate::config::SessionConfig;
 
 pub(super) mod member;
 pub(super) mod owner;
+
+/// The egresses at the broker of `owner` that use another session than it. Any of them may have left results
+/// with a shared outbox, or with an ingress whose broker once had `oneSession`.
+pub(super) fn possible_former_members(
+    owner: &SessionConfig,
+    module: &[Arc<dyn ConnectorConfig>],
+    features: Features,
+) -> Vec<ConnectorIndex> {
+    if owner.role() == ConnectorRole::Egress || owner.owner().is_some() || owner.broker.is_listener() {
+        return Vec::new();
+    }
+
+    let place = owner.broker.place();
+    let mut egresses = Vec::new();
+    for (index, other) in sessions_of(module) {
+        let is_member = other.owner() == Some(&owner.name) && !other.stays_separate(features);
+        if other.role() == ConnectorRole::Egress && !is_member && other.broker.place() == place {
+            egresses.push(index);
+        }
+    }
+    egresses
+}
 
 /// The MQTT ingresses and egresses of a module, each with its index.
 fn sessions_of(

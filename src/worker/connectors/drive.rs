@@ -96,6 +96,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         for (name, rest) in homes.into_iter().filter(|(_, rest)| !rest.is_empty()) {
             self.connectors.kept.extend(self.config.application.retire(name, rest, node.identity).kept);
         }
+
+        self.await_former_outboxes(now, module);
+        self.plan_load_reports();
         self.end_unnamed(now, node.identity, connectors)
     }
 
@@ -414,7 +417,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         // A value from another connector of a shared session bypasses the backlog. It may be a refusal, which
         // must block its topic before the backlog sends more results of that topic.
-        if slot.shares_outbox && slot.is_posted(&envelope) && !self.storage.is_damaged(slot.home().group) {
+        if slot.shares_outbox() && slot.is_posted(&envelope) && !self.storage.is_damaged(slot.home().group) {
             return self.send_value(now, index, arrival, envelope, true);
         }
         if let Some(egress) = &slot.connector {
@@ -427,8 +430,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             self.push_backlog(index, arrival, &envelope);
             return true;
         }
-        let is_bounded = slot.shares_outbox && !slot.is_separate() || slot.overflows_to_backlog();
-        let must_wait = must_wait || self.connectors.order_group(index).is_some_and(|group| group.has_line);
+        let is_bounded = slot.shares_outbox() && !slot.is_separate() || slot.overflows_to_backlog();
+        let must_wait = must_wait
+            || self.connectors.order_group(index).is_some_and(|group| group.has_line)
+            || self.connectors.would_leave_late(now, index, &envelope);
         let has_room = !must_wait && (!is_bounded || self.connectors.has_outbox_room(index, outboxes_bytes));
         if has_room && let Some(topic) = slot.held_topic(&envelope) {
             self.hold(now, index, topic, arrival, envelope);
@@ -462,7 +467,7 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
     ) -> bool {
         let slot = &self.connectors.slots[index];
         let is_posted = slot.is_posted(&envelope);
-        let is_result = !(is_posted && slot.shares_outbox);
+        let is_result = !(is_posted && slot.shares_outbox());
         let sent = if !is_posted {
             let value = Outgoing { envelope: &envelope, message_id: slot.ids.with(arrival), has_room };
             self.call_connector(now, index, Via::Peer, |connector, api| {

@@ -14,6 +14,8 @@
 //! - An egress that is closed holds up the later results of the others. That ends when the session connects,
 //!   the wait for the clock is over, or a former session has finished. Damage and refusals may last, so they
 //!   hold up no other egress.
+//! - A result that [would leave too late](super::deadlines) holds up the later ones until the outbox is
+//!   shorter, or it expires.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -110,6 +112,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             && !self.connectors.slots[index].condition.is_closed
         {
             let last = heads.peek().map_or(u64::MAX, |Reverse((first, _))| *first);
+            if self.first_would_leave_late(now, index, last) {
+                break;
+            }
             match self.refill_up_to(now, index, last, room) {
                 Ok(bytes) => room = room.saturating_sub(bytes),
                 Err(error) => {
@@ -139,6 +144,9 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let page = slot.backlog.read_line_up_to(&self.storage, &address, last, room)?;
         let bytes = page.records.iter().map(|record| record.bytes + MOVED_BYTES).sum();
         for record in page.records {
+            if record.envelope.as_ref().is_some_and(|it| self.connectors.would_leave_late(now, index, it)) {
+                return Ok(bytes);
+            }
             self.move_to_outbox(now, index, &address, record);
         }
         if let Some(next) = page.next {

@@ -70,9 +70,14 @@ impl Outflow {
     /// continues, so that a flapping connection cannot hide a delay.
     pub(super) fn on_peer_back(&mut self, now: Instant, away_since: Instant) {
         if now >= away_since + LONG_OUTAGE {
-            self.unmoved_since = self.unmoved_since.and(Some(now));
-            self.trend.forget();
+            self.restart_measurement(now);
         }
+    }
+
+    /// Forgets the delay so far, because its cause is over.
+    pub(super) fn restart_measurement(&mut self, now: Instant) {
+        self.unmoved_since = self.unmoved_since.and(Some(now));
+        self.trend.forget();
     }
 
     pub(super) fn unmoved_since(&self) -> Option<Instant> {

@@ -228,7 +228,7 @@ impl<B: BaseRead, N: Notes> SharedApi for LentWorker<'_, B, N> {
     }
 
     fn tell(&mut self, to: ConnectorIndex, news: News) {
-        self.worker.send_news(to, news);
+        self.worker.send_news(self.now, to, news);
     }
 
     fn features(&self) -> Features {

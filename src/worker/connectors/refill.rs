@@ -7,6 +7,7 @@
 use embassy_time::Instant;
 use fogfun_core::admin::{AlarmKind, EventText, wording};
 use fogfun_core::state::base::{BaseError, BaseRead};
+use fogfun_core::state::value::Envelope;
 use fogfun_core::value::Address;
 
 use super::backlog::{BacklogRecord, MOVED_BYTES};
@@ -133,7 +134,8 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         }
         let is_line_due = self.connectors.slots[index].backlog.has_line()
             && self.connectors.has_outbox_room(index, outboxes_bytes)
-            && self.connectors.held_due(index, outboxes_bytes).is_none();
+            && self.connectors.held_due(index, outboxes_bytes).is_none()
+            && !self.first_would_leave_late(now, index, u64::MAX);
         if is_line_due {
             self.refill_from_line(now, index)?;
         } else if held_due.is_none() {
@@ -173,6 +175,10 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
         let address = slot.home().address.clone();
         let page = slot.backlog.read_line(&self.storage, &address, self.account.page_bytes())?;
         for record in page.into_iter().take(slot.room()) {
+            if record.envelope.as_ref().is_some_and(|it| self.connectors.would_leave_late(now, index, it)) {
+                break;
+            }
+
             let slot = &self.connectors.slots[index];
             if let Some(envelope) = &record.envelope
                 && slot.orders_by_sender
@@ -186,6 +192,14 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the first record of a backlog, unless its number is above `last` or it is unreadable. A refill
+    /// reports the latter.
+    pub(super) fn first_in_backlog(&mut self, index: usize, last: u64) -> Option<Envelope> {
+        let slot = &mut self.connectors.slots[index];
+        let address = slot.home().address.clone();
+        slot.backlog.read_line_up_to(&self.storage, &address, last, 1).ok()?.records.pop()?.envelope
     }
 
     /// Deletes the key of a record that has left its backlog.

@@ -23,23 +23,32 @@ impl<B: BaseRead, N: Notes> Worker<B, N> {
             let from = self.connectors.slots[from].home().group;
             return self.pass_envelope(now, to, from, envelope);
         };
-        let target = self.connectors.slots[to.0].home().address.clone();
-        self.channels.post(worker, join(target, envelope));
+
+        let receiver = &mut self.connectors.slots[to.0];
+        if let Some(load) = &mut receiver.reported_load {
+            load.queued += 1;
+        }
+        self.channels.post(worker, join(receiver.home().address.clone(), envelope));
     }
 
-    pub(crate) fn send_news(&mut self, to: ConnectorIndex, news: News) {
-        match self.other_worker_of(to) {
-            Some(worker) => self.channels.pass(worker, ChannelItem::News(Box::new((to, news)))),
+    pub(crate) fn send_news(&mut self, now: Instant, to: ConnectorIndex, news: News) {
+        if let Some(worker) = self.other_worker_of(to) {
+            return self.channels.pass(worker, ChannelItem::News(Box::new((to, news))));
+        }
+
+        match news {
+            News::OutboxLoad { owner, load } => self.connectors.slots[owner.0].reported_load = Some(load),
             // The connector may not have been opened, because its key group is damaged.
-            None if !self.connectors.runs_here(to.0) => {}
-            None => {
+            _ if !self.connectors.runs_here(to.0) => {}
+            News::FormerOutboxSent { owner } => self.connectors.release_egress(now, to, owner),
+            News::FormerSession { .. } | News::Session(_) => {
                 self.connectors.slots[to.0].news.push(news);
                 self.connectors.flush_later(to.0);
             }
         }
     }
 
-    fn other_worker_of(&self, connector: ConnectorIndex) -> Option<WorkerIndex> {
+    pub(super) fn other_worker_of(&self, connector: ConnectorIndex) -> Option<WorkerIndex> {
         let worker = self.config.placement.owner(self.connectors.slots[connector.0].home().group);
         (worker != self.config.index).then_some(worker)
     }

@@ -35,6 +35,11 @@ pub(super) struct Linked {
     pub(super) ignores_qos_2: bool,
     /// Whether the broker ignores each write that begins with a PUBREL.
     pub(super) ignores_pubrel: bool,
+    /// Whether the broker closes the connection at a topic below `refused/`, and forgets the session, as
+    /// RabbitMQ seems to.
+    pub(super) closes_at_refusal: bool,
+    /// The broker closes each connection whose client id contains this text.
+    pub(super) barred_id: Option<&'static str>,
     /// Whether the node's connections fail.
     is_cut: bool,
     sockets: BTreeMap<u64, Socket>,
@@ -46,6 +51,7 @@ pub(super) struct Linked {
 struct Socket {
     connector: ConnectorIndex,
     connection: ConnectionNumber,
+    client_id: String,
     unread: Vec<Bytes>,
 }
 
@@ -70,6 +76,8 @@ impl Linked {
             discards: 0,
             ignores_qos_2: false,
             ignores_pubrel: false,
+            closes_at_refusal: false,
+            barred_id: None,
             is_cut: false,
             sockets: BTreeMap::new(),
             last_socket: PEER,
@@ -107,6 +115,14 @@ impl Linked {
         let publish = Publish::new(topic.to_owned(), payload, Qos::ExactlyOnce);
         self.send_as_peer(&Packet::Publish(Publish { id: 1, ..publish }));
         self.send_as_peer(&Packet::PubRel { id: 1, reason: 0 });
+    }
+
+    /// Has the peer ask for the retained records of a topic.
+    pub(super) fn subscribe_to_retained(&mut self, topic: &str) {
+        let filter =
+            Filter { filter: topic.into(), qos: Qos::AtMostOnce, retain_handling: RetainHandling::Always };
+        self.send_as_peer(&Packet::Subscribe { id: 2, filters: vec![filter] });
+        self.live();
     }
 
     /// Crashes the node, and starts it with this many workers.
@@ -184,7 +200,7 @@ impl Linked {
             }
         }
         let mut inputs = Vec::new();
-        for Socket { connector, connection, unread } in self.sockets.values_mut() {
+        for Socket { connector, connection, unread, .. } in self.sockets.values_mut() {
             if !self.paused.contains(connector) {
                 let connection = *connection;
                 inputs.extend(unread.drain(..).map(|bytes| (*connector, connection, bytes)));
@@ -204,7 +220,8 @@ impl Linked {
             }
             SocketRequest::Connect { connection } => {
                 self.last_socket += 1;
-                self.sockets.insert(self.last_socket, Socket { connector, connection, unread: Vec::new() });
+                let socket = Socket { connector, connection, client_id: String::new(), unread: Vec::new() };
+                self.sockets.insert(self.last_socket, socket);
                 self.connections_max = self.connections_max.max(self.sockets.len());
                 self.tell_broker(BrokerInput::Accepted { connection: self.last_socket });
                 self.tell_node(connector, ConnectorInput::Connected { connection });
@@ -228,10 +245,20 @@ impl Linked {
 
     fn transmit(&mut self, connection: u64, bytes: Bytes) {
         match read(&mut BytesMut::from(&bytes[..]), Protocol::V5, u32::MAX) {
-            Ok(Some(Packet::Connect(connect))) => self.client_ids.push(connect.client_id),
+            Ok(Some(Packet::Connect(connect))) => {
+                if self.barred_id.is_some_and(|part| connect.client_id.contains(part)) {
+                    return self.disconnect(connection);
+                }
+                self.sockets.get_mut(&connection).unwrap().client_id.clone_from(&connect.client_id);
+                self.client_ids.push(connect.client_id);
+            }
             Ok(Some(Packet::PubRel { .. })) if self.ignores_pubrel => return,
             _ => {}
         }
+        if self.closes_at_refusal && publishes(&bytes).iter().any(|it| it.topic.starts_with(b"refused/")) {
+            return self.broker.lose_session(self.bench.now, &self.sockets[&connection].client_id);
+        }
+
         let bytes = if self.ignores_qos_2 { without_qos_2(&bytes) } else { bytes };
         let attempts = publishes(&bytes).len();
         self.attempts += attempts;

@@ -17,6 +17,9 @@ use super::bench::*;
 use super::linked::*;
 use crate::io::{Broadcast, WorkerInput};
 
+mod moves;
+mod slow_broker;
+
 const MINUTE: Duration = Duration::from_secs(60);
 const DEFAULT: &str = "";
 const ONE: &str = ", oneSession: true";

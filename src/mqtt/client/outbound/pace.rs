@@ -57,8 +57,7 @@ impl Pace {
     /// Returns whether an entry may be published now.
     pub(super) fn admit(&mut self, now: Instant) -> bool {
         match self.quota {
-            Quota::Open => self.has_come(now, self.spaced_until),
-            Quota::Paused { until, .. } => self.has_come(now, until.max(self.spaced_until)),
+            Quota::Open | Quota::Paused { .. } => self.has_come(now, self.paused_until()),
             Quota::Trying { .. } => false,
         }
     }
@@ -127,6 +126,18 @@ impl Pace {
     /// The time until which the `rate` delays the next record; `None` without a `rate`.
     pub(super) fn rests_until(&self) -> Option<Instant> {
         (self.spacing > Duration::MIN).then_some(self.rests_until)
+    }
+
+    pub(super) fn spacing(&self) -> Duration {
+        self.spacing
+    }
+
+    /// The earliest time at which the `rate` and the broker's quota allow the next PUBLISH.
+    pub(super) fn paused_until(&self) -> Instant {
+        match self.quota {
+            Quota::Paused { until, .. } => until.max(self.spaced_until),
+            Quota::Open | Quota::Trying { .. } => self.spaced_until,
+        }
     }
 
     /// Returns whether `time` has been reached. If not, it schedules a timeout for `time`.

@@ -36,11 +36,15 @@ pub(super) enum Verdict {
 }
 
 impl Suspects {
+    pub(super) fn contains(&self, number: u64) -> bool {
+        number < self.end
+    }
+
     pub(super) fn admit(&mut self, number: u64, is_quiet: bool) -> bool {
         if self.alone.is_some() {
             return false;
         }
-        let is_suspect = number < self.end;
+        let is_suspect = self.contains(number);
         self.waits_for_quiet = is_suspect && !is_quiet;
         if is_suspect && is_quiet {
             self.alone = Some(number);
@@ -67,6 +71,11 @@ impl Suspects {
     pub(super) fn connected(&mut self) {
         self.alone = None;
         self.waits_for_quiet = false;
+    }
+
+    /// Keeps the suspects when the entries with these ascending numbers get new numbers from 0 on.
+    pub(super) fn renumber(&mut self, numbers: impl Iterator<Item = u64>) {
+        self.end = numbers.take_while(|number| self.contains(*number)).count() as u64;
     }
 
     /// Judges whether a record made the broker close the connection. `unanswered` is one past the last entry

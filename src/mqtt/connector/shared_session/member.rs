@@ -10,15 +10,15 @@
 //! | results, and was never connected | posts them to the owner, in the epoch that deletes them |
 //! | subscriptions of an ingress | ends that session, as if the module no longer named it |
 //!
-//! An older board knows no shared outbox, and would give each egress its own session after a takeover. So
-//! such an egress keeps that session until all boards are upgraded.
+//! After a takeover, an older board may give an egress its own session or the other shared outbox, and not
+//! wait for the results in this one. So such an egress keeps its own session until all boards are upgraded.
 
 use std::sync::Arc;
 
 use embassy_time::{Duration, Instant};
 use fogfun_core::admin::{ConnectionStatus, ConnectorProblem, ConnectorStatus};
 use fogfun_core::connector::io::{ConnectorIndex, ConnectorInput, Parcel, SocketRequest};
-use fogfun_core::connector::shared_session::{Amount, News, SessionView};
+use fogfun_core::connector::shared_session::{Amount, News, OutboxLoad, SessionView};
 use fogfun_core::connector::{
     Condition, Connector, MemoryUse, Opening, Outgoing, Retired, SendError, WorkerApi,
 };
@@ -32,7 +32,7 @@ use smol_str::SmolStr;
 
 use super::sessions_of;
 use crate::client::session::RecoveredSession;
-use crate::config::{SessionConfig, Sharing};
+use crate::config::SessionConfig;
 use crate::connector::former_sessions::CurrentSessions;
 use crate::connector::post::{Post, bytes_of};
 use crate::connector::results::{Results, room, topic_of};
@@ -129,7 +129,7 @@ impl Member {
     fn join(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         let news = |is_finished| News::FormerSession { of: self.own, is_finished };
         if self.is_separate()
-            && worker.shared().features().has(Feature::SharedOutboxes)
+            && !self.config.stays_separate(worker.shared().features())
             && let Phase::Separate(mut former) = std::mem::replace(&mut self.phase, Phase::Joined)
         {
             self.results = std::mem::take(&mut former.results);
@@ -223,6 +223,10 @@ impl Member {
         }
     }
 
+    fn results(&self) -> &Results {
+        if let Phase::Separate(own) = &self.phase { &own.results } else { &self.results }
+    }
+
     fn results_mut(&mut self) -> &mut Results {
         if let Phase::Separate(own) = &mut self.phase { &mut own.results } else { &mut self.results }
     }
@@ -234,7 +238,7 @@ impl Member {
 
 impl Phase {
     fn of(config: &SessionConfig, now: Instant, recovered: RecoveredSession, opening: &Opening<'_>) -> Self {
-        if config.sharing() == Some(Sharing::Outbox) && !opening.features.has(Feature::SharedOutboxes) {
+        if config.stays_separate(opening.features) {
             let client_id = config.client_id_of(opening.identity);
             let own = SessionConfig { client_id, shared: None, ..config.clone() };
             return Self::Separate(Box::new(MqttConnector::new(own, now, recovered, opening)));
@@ -314,14 +318,19 @@ impl Connector for Member {
     }
 
     fn stamp(&self, now: Instant, envelope: &mut Envelope) {
-        if let Phase::Separate(own) = &self.phase {
-            return own.stamp(now, envelope);
-        }
-        self.results.stamp(now, envelope);
+        self.results().stamp(now, envelope);
     }
 
     fn has_expired(&mut self, now: Instant, waiting: &Envelope) -> bool {
         self.results_mut().has_expired(now, waiting)
+    }
+
+    fn deadline_of(&self, waiting: &Envelope) -> Option<Instant> {
+        self.results().deadline_of(waiting)
+    }
+
+    fn outbox_load(&self) -> Option<OutboxLoad> {
+        self.former()?.outbox_load()
     }
 
     fn topic_of(&self, value: &Envelope) -> Option<SmolStr> {

@@ -1,0 +1,93 @@
+//! Keeps a result that can expire out of an outbox from which it would leave too late.
+//!
+//! A result [expires](super::expired_results) only in the backlog. So it stays there until its turn in the
+//! outbox would come before its deadline. Results that cannot expire need no such bound, and a long outbox
+//! lets more of them share a commit.
+//!
+//! A shared outbox may be on another worker than its egress. That worker then reports the outbox's load.
+
+use embassy_time::{Duration, Instant};
+use fogfun_core::connector::shared_session::{News, OutboxLoad};
+use fogfun_core::state::base::BaseRead;
+use fogfun_core::state::value::Envelope;
+
+use super::{Connectors, Slot};
+use crate::io::{ConnectorIndex, WorkerIndex};
+use crate::{Notes, Worker};
+
+/// The reports about a shared outbox on this worker to another worker, which has an expiring egress of it.
+pub(super) struct LoadReport {
+    owner: ConnectorIndex,
+    worker: WorkerIndex,
+    egress: ConnectorIndex,
+    reported: Option<OutboxLoad>,
+}
+
+impl Connectors {
+    /// Whether a result has not expired yet, but might before its turn in the outbox.
+    #[inline]
+    pub(super) fn would_leave_late(&self, now: Instant, index: usize, result: &Envelope) -> bool {
+        let slot = &self.slots[index];
+        if !slot.has_expiring_backlog {
+            return false;
+        }
+
+        let deadline = slot.connector.as_ref().and_then(|egress| egress.deadline_of(result));
+        let Some((deadline, load)) = deadline.zip(self.outbox_load(slot)) else { return false };
+        now < deadline && load.next_turn(now) > deadline.max(now + QUEUED_TIME_MIN)
+    }
+
+    fn outbox_load(&self, egress: &Slot) -> Option<OutboxLoad> {
+        let owner = match egress.outbox_owner {
+            Some(owner) if !egress.is_separate() => &self.slots[owner.0],
+            _ => egress,
+        };
+        owner.connector.as_ref().map_or(owner.reported_load, |connector| connector.outbox_load())
+    }
+}
+
+impl<B: BaseRead, N: Notes> Worker<B, N> {
+    /// Whether the first result of a backlog must stay there, and has a number up to `last`.
+    pub(super) fn first_would_leave_late(&mut self, now: Instant, index: usize, last: u64) -> bool {
+        let slot = &self.connectors.slots[index];
+        if !slot.has_expiring_backlog || self.connectors.outbox_load(slot).is_none() {
+            return false;
+        }
+
+        let first = self.first_in_backlog(index, last);
+        first.is_some_and(|first| self.connectors.would_leave_late(now, index, &first))
+    }
+
+    /// At a start, finds the workers that need the load of a shared outbox on this one.
+    pub(super) fn plan_load_reports(&mut self) {
+        let mut reports = Vec::<LoadReport>::new();
+        for (index, slot) in self.connectors.slots.iter().enumerate() {
+            let egress = ConnectorIndex(index);
+            if slot.has_expiring_backlog
+                && let Some(owner) = slot.outbox_owner.filter(|owner| self.connectors.is_open(*owner))
+                && let Some(worker) = self.other_worker_of(egress)
+                && !reports.iter().any(|report| report.owner == owner && report.worker == worker)
+            {
+                reports.push(LoadReport { owner, worker, egress, reported: None });
+            }
+        }
+        self.connectors.load_reports = reports;
+    }
+
+    #[inline]
+    pub(crate) fn report_outbox_loads(&mut self, now: Instant) {
+        for position in 0..self.connectors.load_reports.len() {
+            let LoadReport { owner, egress, reported, .. } = self.connectors.load_reports[position];
+            if let Some(load) = self.connectors.outbox_load(&self.connectors.slots[owner.0])
+                && reported != Some(load)
+            {
+                self.connectors.load_reports[position].reported = Some(load);
+                self.send_news(now, egress, News::OutboxLoad { owner, load });
+            }
+        }
+    }
+}
+
+/// A result whose turn comes within this time may always enter the outbox. Under overload each result is
+/// about to expire, and the outbox would otherwise run empty during every commit.
+const QUEUED_TIME_MIN: Duration = Duration::from_secs(1);

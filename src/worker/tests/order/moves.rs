@@ -1,0 +1,141 @@
+//! An egress changes its session while the former one still has its results.
+
+use fogfun_advice::judgement::judge;
+
+use super::*;
+
+/// The field `state` and the output `alarm` have crossing topics.
+fn crossing() -> String {
+    let field = egress("state", "topic: 'home/{caller.id}/state', source: field");
+    yaml(DEFAULT) + &field + &egress("alarm", "topic: 'home/alarm/{caller.id}', source: output")
+}
+
+/// Leaves results in the outbox of `fogfun/outputs`, and then gives each output its own session.
+fn separated_while_barred() -> Linked {
+    let mut plant = start(&yaml(DEFAULT));
+    send(&mut plant, 0..5, |_| "valve");
+    plant.barred_id = Some("-outputs-");
+    change(&mut plant, &yaml(SEPARATE));
+
+    send(&mut plant, 5..8, |_| "valve");
+    send(&mut plant, 0..3, |_| "pump");
+    plant.wait(2 * MINUTE);
+    plant
+}
+
+#[test]
+fn o10_each_topic_keeps_its_order_through_a_change_of_session_and_a_crash() {
+    let paced = yaml(DEFAULT).replace("out/valve", "out/valve, rate: 100/s");
+    let changes = [
+        (DEFAULT, yaml(SEPARATE)),
+        (DEFAULT, yaml(ONE)),
+        (DEFAULT, paced),
+        (ONE, yaml(SEPARATE)),
+        (ONE, yaml(DEFAULT)),
+    ];
+
+    for (before, after) in changes {
+        for (workers, steps) in [(1, 0), (1, 4), (1, 7), (1, 10), (3, 0), (3, 7)] {
+            let mut plant = start(&yaml(before));
+            plant.restart(workers);
+            plant.live();
+            call(&mut plant, 0..50);
+
+            plant.bench.application = plant_of(&after);
+            plant.restart(workers);
+            call(&mut plant, 50..60);
+            step(&mut plant, steps);
+            plant.restart(workers);
+            plant.reconnect();
+
+            assert_each_output_is_exact(&plant, 0..60);
+            assert_eq!(problems(&mut plant), [""; 0]);
+        }
+    }
+}
+
+#[test]
+fn o10_a_crash_repeats_no_result_of_the_former_session_after_a_later_one() {
+    let with_qos_1 = |of_broker| yaml(of_broker).replace("out/valve", "out/valve, qos: 1");
+    let mut plant = start(&with_qos_1(ONE));
+    send(&mut plant, 0..3, |_| "valve");
+    change(&mut plant, &with_qos_1(SEPARATE));
+    send(&mut plant, 3..4, |_| "valve");
+    plant.live();
+
+    plant.restart(1);
+    plant.reconnect();
+    assert!(heard(&plant).is_sorted() && heard(&plant).ends_with(&[3]), "{:?}", heard(&plant));
+}
+
+#[test]
+fn o11_a_former_session_that_cannot_connect_holds_up_only_its_own_egresses() {
+    let mut plant = separated_while_barred();
+    assert_eq!(plant.heard_on("out/valve"), numbers(0..0));
+    assert_eq!(plant.heard_on("out/pump"), numbers(0..3));
+
+    plant.barred_id = None;
+    plant.reconnect();
+    assert_eq!(plant.heard_on("out/valve"), numbers(0..8));
+    assert_eq!(problems(&mut plant), [""; 0]);
+}
+
+#[test]
+fn o11_status_names_that_session_and_the_command_that_ends_the_wait() {
+    let mut plant = separated_while_barred();
+    let judgement = judge(&status(&mut plant), 0);
+    let problem = judgement.problems.iter().find(|problem| problem.kind == "former-session").unwrap();
+    assert!(problem.text.starts_with("test/valve sends nothing"), "{}", problem.text);
+    assert_eq!(problem.command.as_deref(), Some("fogfun messages drop fogfun/outputs"));
+    assert!(!judgement.is_stalled());
+
+    plant.bench.drop_results(&TypeName::from_static("fogfun/outputs"));
+    plant.live();
+    assert_eq!(plant.heard_on("out/valve"), numbers(5..8));
+    assert_eq!(problems(&mut plant), [""; 0]);
+}
+
+#[test]
+fn o11_no_egress_waits_for_a_damaged_outbox() {
+    let mut plant = separated_while_barred();
+    plant.bench.fold();
+    plant.bench.damage(|key| matches!(key, Key::Outbox { id: "fogfun/outputs", .. }));
+    plant.restart(3);
+    plant.reconnect();
+    assert_eq!(plant.heard_on("out/valve"), numbers(5..8));
+}
+
+#[test]
+fn o7_an_alarm_does_not_wait_for_a_field_whose_topic_merely_crosses_its_own() {
+    let mut plant = start(&crossing());
+    send(&mut plant, 0..200, |_| "state");
+    send(&mut plant, 0..1, |_| "alarm");
+    plant.live();
+
+    let position = plant.heard.iter().position(|it| it.topic == "home/alarm/a").unwrap();
+    assert!(position <= 20, "{position}");
+    assert_eq!(plant.connections(), 3);
+}
+
+#[test]
+fn o12_a_crossing_field_keeps_its_order_while_older_and_newer_leaders_alternate() {
+    // An older leader counts the field as an output.
+    let older = crossing().replace("/state', source: field", "/state', source: output");
+    let mut plant = start(&older);
+    plant.bench.features = Features::before(Feature::CrossingFields);
+    plant.bench.sessions = SessionStart::TakeOver;
+
+    for (round, module) in [&older, &crossing(), &older, &crossing()].into_iter().enumerate() {
+        change(&mut plant, module);
+        send(&mut plant, round * 60..round * 60 + 30, |_| "state");
+        plant.live();
+        send(&mut plant, round * 60 + 30..(round + 1) * 60, |_| "state");
+        assert_ne!(plant.connector("test/state").shares.as_deref(), Some("fogfun/fields"));
+    }
+
+    plant.bench.tell_features(0, Features::ALL);
+    send(&mut plant, 240..250, |_| "state");
+    plant.reconnect();
+    assert_eq!(plant.heard_on("home/a/state"), numbers(0..250));
+    assert_eq!(plant.connector("test/state").shares.as_deref(), Some("fogfun/fields"));
+}
