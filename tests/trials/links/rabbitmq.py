@@ -1,0 +1,63 @@
+"""At RabbitMQ 4, a forbidden result becomes a dead letter, and the other outputs go on. Argument: FOGFUN."""
+
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+
+from connection import Connection, dial
+from processes import Bed, Node, claim, until
+
+PROGRAM = sys.argv[1]
+RIGHTS = {"user": "home", "vhost": "/", "read": ".*"}
+DEFINITIONS = {
+    "vhosts": [{"name": "/"}],
+    "users": [{"name": "home", "password": "secret", "tags": []}],
+    "permissions": [RIGHTS | {"configure": ".*", "write": ".*"}],
+    "topic_permissions": [RIGHTS | {"exchange": "amq.topic", "write": "^(level|pump)[.]"}],
+}
+MODULE = """kind: fogfun.python.v1/app
+spec: {file: app.py}
+---
+kind: fogfun.mqtt.v1/broker
+spec: {address: "mqtt://127.0.0.1", user: home, passwordFile: password}
+"""
+
+
+def start_broker(bed: Bed) -> None:
+    definitions = bed.write("definitions.json", json.dumps(DEFINITIONS))
+    variables = {
+        "HOME": bed.directory,
+        "RABBITMQ_NODENAME": "rabbit@localhost",
+        "RABBITMQ_CONFIG_FILE": bed.write("rabbitmq.conf", f"load_definitions = {definitions}\n"),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": bed.write("plugins", "[rabbitmq_mqtt].\n"),
+        "RABBITMQ_MNESIA_BASE": bed.directory,
+        "RABBITMQ_LOG_BASE": bed.directory,
+    }
+    bed.start("broker", "rabbitmq-server", env=os.environ | variables)
+
+
+def log_in() -> Connection:
+    return Connection(dial(1883), "device", login=("home", "secret"))
+
+
+with Bed() as bed:
+    start_broker(bed)
+    device = until("the broker admits a client", log_in, transient=(OSError,), pause=1)
+    device.subscribe("pump/#", 1)
+
+    shutil.copy(Path(__file__).with_name("shared_app.py"), bed.directory / "app.py")
+    bed.write("password", "secret").chmod(0o600)
+    node = Node(bed, PROGRAM, "node", bed.write("module.yaml", MODULE))
+    until("the node is well", lambda: "All is well" in node.ask("status"), pause=1)
+
+    for level in range(21):
+        device.publish("level/well", str(level).encode())
+    assert [int(device.receive()[1]) for _ in range(20)] == list(range(1, 21))
+    claim("20 commands have arrived in order, after a forbidden result of another output")
+
+    status = node.ask("status")
+    assert "1 dead letter" in status, status
+    assert "another client" not in (status + node.log()).lower()
+    claim(f"the forbidden result is a dead letter, and status says:\n{status}")
