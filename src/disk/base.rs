@@ -194,9 +194,11 @@ impl LmdbBase {
             is_frozen: AtomicBool::new(false),
             passes: Inbox::default(),
         });
+
         if shared.note_diverted(&*shared.env.read_txn().map_err(base_error)?).map_err(base_error)? {
             shared.checks.note_structure("damage that was found earlier has not been repaired".to_owned());
         }
+
         let audit = stored_sums(&shared, &*shared.env.read_txn().map_err(base_error)?)?;
         let reader = LmdbReader { shared: Arc::clone(&shared), moment: None };
         let has_sums = audit.is_some();
@@ -421,11 +423,13 @@ fn truncated(length: u64, full_length: u64) -> BaseError {
 
 fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<WithoutTls>, BaseError> {
     guard::install();
+
     let mut options = EnvOpenOptions::new().read_txn_without_tls();
     options
         .map_size(map_bytes.max(MAP_ALIGNMENT).next_multiple_of(MAP_ALIGNMENT))
         .max_readers(READERS_MAX)
         .max_dbs(2);
+
     #[expect(
         unsafe_code,
         reason = "memory is mapped: the directory's lock keeps other writers out, and no flag trades safety for speed"
@@ -451,6 +455,7 @@ fn environment(path: &Path, map_bytes: usize, flags: EnvFlags) -> Result<Env<Wit
             error => Err(base_error(error)),
         })
     };
+
     // LMDB lets child processes inherit its writable descriptor of the file.
     fogfun_process::children::close_on_exec(|file| file.ends_with(DATA));
     env

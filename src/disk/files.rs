@@ -190,6 +190,7 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
                 return Err(DirectoryError::Failed { path: path.to_owned(), source });
             }
         }
+
         if begin.elapsed() >= wait_max {
             return Err(in_use(path, lock));
         }
@@ -200,7 +201,9 @@ fn lock_waiting(path: &Path, lock: &mut File, wait_max: Duration) -> Result<(), 
                 describe_use(path, holder_pid(lock))
             );
         }
+
         std::thread::sleep(LOCK_POLL_INTERVAL);
+        // The time limit starts again for as long as a command holds the lock.
         if is_held_by_command(lock) {
             begin = Instant::now();
             if extended.elapsed() >= EXTENSION_INTERVAL {

@@ -86,6 +86,7 @@ impl<D: Disk> Log<D> {
         let Some(active) = self.active.as_mut().filter(|active| active.segment.last == follows) else {
             return self.begin(follows, entries, ballot);
         };
+
         self.buffer.clear();
         if is_new_ballot {
             encode_ballot(&mut self.buffer, active.segment.random, follows, ballot, &[]);
@@ -97,12 +98,14 @@ impl<D: Disk> Log<D> {
             entries,
             self.limits.compression,
         );
+
         let bytes = self.buffer.len() as u64;
         let end = active.segment.end + bytes;
         let bound = u64::from(self.limits.segment_bytes);
         if end > bound {
             return self.begin(follows, entries, ballot);
         }
+
         extend_with_zeros(&mut self.buffer, end, active.length, bound);
         let written = self
             .disk
@@ -112,6 +115,7 @@ impl<D: Disk> Log<D> {
             self.close_active();
             return Err(error);
         }
+
         self.bytes_written += in_pages(active.segment.end, &self.buffer);
         self.syncs += 1;
         active.length = active.length.max(active.segment.end + self.buffer.len() as u64);

@@ -181,6 +181,7 @@ impl Walk {
         self.superseded(header);
         self.prove(header.follows);
         self.continue_with(header.follows + 1, || format!("entries before {name} are missing"));
+
         let mut offset = SEGMENT_HEADER_BYTES;
         let mut expected = header.follows + 1;
         while expected <= limit {
@@ -197,6 +198,7 @@ impl Walk {
                 expected = number;
                 continue;
             };
+
             if let Some(ballot) = entry.ballot() {
                 self.scan.ballot = self.scan.ballot.max(ballot);
             } else {
@@ -205,6 +207,7 @@ impl Walk {
             }
             offset += entry.size();
         }
+
         self.copy_tail(buffer);
         Ok(())
     }

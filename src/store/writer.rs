@@ -475,6 +475,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             let damage = self.find_damage();
             return self.folded(false, damage);
         }
+
         let mut fold = match self.fold.take() {
             Some(fold) => fold,
             None => self.begin_fold(last),
@@ -484,6 +485,7 @@ impl<D: Disk, B: Base> Store<D, B> {
             fold.target.later = self.mark.later.filter(|later| *later > fold.target.entry);
             self.mark.later = self.mark.later.max(Some(fold.target.entry));
         }
+
         match fold.step(&mut self.base, self.limits.fold_keys, is_shared.then_some(&self.mark)) {
             Ok(false) => {
                 self.fold = Some(fold);

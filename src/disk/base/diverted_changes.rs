@@ -87,6 +87,7 @@ impl Shared {
         if !self.is_frozen.load(Ordering::SeqCst) {
             return of_tree(visit);
         }
+
         let range = (Bound::Included(keys.from), Bound::Excluded(keys.until.unwrap_or(MARK)));
         let mut diverted =
             self.meta.range(transaction, &range).map_err(|error| error.to_string())?.peekable();
@@ -100,6 +101,7 @@ impl Shared {
                 flow = change(newer, stored).map_or(flow, |sealed| visit(newer, sealed));
                 flow?;
             }
+
             // Stop if the next diverted change cannot be read. The loop after this closure returns the error.
             if diverted.peek().is_some_and(Result::is_err) {
                 return ControlFlow::Break(());
@@ -109,6 +111,8 @@ impl Shared {
             }
             flow
         })?;
+
+        // Visit the diverted changes that come after the tree's last key.
         while flow.is_continue()
             && let Some(next) = diverted.next()
         {

@@ -142,6 +142,7 @@ impl Walk<'_> {
         if depth >= DEPTH_MAX {
             return Err(malformed(number));
         }
+
         let nodes = page.page().nodes().ok_or_else(|| malformed(number))?;
         let is_branch = page.page().is(Kind::Branch);
         // LMDB ignores the first key of a branch.
@@ -149,6 +150,7 @@ impl Walk<'_> {
         if wanted.is_some_and(|wanted| !is_searchable(compared, wanted, holds)) {
             return Err(format!("page {number} has keys that are out of order, or belong to another page"));
         }
+
         let keys = wanted.unwrap_or_default();
         for (at, node) in nodes.iter().enumerate() {
             let flow = if is_branch {

@@ -111,6 +111,7 @@ impl Pages {
         let pointers: Vec<usize> = page.page().pointers().into_iter().flatten().collect();
         let is_complete = page.is_intact(Kind::Leaf);
         let mut leaf = IntactEntries { is_complete, is_whole: is_complete, ..IntactEntries::default() };
+
         let mut failed = Vec::new();
         for &at in &pointers {
             match self.entry(page, at) {
@@ -127,9 +128,11 @@ impl Pages {
         if leaf.is_whole {
             return leaf;
         }
+
         if failed.len() <= BIT_REPAIRS_MAX {
             failed.retain(|&at| !self.repair_bit(page, at));
         }
+
         // Search the page for entries that no pointer leads to. Skip the free space if its end is known,
         // because it may hold remains of deleted entries.
         let first_node = if is_complete { page.page().first_node() } else { None };
@@ -139,6 +142,7 @@ impl Pages {
             at += entry.as_ref().map_or(2, |(key, _)| (NODE_HEAD_BYTES + key.len()).next_multiple_of(2));
             leaf.entries.extend(entry.map(|(key, (value, ..))| (key, value)));
         }
+
         if leaf.entries.len() < pointers.len() {
             leaf.broken = failed.iter().filter_map(|&at| Some(page.page().node(at)?.key.to_vec())).collect();
             leaf.broken.retain(|key| !key.is_empty());

@@ -71,9 +71,12 @@ impl Plan {
         {
             return Ok(None);
         }
+
         let found = FileContents::search(pages, &headers, newest);
         let latest = found.records.first().map(|record| record.mark.clone()).unwrap_or_default();
         let needed = found.newest.meta.record.as_ref().map_or(0, |record| record.mark.entry);
+
+        // Among the records that the log continues far enough, choose the one that proves most key groups.
         let mut best: Option<(Mark, Vec<Option<Proof>>)> = None;
         let count = |proofs: &[Option<Proof>]| proofs.iter().flatten().count();
         for record in found.records.iter().cloned().chain(found.stand_ins(log, &latest)?) {
@@ -84,6 +87,7 @@ impl Plan {
                 best = Some((record.mark, proofs));
             }
         }
+
         let has_record = best.is_some();
         let (mut mark, proofs) = match best {
             Some(best) => best,
@@ -157,6 +161,7 @@ impl FileContents {
                 leaves.push(Leaf::new(number, leaf, &newest.meta.hidden));
             }
         }
+
         // Keep a stray record (a log position and sums, found by scanning all pages) only if its page is in
         // use, or its position is above the lowest one found. Others may stem from a restore, whose commits
         // share one position and each hold only a part of the state.
@@ -164,10 +169,12 @@ impl FileContents {
         strays.retain(|(page, record)| {
             record.sums.is_some() && (newest.uses(*page) == Some(true) || record.mark.entry > lowest)
         });
+
         let named: Vec<Roots> = headers.iter().filter_map(|header| Roots::of(pages, header)).collect();
         roots.retain(|roots| {
             !named.contains(roots) && strays.iter().any(|(page, _)| roots.meta.root == Some(*page))
         });
+
         let older = named.iter().skip(1).filter_map(|roots| Meta::read(pages, roots).record);
         let mut records: Vec<Record> = newest.meta.record.iter().cloned().collect();
         records.extend(older.filter(|record| record.sums.is_some()));
@@ -182,6 +189,7 @@ impl FileContents {
         views.extend(named.iter().chain(&roots).map(of_roots));
         views.iter_mut().for_each(|view: &mut Vec<Leaf>| view.extend_from_slice(&newest.meta.tree.leaves));
         views.push(Vec::new());
+
         let views = views.into_iter().map(|leaves: Vec<Leaf>| (add_up(&leaves), leaves));
         Self { newest, leaves, views: views.map(|(sums, leaves)| (leaves, sums)).collect(), records }
     }

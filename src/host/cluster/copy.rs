@@ -128,18 +128,21 @@ impl Copier {
                 let now = download.as_mut().filter(|download| download.from == from);
                 let Some(now) = now else { return Ok(()) };
                 let (Some(copy), Some(part)) = (&mut now.copy, Part::decode(&part)) else { return Ok(()) };
+
                 let is_first = copy.wanted().is_some_and(<[u8]>::is_empty);
                 if is_first && entry_of(&mark) < entry_of(&self.reader.encoded_mark()?) {
                     // This board's LMDB base is newer than the offered copy, so its log no longer has the
                     // entries that follow the copy. Ignore the part, and ask again after the timeout.
                     return Ok(());
                 }
+
                 if !copy.take(&from_key, decode_mark(&mark), part)? {
                     return Ok(());
                 }
                 if copy.wanted().is_some() {
                     return self.ask(now);
                 }
+
                 // Close the base before renaming it.
                 now.copy = None;
                 self.finish().map_err(failed)?;

@@ -81,6 +81,7 @@ impl Handshake {
                 "it uses protocol version {version}, this board {VERSION}: upgrade the older board"
             ));
         }
+
         let (board, rest) = rest.split_first_chunk().ok_or_else(invalid)?;
         let (start, rest) = rest.split_first_chunk().ok_or_else(invalid)?;
         let (port, rest) = rest.split_first_chunk().ok_or_else(invalid)?;
@@ -94,6 +95,7 @@ impl Handshake {
             }
             None => (None, Vec::new()),
         };
+
         Ok(Self {
             board: u64::from_le_bytes(*board),
             start: u64::from_le_bytes(*start),

@@ -531,6 +531,8 @@ impl Links {
             Origin::Dialled(_) => address,
             Origin::Accepted => SocketAddr::new(address.ip(), other.port),
         };
+
+        // A peer's address may lead back to this very process.
         let own = self.twins.introduce(clock::now());
         if other.board == own.board.0 && other.start == own.process {
             if origin != Origin::Accepted || self.own_address.is_none() {
@@ -539,10 +541,13 @@ impl Links {
             self.remember(now, reached_at, other.board);
             return self.forget(number);
         }
+
         if !self.admit(now, number, reached_at, &other) {
             return;
         }
         self.remember(now, reached_at, other.board);
+
+        // Both boards may dial. Only the connection from the one with the lower id becomes their link.
         let handshake = self.handshake();
         let Some(contact) = self.connections.get_mut(&number) else { return };
         let is_linked = self.links.get(&other.board).is_some_and(|link| link.start == other.start);

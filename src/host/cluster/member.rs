@@ -152,16 +152,19 @@ impl MemberThread {
         let mut orders = VecDeque::new();
         self.drain();
         self.summarise_soon();
+
         while !self.member.has_ended(now()) {
             let is_called = self.wiring.inbox.is_ready(self.links.waker());
             let due = self.member.poll_timeout().min(self.summary_due.unwrap_or(Instant::MAX));
             let wait_us = if is_called { 0 } else { due.as_micros().saturating_sub(monotonic_micros()) };
             self.links.turn(Some(Duration::from_micros(wait_us)));
+
             while let Some(event) = self.links.poll_event() {
                 self.on_link(event);
             }
             self.wiring.inbox.take(&mut orders);
             orders.drain(..).for_each(|order| self.on_order(order));
+
             if self.member.table().poll_timeout() <= now() {
                 let twins = self.view().twins_in_reach();
                 self.handle(MemberInput::Twins(twins));
@@ -173,6 +176,7 @@ impl MemberThread {
                 self.member.handle_timeout(now(), wall_ms(), store);
                 self.drain();
             }
+
             if std::mem::take(&mut self.are_routes_stale) {
                 self.report_routes();
             }
@@ -188,6 +192,7 @@ impl MemberThread {
                 }
             }
         }
+
         self.links.shut_down();
     }
 

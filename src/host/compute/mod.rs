@@ -75,6 +75,7 @@ impl Compute {
         if options.mode == Mode::Leader {
             return Ok(None);
         }
+
         // The count respects a container's CPU limit.
         let cores = fogfun_process::cores::count();
         let cores = u16::try_from(cores).unwrap_or(u16::MAX).min(CORES_MAX);
@@ -86,6 +87,7 @@ impl Compute {
             invocation_max: invocation_max.try_into().unwrap_or(embassy_time::Duration::MAX),
             has_peers: board.is_some(),
         };
+
         let handle = Self::default();
         let bell = Bell::new()?;
         let module_text = options.module_text.clone();

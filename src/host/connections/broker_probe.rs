@@ -73,6 +73,7 @@ async fn read_sys(client: &mut Client) -> Result<(Option<String>, Option<u64>), 
         retain_handling: RetainHandling::Always,
     };
     client.send(&[Packet::Subscribe { id: 1, filters: vec![filter(DROPPED), filter(VERSION)] }]).await?;
+
     let mut version = None;
     let mut dropped = None;
     let begin = Instant::now();

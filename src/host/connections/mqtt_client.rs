@@ -109,6 +109,7 @@ impl<'a> Dialer<'a> {
             connect.with_password(read_password(self.password_file.map(Path::to_owned)).await.as_ref());
         let mut bytes = BytesMut::new();
         codec::write_connect(&connect, will, &mut bytes);
+
         let mut client = Client {
             stream,
             protocol: connect.protocol,
@@ -122,12 +123,14 @@ impl<'a> Dialer<'a> {
             received: BytesMut::new(),
             skipping: 0,
         };
+
         client.write(bytes).await?;
         let ack = match client.wait_for(Some).await? {
             Packet::ConnAck(ack) if ack.reason == 0 => ack,
             Packet::ConnAck(ack) => return Err(ClientError::Refused(connect.protocol, ack)),
             other => return Err(ClientError::Unexpected(other.name())),
         };
+
         if let seconds @ 1.. = ack.keep_alive_seconds.unwrap_or(connect.keep_alive_seconds) {
             client.keep_alive = Duration::from_secs(seconds.into());
         }

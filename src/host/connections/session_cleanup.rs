@@ -87,6 +87,7 @@ impl SessionCleanup {
         let module = Arc::clone(module);
         let inbox = Arc::clone(inbox);
         let relay = self.relay.clone();
+
         let task = async move {
             for former in leaving.formers.get::<Vec<Former>>().into_iter().flatten() {
                 let key = (former.name.clone(), former.broker.place());
@@ -94,6 +95,7 @@ impl SessionCleanup {
                     |error: ClientError| drop(failing.borrow_mut().insert(key.clone(), error.to_string()));
                 let outcome = end(former, &module, relay.as_deref(), on_error).await;
                 failing.borrow_mut().remove(&key);
+
                 let name = &former.name;
                 let broker = former.broker.place();
                 match outcome {
@@ -116,6 +118,7 @@ impl SessionCleanup {
                     }
                 }
             }
+
             inbox.push(Event::Deliver(Delivery::Worker(worker, WorkerInput::Left(leaving))));
         };
         self.tasks.push(executor.spawn(task));

@@ -49,6 +49,7 @@ pub fn cause(error: &io::Error) -> String {
         };
         return format!("{what}; check that the server uses TLS on this port");
     };
+
     let why = match certificate {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {

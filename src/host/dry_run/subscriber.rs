@@ -65,11 +65,13 @@ impl Subscriber {
         let connect = Connect::of_session(&self.session, client_id.to_owned()).clean();
         let connect = Connect { packet_bytes_max: Some(self.session.packet_bytes_max), ..connect };
         let (mut client, ack) = Dialer::of(&self.session).connect(connect).await?;
+
         let session = self.session.clone();
         let filters = routes::filters(session.subscriptions());
         let requests: Vec<_> = filters.iter().zip(1..).map(|(it, id)| subscribe(it, id, &ack)).collect();
         client.send(&requests).await?;
         let mut unanswered = filters.len();
+
         // Pass retained records on only at the first connection. The real ingress keeps its subscription, so
         // it does not get them again after a reconnect.
         let takes_retained = !self.has_subscribed;
@@ -78,6 +80,7 @@ impl Subscriber {
         if filters.is_empty() {
             self.on_subscribed();
         }
+
         loop {
             match client.receive().await? {
                 Packet::Publish(record) if takes_retained || !record.retain => self.post(Parcel::new(record)),

@@ -188,6 +188,7 @@ impl Egress {
             Ok(filled) => filled,
             Err(error) => return unsent(Outcome::failed(Cause::Unfit, error.to_string())),
         };
+
         let mask = secrets.mask.with(request.secrets(&self.config));
         let line = self.is_shown.then(|| self.line(request, &filled, &mask));
         if self.is_dry {
@@ -197,6 +198,7 @@ impl Egress {
             }
             return unsent(Outcome::Taken);
         }
+
         let has_left = Cell::new(false);
         let answer = before_timeout(request, self.follow(request, &mut filled, &has_left)).await;
         let outcome = match &answer {
@@ -207,10 +209,12 @@ impl Egress {
             }
             None => Outcome::failed(Cause::Unreachable, "could not connect to the server".to_owned()),
         };
+
         let response = answer.and_then(Result::ok);
         if let Some(line) = line {
             show(&line, &response.as_ref().map_or("no answer".to_owned(), |it| it.status().to_string()));
         }
+
         // After a failure, read the secret files again for the next request, because the operator may be
         // correcting one.
         if outcome != Outcome::Taken {
@@ -221,6 +225,7 @@ impl Egress {
         if matches!(&outcome, Outcome::Failed(it) if !it.cause.is_refusal() && it.cause != Cause::SeeOther) {
             self.client.close_idle();
         }
+
         let reply = if request.is_question() { response.as_ref().map(Reply::of) } else { None };
         Answered { number: request.number, outcome, reply, see_other: filled.see_other }
     }

@@ -273,6 +273,7 @@ impl HttpServer {
             is_answering.set(false);
             Ok::<_, Infallible>(response)
         });
+
         let connection = Builder::new()
             .timer(Timers)
             .header_read_timeout(self.times.head)
@@ -284,6 +285,7 @@ impl HttpServer {
             .auto_date_header(false)
             .serve_connection(socket, service);
         let mut connection = pin!(connection);
+
         let must_finish = async {
             self.until_stop().await;
             is_answering.get()

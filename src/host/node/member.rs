@@ -103,12 +103,14 @@ pub fn serve(start: Start, others: ClusterOptions) -> Result<(), RunError> {
     let about = start::about(&recovered, &start.board);
     let store_path = StorePath::default();
     let snapshots = Source::new(store_path.clone(), reader.clone(), recovered.identity, start.kept.clone());
+
     let (mut services, board) = Board::start(start, &supervisor, store_path, reader)?;
     if let Some(port) = &mut metrics {
         port.attach(&services.paths.main).map_err(RunError::Part)?;
     }
     let orders = Arc::clone(&board.orders);
     snapshots.kept.report_to(Box::new(move |outcome| orders.input(MemberInput::Snapshots(outcome))));
+
     board.start_compute(&mut services, BoardId(standing.links.board()))?;
     board.listen_to_operator(&services, reload.as_ref())?;
     let store_thread = board.spawn_store(&services, store)?;
@@ -268,6 +270,7 @@ impl Board {
             names: Names::read(&self.data),
             support: LastSupport::read(&self.data),
         };
+
         let member = MemberThread::new(Member::new(now(), standing.found, settings), standing.links, wiring);
         let body = move || {
             let _guard = AbortOnPanic;
@@ -287,6 +290,7 @@ impl Board {
         let suspects = services.notes.suspects().into_iter();
         let repairs = copy::repairs(&self.data);
         let listener = self.application.listener.as_deref();
+
         MemberSettings {
             sessions: self.application.brokered_count(),
             wall_ms: wall_ms(),
@@ -364,6 +368,7 @@ impl Board {
         self.orders.input(MemberInput::RelayFailure(None));
         readiness::watch_modules(&self.application, &self.executor, &services.paths.main, &self.orders);
         readiness::watch_versions(&self.application, &self.executor, &services.paths.main, &self.orders);
+
         let joined = FollowerHandover {
             executor: Rc::clone(&self.executor),
             programs: Rc::clone(&self.programs),

@@ -41,6 +41,7 @@ pub(super) fn watch(
     let module = Arc::clone(module);
     let main = Arc::clone(main);
     let orders = Arc::clone(orders);
+
     let task = async move {
         let report_code = async |binary: &Option<(String, u64)>| {
             let module = Arc::clone(&module);
@@ -49,6 +50,7 @@ pub(super) fn watch(
         };
         let binary = smol::unblock(of_binary).await;
         report_code(&binary).await;
+
         let mut starts = None;
         let files = module.listener.iter().flat_map(|listener| [&listener.users_file, &listener.access_file]);
         let users: Vec<PathBuf> = files.flatten().cloned().collect();
@@ -60,6 +62,7 @@ pub(super) fn watch(
             {
                 orders.input(MemberInput::Users(hash));
             }
+
             if !module.endpoints.is_empty()
                 && let Some(AdminAnswer::Status(status)) = admin::request(&main, AdminRequest::Status).await
             {
@@ -72,6 +75,7 @@ pub(super) fn watch(
                     report_code(&binary).await;
                 }
             }
+
             Timer::after(POLL_INTERVAL).await;
         }
     };
@@ -91,6 +95,7 @@ pub(super) fn watch_versions(
         module.connectors().iter().position(|it| it.role() == ConnectorRole::Gateway).map(ConnectorIndex);
     let main = Arc::clone(main);
     let orders = Arc::clone(orders);
+
     let task = async move {
         // The listener needs the list of outdated boards only until it has started. The gateway always needs
         // it, because a move to Flink may begin at any time.
@@ -103,6 +108,7 @@ pub(super) fn watch_versions(
                     let parcel = Parcel::new(lagging_boards(&cluster));
                     main.push(Event::Parcel { connector, group: KeyGroup::of(GATEWAY.as_str()), parcel });
                 }
+
                 if let Some(connector) = listener
                     && !is_done.load(Ordering::Relaxed)
                 {

@@ -217,6 +217,7 @@ impl Shell {
             Some(member) => Rc::clone(&member.programs),
             None => Programs::of_node(application, config.data.as_deref(), &executor, inbox),
         };
+
         let http_ports = config.member.as_mut().map(|member| std::mem::take(&mut member.http_ports));
         let http_ports = &http_ports.unwrap_or_default();
         let node = DriverStart {
@@ -230,11 +231,13 @@ impl Shell {
         let relay = config.member.as_ref().map(|member| Arc::clone(&member.relay));
         let listener = listener::start(&node, config.ports.take(), relay.clone(), Arc::clone(&clock));
         let drivers = DRIVERS.iter().map(|driver| (driver.start)(&node)).chain(listener).collect();
+
         let attempts = Some(vec![Attempt::UnderWay; application.at_brokers.len()]);
         let has_session = application.connectors().iter().map(|config| config.has_session()).collect();
         let is_takeover = config.member.as_ref().is_some_and(|member| member.is_takeover);
         let clock_proof_due = clock.now() + ticks(clock::CLOCK_PROOF_INTERVAL);
         let wall_clock = application.follows_clock().then(|| WallClockReader::new(config.data.as_deref()));
+
         Self {
             config,
             clock,
@@ -404,16 +407,19 @@ impl Shell {
                     self.drain(now);
                 }
             }
+
             self.on_timeouts(now);
             let work = if self.invoke(now) { Work::Runnable } else { Work::Done };
             self.drain(now);
             if !self.questions.is_empty() {
                 self.hurry_questions(now);
             }
+
             self.programs.flush();
             self.network.flush();
             self.drivers.iter_mut().for_each(|driver| driver.flush());
             self.report_ready();
+
             if self.failure.is_some() || self.is_stopped() {
                 return ControlFlow::Break(());
             }

@@ -207,17 +207,20 @@ pub(crate) fn assemble(
     } else {
         Supervisor::default()
     };
+
     // Ignore a failure to bind, because the previous process may still hold the port. The listener tries
     // again when it starts, and reports the error then.
     let listener = if is_served { start.application.listener.as_ref() } else { None };
     let ports = listener.and_then(|listener| Ports::bind(listener).ok());
     let metrics = start.open_metrics();
+
     let mut progress = StartProgress::new(&supervisor);
     let mut replay = |key: &[u8], value: Option<&[u8]>| {
         progress.step();
         replayed.take(key, value);
     };
     let (store, mut recovered, reader) = open_store(&start.board, &start.data, purpose, &mut replay)?;
+
     let found = store.status();
     if let Some(why) = &found.needs_copy
         && purpose != Purpose::Status
@@ -237,12 +240,14 @@ pub(crate) fn assemble(
     if purpose == Purpose::Read && recovered.has_members {
         warn_of_old_copy();
     }
+
     let is_embedded = start.embedded.is_some();
     let mut services = Services { ports, metrics, ..Services::new(start, is_served, supervisor)? };
     services.start_compute(None, drop)?;
     if let Some(compute) = &services.compute {
         compute.push(ComputeInput::Lead { term: 0 });
     }
+
     let main = Arc::clone(&services.paths.main);
     let path = StorePath { pause, is_embedded, ..StorePath::default() };
     let shell = services.build(&mut recovered, replayed, &reader, path.clone(), None)?;
@@ -290,6 +295,7 @@ impl Services {
         {
             log::warn!("{warning}");
         }
+
         let notes = if is_served {
             let runtime =
                 if start.embedded.is_none() { runtime::directory(&start.data) } else { start.data.clone() };
@@ -297,6 +303,7 @@ impl Services {
         } else {
             NotesFile::at_rest()
         };
+
         let workers = usize::from(start.board.workers);
         let paths = Paths::new(workers);
         let own = Arc::clone(&notes);
@@ -309,6 +316,7 @@ impl Services {
             let watchdog = Arc::clone(&watchdog);
             teardown.defer(move || watchdog.end(thread));
         }
+
         Ok(Self {
             journal: Journal::new(
                 &start.data,
@@ -368,6 +376,7 @@ impl Services {
         let Start { application, board, data, reload, metrics: _, page, kept, compute: options, embedded } =
             start;
         reader.distrust();
+
         let placement = Placement::new(usize::from(board.workers));
         let saved = clock_file::read(&data, recovered.identity);
         let wall_ms = proven_wall_ms();
@@ -378,11 +387,13 @@ impl Services {
             clock_file::save(&data, recovered.identity, *clock);
         }
         Clock::install(Arc::clone(&clock));
+
         let connector_workers =
             application.connectors().iter().map(|config| placement.owner_of(config.home_id())).collect();
         let mut suspects = notes.suspects();
         suspects.extend(member.iter().flat_map(|joined| &joined.suspects));
         let support = member.as_ref().map_or(Support::newest(board.sizes()), |joined| joined.support);
+
         let config = ShellConfig {
             connector_workers,
             sizes: board.sizes(),
@@ -404,6 +415,7 @@ impl Services {
             compute,
             member,
         };
+
         let of_listener = application.listener.as_ref().map_or(0, |listener| listener.memory_bytes);
         let mut limits = board.worker_limits(of_listener);
         limits.sizes = support.sizes.within(limits.memory_bytes);
@@ -420,6 +432,7 @@ impl Services {
             compute: options.mode,
             is_served,
         };
+
         let coordinator = blueprint.coordinator(recovered, clock.now());
         let mut builds = blueprint.workers(recovered, replayed).map(|seed| {
             let index = seed.index();
@@ -433,6 +446,7 @@ impl Services {
             (index, build)
         });
         let Some((_, first)) = builds.next() else { unreachable!("a board has a worker at least") };
+
         for (index, build) in builds {
             let thread =
                 threads::spawn_worker(index, paths.clone(), Arc::clone(&clock), Arc::clone(&watchdog), build)
@@ -445,6 +459,7 @@ impl Services {
                 });
             }
         }
+
         // Worker 0 is built here while the other workers are built on their threads.
         let board = Engine { coordinator, workers: vec![first(clock.now()).map_err(RunError::Part)?] };
         allocator::return_free_pages();

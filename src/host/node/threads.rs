@@ -86,6 +86,7 @@ impl WorkerThread {
         let mut inputs = VecDeque::new();
         let mut more = true;
         self.drain();
+
         // A stopped worker still takes part in the last epochs of the other workers.
         while !inbox.is_closed() {
             if more {
@@ -93,6 +94,7 @@ impl WorkerThread {
             } else {
                 inbox.take_waiting(&mut inputs, self.wait_max());
             }
+
             let now = self.clock.now();
             for input in inputs.drain(..) {
                 if let WorkerInput::Connector {
@@ -105,10 +107,12 @@ impl WorkerThread {
                 self.worker.handle_input(now, input);
                 self.drain();
             }
+
             if self.worker.poll_timeout().is_some_and(|at| at <= now) {
                 self.worker.handle_timeout(now);
                 self.drain();
             }
+
             more = self.invoke(now);
             self.drain();
             self.pass_on();

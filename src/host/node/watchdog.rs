@@ -98,6 +98,7 @@ impl Watchdog {
         let mut since: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let bound = u64::try_from(invocation_max.as_micros()).unwrap_or(u64::MAX);
         let mut watched = WatchedTime { passed: 0, checked_at: monotonic_micros(), gap_max: bound / 2 };
+
         while !self.is_ending.load(Ordering::SeqCst) {
             let now = watched.check(monotonic_micros());
             for worker in 0..self.turns.len() {
@@ -118,6 +119,7 @@ impl Watchdog {
                     std::process::abort();
                 }
             }
+
             let next = feeder.as_mut().map(|feeder| {
                 let feed = |worker: usize| Mark {
                     turns: self.turns.get(worker).map_or(0, |turns| turns.load(Ordering::Relaxed)),
@@ -125,6 +127,7 @@ impl Watchdog {
                 };
                 feeder.turn(monotonic_micros(), feed, wake_up)
             });
+
             if since.is_empty() {
                 self.sleep_while_idle(next);
             }

@@ -82,6 +82,7 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
         if line.is_empty() {
             return Ok(());
         }
+
         let mut text = match AdminRequest::decode(&line) {
             Ok(AdminRequest::Snapshot) => {
                 drop(lines);
@@ -107,6 +108,7 @@ async fn serve(stream: Async<UnixStream>, inbox: &Inbox<Event>) -> io::Result<()
             }
             Err(error) => error_line(&format!("invalid request: {error}")),
         };
+
         text.push('\n');
         (&stream).write_all(text.as_bytes()).await?;
     }

@@ -43,6 +43,7 @@ impl Alarms {
             log::debug!("{kind}: {text}");
             return false;
         }
+
         if kind == AlarmKind::EndpointUp {
             self.forget_repeats(&[
                 AlarmKind::EndpointDown,
@@ -51,6 +52,7 @@ impl Alarms {
                 AlarmKind::BatchFailed,
             ]);
         }
+
         let fingerprint = text.fingerprint();
         let mut of_kind = 0;
         let mut of_subject = 0;
@@ -67,6 +69,8 @@ impl Alarms {
                 nearest = Some(at);
             }
         }
+
+        // At a bound, the event counts as a repeat of another alarm, if possible of one with its subject.
         let is_full = of_kind >= TROUBLES_MAX || of_subject >= REASONS_MAX;
         if let Some(nearest) = nearest.and_then(|at| self.logged.get_mut(at))
             && is_full
@@ -74,6 +78,7 @@ impl Alarms {
             nearest.repeats += 1;
             return false;
         }
+
         self.logged.push(LoggedAlarm {
             kind,
             fingerprint,

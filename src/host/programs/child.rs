@@ -171,6 +171,7 @@ impl Child {
         let (mut shim, output) = smol::unblock(move || spawn(&program, &socket, of_shim)).await?;
         let mut output = Async::new(ChildStdout::from(OwnedFd::from(output)))?;
         let take = |bytes: &[u8]| self.output.borrow_mut().take(bytes);
+
         let ended = async {
             let mut text = String::new();
             let _broken = own.read_to_string(&mut text).await;
@@ -190,6 +191,7 @@ impl Child {
             std::future::pending().await
         };
         let end = smol::future::or(ended, meanwhile).await;
+
         // The last output may still be in the pipe.
         timeout(LAST_WORDS_TIME_MAX, output::read(&mut output, take)).await;
         self.output.borrow_mut().end();
@@ -242,6 +244,7 @@ fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(S
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     unless_missing(std::fs::remove_file(socket))?;
+
     let (output, written) = io::pipe()?;
     let mut command = Command::new("/proc/self/exe");
     command
@@ -256,6 +259,7 @@ fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(S
         // A separate process group keeps Ctrl-C from reaching the program, because the node stops the program
         // itself.
         .process_group(0);
+
     command.envs(interpreter::search_path().map(|path| ("PATH", path)));
     command.envs(fogfun_process::cores::threads_variable(program.processes));
     if std::env::var_os(frames::VARIABLE).is_none_or(|value| value != "off") {
@@ -267,5 +271,6 @@ fn spawn(program: &Program, socket: &Path, of_shim: UnixStream) -> io::Result<(S
             command.env(name, value);
         }
     }
+
     Ok((command.spawn()?, output))
 }

@@ -116,11 +116,13 @@ impl Programs {
         let endpoints = if data.is_some() { &application.endpoints[..] } else { &[] };
         let endpoints: Vec<_> = endpoints.iter().map(|endpoint| Arc::clone(&endpoint.config)).collect();
         let supervisor = Supervisor::new(clock::now(), role, endpoints.clone());
+
         let directory = data.map(runtime::directory).unwrap_or_default();
         let directory = std::path::absolute(&directory).unwrap_or(directory);
         let socket = |number: usize| directory.join(format!("functions-{number}.sock"));
         let children =
             supervisor.processes().zip(1..).map(|(it, number)| Child::new(it.clone(), socket(number)));
+
         let programs = Rc::new(Self {
             client: HttpClient::new(endpoints, executor, Arc::clone(inbox)).with_module(application),
             children: children.collect(),
@@ -136,6 +138,7 @@ impl Programs {
             executor: Rc::downgrade(executor),
             inbox: Arc::clone(inbox),
         });
+
         executor.spawn(Rc::clone(&programs).keep_flushing()).detach();
         if let (Some(replicas), Some(_)) = (&application.replicas, data) {
             for named in &replicas.urls {

@@ -172,6 +172,7 @@ impl Bucket {
         let levels: Vec<String> = key.split('/').map(percent_encoded).collect();
         let Site { endpoint, region } = &*self.site.borrow();
         let path = format!("{}/{}{}", endpoint.path.trim_end_matches('/'), self.name, levels.join("/"));
+
         let host = endpoint.host_header();
         let hash = hex::encode(digest::digest(&digest::SHA256, &body).as_ref());
         // Buckets with Object Lock require a checksum, and MD5 is the one that all stores support.
@@ -180,6 +181,8 @@ impl Bucket {
         headers.extend((method == Method::PUT).then_some(("content-md5", &checksum[..])));
         headers.extend([("host", &host[..]), ("x-amz-content-sha256", &hash), ("x-amz-date", now)]);
         headers.extend(self.token.as_deref().map(|token| ("x-amz-security-token", token)));
+
+        // Sign the request with AWS Signature Version 4.
         let signed: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
         let signed = signed.join(";");
         let day = now.get(..8).unwrap_or_default();
@@ -187,17 +190,20 @@ impl Bucket {
         let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{signed}\n{hash}");
         let scope = format!("{day}/{region}/s3/aws4_request");
         let canonical = hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+
         let mut key = format!("AWS4{}", self.secret.0).into_bytes();
         let to_sign = format!("AWS4-HMAC-SHA256\n{now}\n{scope}\n{canonical}");
         for part in scope.split('/').chain([&to_sign[..]]) {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
         let signature = hex::encode(&key);
+
         let who = format!("{}/{scope}", self.key_id);
         let authorization =
             format!("AWS4-HMAC-SHA256 Credential={who}, SignedHeaders={signed}, Signature={signature}");
         headers.push(("authorization", &authorization));
         headers.extend(range.map(|range| (RANGE.as_str(), range)));
+
         let uri = if query.is_empty() { path } else { format!("{path}?{query}") };
         let request = Request::builder().method(method).uri(uri);
         let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));

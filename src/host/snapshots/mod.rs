@@ -156,6 +156,7 @@ impl SnapshotTask {
         let incoming = Incoming::open(&mut input)?;
         let end = name_end(incoming.head.identity);
         let made_ms = incoming.head.made_ms;
+
         let mut own: Vec<String> =
             kept.watch(|| self.place.list())?.into_iter().map(|(name, _)| name).collect();
         own.retain(|name| name.ends_with(&end));
@@ -176,6 +177,7 @@ impl SnapshotTask {
             made_ms: head.made_ms,
             writer: head.board.map(BoardId),
         });
+
         // If there is no snapshot yet, the first board in the order of writers makes one now. The others wait
         // their delay `late`, counted from their start.
         let rest = match &newest {
@@ -188,9 +190,12 @@ impl SnapshotTask {
         if newest.is_some_and(|(head, mark)| mark == incoming.mark && head.lacks == incoming.head.lacks) {
             return Ok(self.every);
         }
+
         let writer = incoming.head.board.map(BoardId);
         let made = self.place.save(incoming)?;
         progress.newest = Some(StoredSnapshot { name: made.name.clone(), made_ms, writer });
+
+        // Remove the oldest snapshots. The new one counts towards `keep`.
         own.retain(|name| *name != made.name);
         let mut old = own[..(own.len() + 1).saturating_sub(self.keep.max(1))].to_vec();
         if let Some(lacks) = &made.lacks {
@@ -246,6 +251,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
     if base.exists() || log.exists() {
         require_no_state(data, FileDisk::open_read_only(&log).ok().as_mut())?;
     }
+
     create_directory(data).map_err(PathError::at(data))?;
     files::become_owner(data)?;
     let identity = incoming.head.identity;
@@ -253,10 +259,12 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
     let mark = Mark { term: 0, members: Default::default(), ..incoming.mark.clone() };
     let mut disk = FileDisk::open(&log)?;
     let failed = |error| RestoreError::Directory(PathError::at(data)(error));
+
     // Check again that the directory has no state: another process may have used it before this one got the
     // lock.
     require_no_state(data, Some(&mut disk))?;
     unless_missing(std::fs::remove_dir_all(&base)).map_err(failed)?;
+
     let is_set_aside = matches!(fogfun_store::identity(&mut disk), Err(OpenError::RestoreUnfinished));
     let reserved = if is_set_aside { Ok(()) } else { set_aside(&mut disk, identity) };
     let done =
@@ -265,6 +273,7 @@ pub fn restore(input: &mut dyn Read, file: &str, data: &Path) -> Result<Restored
                 restored.lacks.as_ref().map(|lacks| format!("the restored snapshot was incomplete: {lacks}"));
             found(&mut disk, identity, noted).map(|()| restored).map_err(failed)
         });
+
     if done.is_err() {
         // Clean up, so that the restore can be repeated.
         for directory in [&base, &log] {

@@ -142,11 +142,13 @@ impl<D: Disk, B: Base> Store<D, B> {
         let is_manifest_whole = found.is_manifest_whole;
         let (mut store, scan) = Self::new(disk, base, limits, entropy, found);
         let mut recovered = store.recovered(&store.synced, scan.damaged);
+
         // Save any loss in the manifest before creating the new segment, which hides the damage from later
         // starts.
         if store.manifest_number == 0 || scan.lost.is_some() || scan.lost_end.is_some() {
             store.save_manifest()?;
         }
+
         match begin_log(&mut store.log, &scan) {
             Ok((synced, unfolded_bytes)) => {
                 store.synced = synced;
@@ -159,10 +161,12 @@ impl<D: Disk, B: Base> Store<D, B> {
         }
         recovered.entry = store.synced.entry;
         recovered.log = limits.fill(store.unfolded_bytes);
+
         if !store.manifest.ready {
             store.manifest.ready = true;
             store.save_manifest()?;
         }
+
         store.log.release(store.mark.entry);
         store.remove_old_manifests(first_manifest);
         if !is_manifest_whole {
@@ -223,11 +227,13 @@ impl<D: Disk, B: Base> Store<D, B> {
             UnfoldedChanges::Alone(_) => None,
             UnfoldedChanges::Shared(_) => CommitNote::read(&mut log.disk),
         };
+
         // The new segment needs a higher number than the newest one at the last stop, even if that one is
         // lost.
         let after_stop = manifest.shared_end.map_or(0, |end| end.segment + 1);
         let number_next = listing.number_next().max(after_stop);
         log.adopt(manifest.identity, scan.segments.clone(), listing.spares, number_next);
+
         let store = Self {
             log,
             base,
@@ -294,6 +300,7 @@ impl DirectoryContents {
         let is_new = listing.manifests.is_empty() && listing.logs.is_empty() && mark.is_none();
         let (mut manifest, is_manifest_whole) =
             if is_new { (Manifest::new(entropy), true) } else { Manifest::load(disk, &listing)? };
+
         // Missing segments mean a lost log only if the manifest is `ready`. A directory that was just
         // restored has a database and no log either.
         let is_log_lost = listing.logs.is_empty() && manifest.ready;
@@ -301,6 +308,7 @@ impl DirectoryContents {
         if is_log_lost && !(has_members && matches!(unfolded, UnfoldedChanges::Shared(_))) {
             return Err(OpenError::LogLost);
         }
+
         let mut scan =
             scan(disk, &listing.logs, mark.clone(), &mut |entry, content, mark| match &mut unfolded {
                 UnfoldedChanges::Alone(changes) => content.visit(|key, value| {
@@ -312,6 +320,7 @@ impl DirectoryContents {
                     content.visit(|_, _| ())
                 }
             })?;
+
         if let Some(end) = manifest.stopped.as_ref().and_then(|stopped| stopped.lost_behind(&scan.last)) {
             scan.lost = Some(scan.lost.take().unwrap_or_else(|| end.clone()).merged(Some(end)));
             // Drop the record of the last clean stop: new entries will reuse the numbers of the lost ones, so
@@ -331,6 +340,7 @@ impl DirectoryContents {
             // `lost_end`.
             scan.lost_end = scan.lost_end.max(Some((scan.last.term, u64::MAX)));
         }
+
         match &mut unfolded {
             UnfoldedChanges::Alone(changes) => {
                 for (key, value) in &scan.salvage {
@@ -347,6 +357,7 @@ impl DirectoryContents {
                 manifest.lost_end = manifest.lost_end.max(scan.lost_end);
             }
         }
+
         if let Some(lost) = scan.lost.clone() {
             manifest.degraded = Some(lost.merged(manifest.degraded));
         }

@@ -36,11 +36,13 @@ pub fn fetch_base(
 ) -> Result<(), String> {
     let from = find_source(&mut links, own, about)?;
     log::warn!("copying the state from {}", links.name_of(from).unwrap_or_default());
+
     // A `Copier` needs a local LMDB base to compare the copy with. The real one cannot be opened, so give it
     // an empty one.
     let empty = data.join("base.empty");
     let (_, reader) = LmdbBase::open(&empty, map_bytes).map_err(|error| error.to_string())?;
     let _stays_open = std::fs::remove_dir_all(empty);
+
     let outputs = Arc::<Inbox<CopyOutput>>::default();
     let mut taken = std::collections::VecDeque::new();
     let emitted = Arc::clone(&outputs);
@@ -49,6 +51,7 @@ pub fn fetch_base(
         .spawn()
         .map_err(|error| error.to_string())?;
     let _lives_with_its_sender = copier.send(CopyJob::Begin { from });
+
     let mut heard = Instant::now();
     while let Some(left) = SILENCE_MAX.checked_sub(heard.elapsed()) {
         links.turn(Some(if outputs.is_ready(links.waker()) { Duration::ZERO } else { left }));
@@ -62,6 +65,7 @@ pub fn fetch_base(
                 let _lives_with_its_sender = copier.send(CopyJob::Frame { from, frame });
             }
         }
+
         outputs.take(&mut taken);
         for output in taken.drain(..) {
             match output {
@@ -82,6 +86,7 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
         PeerInfo { obstacles: Some(vec![Fault::new(FaultKind::Damaged, "the base is unreadable")]), ..about };
     let mut table = Table::new(now(), BoardId(links.board()), 0, row);
     let mut members = BTreeSet::new();
+
     let begin = Instant::now();
     loop {
         links.turn(Some(LISTEN_TIME / 10));
@@ -103,6 +108,7 @@ pub(super) fn find_source(links: &mut Links, own: BoardId, about: PeerInfo) -> R
         while let Some((to, rows)) = table.poll_output() {
             links.send(to.0, Frame::Gossip(rows.into()).encode());
         }
+
         if begin.elapsed() < LISTEN_TIME {
             continue;
         }

@@ -56,6 +56,7 @@ impl<'m> View<'m> {
             Stage::Waiting(waiting) => return format!("this board is waiting: {}", waiting.why),
             Stage::LeftBehind { why } => return format!("this board is not in the cluster: {why}"),
         };
+
         let serves = match member.leader {
             Some(board) if board == self.own() => "this board is active".to_owned(),
             Some(board) => format!("{} is active, this board is a standby", self.name_of(board)),
@@ -65,6 +66,7 @@ impl<'m> View<'m> {
                 None => "no board is active yet".to_owned(),
             },
         };
+
         let refused = self
             .refused()
             .iter()
@@ -81,6 +83,7 @@ impl<'m> View<'m> {
             true => String::new(),
             false => format!("; host name not found: {not_found}"),
         };
+
         serves + &unreachable_suffix(&away) + &not_found + &refused
     }
 
@@ -104,10 +107,12 @@ impl<'m> View<'m> {
                 ClusterStatus { outside: Some(why.clone()), ..ClusterStatus::default() }
             }
         };
+
         // The operator may have removed a set-aside data directory since the node started.
         let set_aside = set_aside.iter().filter(|directory| directory.exists());
         let set_aside: Vec<String> = set_aside.map(|directory| directory.display().to_string()).collect();
         let starting = own.outside.is_none() && self.member.is_starting(super::now());
+
         ClusterStatus {
             links: self.links.status(),
             set_aside,
@@ -131,6 +136,7 @@ impl<'m> View<'m> {
         let has_damaged_log = |board: &BoardId| {
             self.is_here(*board) && self.table.of(*board).is_some_and(|it| it.is_log_damaged == Some(true))
         };
+
         ClusterStatus {
             own_name: self.own_name(),
             copying: self.member.is_copying(),
@@ -163,6 +169,7 @@ impl<'m> View<'m> {
         let away = away.map(|since| (super::now() - since).as_millis());
         let peer_info = self.table.of(board);
         let lacks = |feature| peer_info.is_some_and(|it| !it.support().features.has(feature));
+
         BoardStatus {
             name: self.name_of(board),
             away_ms: away,

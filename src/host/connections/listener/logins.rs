@@ -147,6 +147,7 @@ impl Checker {
         if let Some(at) = self.checks.iter().position(|check| self.refused.contains(&check.hash)) {
             return self.checks.remove(at).map(|check| (check.connection, false));
         }
+
         self.wrong.retain(|(_, at)| now < *at + SUSPICION);
         let wrong_at = |check: &Check| self.wrong.iter().rfind(|it| it.0 == check.address).map(|it| it.1);
         // No check is preferred for an address that recently sent a wrong password. If a cached correct
@@ -162,6 +163,7 @@ impl Checker {
             .or_else(|| checks().position(has_waited))
             .or_else(|| checks().rposition(|check| wrong_at(check).is_none()))?;
         let Check { connection, address, login, hash, .. } = self.checks.remove(next)?;
+
         if self.correct.contains(&hash) {
             return Some((connection, true));
         }
@@ -173,6 +175,7 @@ impl Checker {
             self.refused.push_back(hash);
             return Some((connection, false));
         }
+
         self.admitted.lock().unwrap_or_else(PoisonError::into_inner).insert(&self.users, &login.user);
         if self.correct.len() < CORRECT_MAX {
             self.correct.push(hash);

@@ -155,6 +155,7 @@ impl Relay {
                     None => return,
                 },
             }
+
             let changed = async {
                 self.changed().await;
                 None
@@ -166,6 +167,7 @@ impl Relay {
                     let (place, displaced) = smol::channel::bounded(1);
                     silent.retain(|(_, place)| !place.is_closed());
                     silent.push_back((peer, place));
+
                     // At the connection limit, close the oldest client that has sent nothing yet. If there is
                     // no other such client, that is the new one.
                     if self.passed.load(Ordering::Relaxed) >= connections_max as u64
@@ -177,6 +179,7 @@ impl Relay {
                         );
                         self.report(AlarmKind::ListenerFull, text);
                     }
+
                     if !displaced.is_closed() {
                         passing.spawn(Slot::take(self).serve(accepted, route, displaced)).detach();
                     }

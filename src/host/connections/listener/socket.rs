@@ -153,18 +153,21 @@ impl Socket {
             tls.say_close();
             is_written = self.write();
         }
+
         let mut interest = EventFlags::empty();
         interest.set(EventFlags::IN, self.is_read);
         interest.set(EventFlags::OUT, !is_written);
         if std::mem::replace(&mut self.interest, interest) != interest {
             epoll::modify(epoll, &self.stream, EventData::new_u64(self.connection.0), interest)?;
         }
+
         if is_written {
             self.unwritten.shrink_to(4);
             if self.is_closing() {
                 self.stream.shutdown(Shutdown::Write)?;
             }
         }
+
         Ok(match (is_written, std::mem::replace(&mut self.reports_drain, !is_written)) {
             (true, true) => Some(Report::Drained),
             (false, false) => Some(Report::Congested),

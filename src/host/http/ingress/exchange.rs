@@ -137,10 +137,12 @@ async fn take(
     let headers = request.headers();
     let asked = request::read(ingress, &*shared.application, method, uri, headers)?;
     let body = read_body(shared, ingress, request).await?;
+
     let wait = asked.wait;
     let (waiting, answers) = hand_over(shared, port, asked, body)?;
     let outcome = outcome(shared, &answers, begin, wait).await;
     drop(waiting);
+
     let mut counters = shared.counters.borrow_mut();
     match outcome {
         Answer::Taken(Taken::Accepted) => {

@@ -89,6 +89,7 @@ impl Follower {
             alarms.handle_timeout(Instant::now()).iter().for_each(|alarm| log::warn!("{alarm}"));
             // There are no workers yet, so report progress to the watchdog for them.
             (0..=self.paths.workers.len()).for_each(|worker| drop(self.watchdog.busy(worker)));
+
             self.paths.main.take(&mut events);
             while let Some(event) = events.pop_front() {
                 match event {
@@ -120,6 +121,7 @@ impl Follower {
                     _ => {}
                 }
             }
+
             let inbox = &self.paths.main;
             let arrived =
                 poll_fn(
@@ -157,6 +159,7 @@ impl Follower {
         if question.is_of_boards() {
             return self.orders.push(Order::Boards { question, answer: admin::replier(answer) });
         }
+
         let mut node = common_status(&self.about, &self.snapshots, self.compute.as_ref());
         node.certificates = self.certificates.status();
         node.programs = self.programs.status();
@@ -164,6 +167,7 @@ impl Follower {
         let [passed, not_passed] =
             self.relay.counts().map(|it| self.application.listener.as_ref().and(Some(it)));
         let http_relay = self.http_relay.status();
+
         let asked = move |cluster: ClusterStatus| {
             let reply = if question == AdminRequest::Status {
                 node.cluster = Some(ClusterStatus { passed, not_passed, http_relay, ..cluster });

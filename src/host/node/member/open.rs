@@ -169,6 +169,7 @@ fn open_links(
         Links::open(&others.key, board, entropy()?, others.port, &others.peers).map_err(RunError::Part)
     };
     let mut links = open(recovered.identity)?;
+
     let behind = data.join(LEFT_BEHIND);
     let mut left_behind = std::fs::read_to_string(&behind).ok().map(Exclusion::from);
     if left_behind.is_none() {
@@ -196,6 +197,7 @@ fn open_links(
         drop(links);
         return Ok((open(entropy()?)?, left_behind));
     }
+
     if !recovered.is_shared {
         // Check the whole LMDB base before this board founds a cluster. A cluster member cannot rebuild a
         // damaged base, and no other board could copy it.

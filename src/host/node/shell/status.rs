@@ -108,6 +108,7 @@ impl Shell {
         if question.answers.len() < question.answers_due {
             return;
         }
+
         let Some(Question { question, answers, answer, cluster, commit_failure, .. }) =
             self.questions.remove(&request)
         else {
@@ -118,6 +119,7 @@ impl Shell {
             let reply = question.merge(replies.collect());
             return self.config.journal.complete(question, reply, commit_failure, answer);
         }
+
         let mut status = Status { node: self.host_status(cluster), workers: Vec::new() };
         for (worker, reply) in replies.enumerate() {
             status.workers.push(match reply {
@@ -131,6 +133,7 @@ impl Shell {
         status.share_connections();
         self.config.dev_use.hide_lost_sessions(&mut status);
         status.node.degraded = status.node.degraded.take().or_else(|| status.gap().cloned());
+
         // The client may have disconnected.
         let _gone = answer.try_send(AdminAnswer::Status(Box::new(status)));
     }

@@ -31,22 +31,26 @@ impl Shell {
             for driver in &mut self.drivers {
                 is_readable |= driver.poll_readable(context, reactor);
             }
+
             let has_work = is_readable || work == Work::Runnable;
             if !std::mem::replace(&mut has_yielded, true) && has_work {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
+
             let due = [timeout, clock::turn_timers(context.waker())].into_iter().flatten().min();
             let now = self.clock.now();
             if has_work || self.paths.main.is_ready(context.waker()) || due.is_some_and(|due| due <= now) {
                 return Poll::Ready(());
             }
+
             let Some(reactor) = reactor else {
                 return due.map_or(Poll::Pending, |due| timer.poll(context, now, due));
             };
             if let Some(due) = due {
                 reactor.poll_again_within(between(now, due));
             }
+
             let deferred_until =
                 self.engine.coordinator.appending_since().map(|since| since + INPUT_DEFERRED_MAX);
             // While the log is being written, leave socket input unread for a moment, so that one wake-up

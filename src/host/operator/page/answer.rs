@@ -79,6 +79,7 @@ async fn serve(
     // The access check comes first: a refused client's body is not read, and its request is not validated.
     let is_change = !request.method().is_safe();
     access::check(&shared.board, &shared.token, request.uri(), request.headers(), is_change)?;
+
     let body = shared.server.read_body(request.body_mut(), BODY_BYTES_MAX).await?.bytes();
     let headers = request.headers();
     let value = match Route::read(request.method(), request.uri(), &body)? {
@@ -161,6 +162,7 @@ impl Shared {
         };
         let mut sorted = SortedIds::new(query, &declared);
         let exact = self.exact_ids(&query.ids, query.text(), query.entries_max).await;
+
         let mut matches = 0;
         let mut lacks = Lacks::default();
         let mut after = query.after.clone();
@@ -181,6 +183,7 @@ impl Shared {
                 break;
             }
         }
+
         sorted.add(exact.into_iter().filter(is_listed).collect());
         let ids = sorted.into_entries();
         let matches = matches.max(ids.len());

@@ -74,6 +74,7 @@ impl Authenticator {
         if users.is_empty() && self.address.ip().is_loopback() {
             return Ok(None);
         }
+
         let refused = || {
             Refusal::new(
                 StatusCode::UNAUTHORIZED,
@@ -86,6 +87,7 @@ impl Authenticator {
         if self.cache.borrow().accepted.contains(&hash) {
             return Ok(Some(name));
         }
+
         let permit = self.checks.acquire_arc().await;
         // The users may have changed during the wait.
         let users = self.users()?;
@@ -103,6 +105,7 @@ impl Authenticator {
         if !smol::unblock(check).await {
             return Err(refused());
         }
+
         let mut cache = self.cache.borrow_mut();
         // The users may also have changed during the check.
         if Rc::ptr_eq(&cache.users, &users) {

@@ -91,11 +91,13 @@ pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>
     let advice = "`--page ADDRESS:PORT` chooses another address";
     let listener = bind(address).map_err(|error| format!("{address}: {error}; {advice}"))?;
     let token = auth::token()?;
+
     let here = listener.get_ref().local_addr().unwrap_or(address);
     log::info!("{PAGE_WORDS}http://{here}/");
     if here.ip() == PAGE_ADDRESS.ip() {
         log::info!("{}", platform().way_to_page(&sensors::host_name(), here.port()));
     }
+
     let application = start.application;
     let server = HttpServer::new(CLIENTS_MAX, RequestsPerConnection::Many, start.inbox);
     let shared = Rc::new(Shared {
@@ -117,6 +119,7 @@ pub(crate) fn listen(start: PageStart<'_>, executor: &Rc<LocalExecutor<'static>>
         watchers: Rc::default(),
         server: Rc::clone(&server),
     });
+
     executor.spawn(sample(Rc::clone(&shared), start.commits)).detach();
     server
         .serve("page", listener, executor, async move |request| answer::answer(&shared, request).await)
