@@ -157,6 +157,7 @@ impl BrokerFailover {
             self.info.asked_ms = 0;
             return;
         };
+
         let is_away = |since: &&Instant| now >= **since + AWAY_MIN;
         let reached = self.sessions - lead.away.iter().flatten().filter(is_away).count();
         if reached == self.sessions || view.successors.is_empty() {
@@ -164,6 +165,7 @@ impl BrokerFailover {
             self.info.asked_ms = 0;
             return;
         }
+
         let Some(asked) = lead.asked else {
             if lead.asks_at <= now && self.info.is_over(view.runtime_ms) {
                 let asked_ms = view.runtime_ms.max(1);
@@ -174,10 +176,12 @@ impl BrokerFailover {
             }
             return;
         };
+
         let answer = |board: BoardId| {
             let info = view.table.of(board)?.reach.filter(|info| info.asked_ms == self.info.asked_ms)?;
             Some((info.sessions? as usize, Reverse(board)))
         };
+
         // A board with a fault that keeps it from serving is chosen only if every successor has one.
         let is_sound = |board: &&BoardId| {
             view.table.of(**board).is_none_or(|row| row.obstacles.as_ref().is_none_or(Vec::is_empty))
@@ -185,6 +189,7 @@ impl BrokerFailover {
         let has_sound = view.successors.iter().any(|board| is_sound(&board));
         let successors: Vec<_> =
             view.successors.iter().filter(|board| !has_sound || is_sound(board)).collect();
+
         let answers: Vec<_> = successors.iter().filter_map(|board| answer(**board)).collect();
         let best = answers.iter().max().copied();
         let reaches_all = best.is_some_and(|(sessions, _)| self.sessions <= sessions);
@@ -193,9 +198,11 @@ impl BrokerFailover {
         if !is_answered || !has_probed {
             return;
         }
+
         lead.asked = None;
         lead.asks_at = now + ASK_EVERY;
         self.info.asked_ms = 0;
+        // Hand over only to a board that reaches more sessions than this one.
         let reached = reached.max(lead.probed.unwrap_or(0));
         if let Some((_, Reverse(to))) = best.filter(|(sessions, _)| reached < *sessions) {
             self.info.note_move(view.runtime_ms);

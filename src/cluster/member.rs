@@ -160,6 +160,7 @@ impl Member {
                 self.pass(now, RaftInput::HandOver.into());
             }
         }
+
         self.advance(now);
     }
 
@@ -390,6 +391,7 @@ impl Member {
     fn gossip(&mut self, now: Instant, wall_ms: u64, store: Option<&StoreStatus>) {
         let status = self.membership.status();
         let successor = self.choose_successor(now, status.as_ref());
+
         let hears = self.membership.connected().clone();
         let mut row = PeerInfo { hears, reach: self.broker_failover.peer_info(), ..self.about.clone() };
         if let Some(status) = &status {
@@ -403,15 +405,18 @@ impl Member {
             row.faults = faults::of(now, store, status);
             row.obstacles = Some(self.obstacles(store, &status.members));
         }
+
         let members = status.map(|status| status.members).unwrap_or_default();
         self.table.handle_timeout(now, row, &members);
         self.send_gossip();
+
         self.note_fitter(now);
         if let Some((to, why)) = successor {
             self.emit(MemberOutput::Notice(Notice::HandsOver { to, why }));
             self.pass(now, RaftInput::HandOverTo { board: to }.into());
         }
         self.repair_if_needed(now, wall_ms, &members);
+
         if let Some(member) = self.membership.member()
             && self.follows()
             && let Some(runtime) = member.runtime().read(now)

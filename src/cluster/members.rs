@@ -225,11 +225,13 @@ impl Members {
         wanted: &BTreeSet<BoardId>,
         is_near: impl Fn(BoardId) -> bool,
     ) -> Step {
+        // A new board is a learner first, so that it catches up before a majority depends on it.
         let mut next = self.clone();
         next.learners.extend(wanted.difference(&self.voters));
         if next != *self {
             return Step::To(next);
         }
+
         let mut joining = wanted.difference(&self.voters).copied().peekable();
         let leaving = self.voters.iter().copied().filter(|board| !wanted.contains(board) && *board != leader);
         // Remove absent boards first: the present ones may be needed for a majority.
@@ -240,6 +242,7 @@ impl Members {
         if !wanted.contains(&leader) && !wanted.is_disjoint(&self.voters) {
             return Step::HandOver;
         }
+
         // Remove before adding: four voters, one of them dead, would need all three others for a majority.
         let has_room = self.voters.len() < wanted.len() || leaving.is_none();
         if let Some(board) = joining.next_if(|_| has_room) {
@@ -255,6 +258,7 @@ impl Members {
         } else {
             next.learners.clear();
         }
+
         if next == *self { Step::Done } else { Step::To(next) }
     }
 }

@@ -174,6 +174,7 @@ impl Membership {
             let founding = Founding::new(own, settings.boards);
             Stage::Founding(Newcomer { founding, start: Box::new(start), is_written: false })
         };
+
         let mut membership = Self {
             own,
             stage,
@@ -195,6 +196,7 @@ impl Membership {
             member_list_at: None,
             outputs: VecDeque::new(),
         };
+
         membership.served.learn(now, &settings.served);
         membership.send_member_list(now);
         membership.advance(now);
@@ -391,6 +393,7 @@ impl Membership {
             }
             _ => {}
         }
+
         if let Stage::Member(member) = &mut self.stage {
             member.handle_input(now, input);
         }

@@ -213,11 +213,13 @@ impl Raft {
         let folded = start.folded.position.index;
         let log = Log::new(start.folded, start.entries);
         let is_log_lost = start.lost_end == Some(Position::ANY);
+
         // The term is at least that of the last entry, even a lost one: the entry proves that this board has
         // seen its term.
         let lost_end = if is_log_lost { None } else { start.lost_end };
         let term = log.last().max(lost_end.unwrap_or_default()).term;
         let ballot = if start.ballot.term < term { Ballot { term, vote: 0 } } else { start.ballot };
+
         let mut raft = Self {
             id: start.id,
             random: fastrand::Rng::with_seed(start.seed),
@@ -242,6 +244,7 @@ impl Raft {
             runtime: RuntimeClock::unknown(now),
             outputs: VecDeque::new(),
         };
+
         raft.end_recall_if_answered();
         // A single voter starts its election immediately.
         if raft.log.members().majority() > 1 {

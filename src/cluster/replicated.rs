@@ -601,6 +601,7 @@ impl ReplicatedStore {
                     }
                     self.raft.handle_folded(now, index);
                 }
+
                 // Report the log compaction as complete only if it reaches `up_to`, the index from which the
                 // node was built. Otherwise workers would drop values from memory that the database does not
                 // have yet.
@@ -619,6 +620,7 @@ impl ReplicatedStore {
                 self.answer_fold(|_| StoreEvent::NotFolded { text });
             }
         }
+
         self.advance(now);
     }
 

@@ -74,9 +74,11 @@ impl Raft {
         if ballot != BallotKind::HandedOver && self.hears_leader(now, from) {
             return;
         }
+
         if ballot != BallotKind::PreVote && term > self.ballot.term {
             self.enter_term(now, term);
         }
+
         if last < self.log.last().max(self.lost_end.unwrap_or_default()) || self.has_lost(from, last) {
             // Refuse the vote. This board is the better candidate, so it shortens its election timeout to
             // campaign soon.
@@ -90,6 +92,7 @@ impl Raft {
             // that the term is in use.
             return self.send(from, Rpc::StaleTerm);
         }
+
         if ballot == BallotKind::PreVote {
             // Granting a pre-vote means that the leader is silent. Forget that leader, or `status` would keep
             // showing it if the candidate never wins.
@@ -100,6 +103,7 @@ impl Raft {
             let message = Message { term, rpc };
             return self.emit(RaftEvent::Send { to: from, message });
         }
+
         self.ballot.vote = from.0;
         self.postpone_election(now);
         if let Role::Follower(follower) = &mut self.role {

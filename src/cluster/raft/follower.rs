@@ -102,6 +102,7 @@ impl Raft {
         if matches!(&self.role, Role::Follower(follower) if follower.is_contradicted) {
             return;
         }
+
         let before = self.log.before();
         if previous.index < before.index {
             // Skip the entries that this board has already compacted into its database: they are committed,
@@ -116,6 +117,7 @@ impl Raft {
             entries.drain(..known.min(entries.len()));
             previous = before;
         }
+
         let last = previous.index + entries.len() as u64;
         let merged = match self.log.position(previous.index) {
             Some(position) if position == previous => self.merge_entries(previous.index, entries),
@@ -128,9 +130,11 @@ impl Raft {
             Ok(has_matched) => has_matched,
             Err(contradiction) => return self.on_contradiction(&contradiction),
         };
+
         let Role::Follower(follower) = &mut self.role else { return };
         let is_new_round = follower.round < round;
         follower.round = follower.round.max(round);
+
         if has_matched && !follower.copies {
             follower.matched = follower.matched.max(last);
             // `lost_end` is where the log may have ended before it was damaged. Lower it to the commit index:
@@ -146,6 +150,7 @@ impl Raft {
             }
             return;
         }
+
         if is_oldest && !std::mem::replace(&mut follower.copies, true) {
             self.outputs.push_back(RaftOutput::Event(RaftEvent::Copy { from }));
         }

@@ -161,6 +161,7 @@ impl Raft {
         loop {
             let Role::Leader(lead) = &mut self.role else { return };
             let Some(peer) = lead.peers.get_mut(&board) else { return };
+
             peer.next = peer.next.max(self.log.before().index + 1);
             let in_flight = self.log.bytes_between(peer.synced, peer.next - 1);
             let has_entries = peer.is_matched
@@ -169,16 +170,19 @@ impl Raft {
             if !has_entries && !is_heartbeat {
                 return;
             }
+
             let Some(previous) = self.log.position(peer.next - 1) else {
                 unreachable!("the log has no gaps")
             };
             let entries =
                 if has_entries { self.log.from(peer.next, MESSAGE_BYTES_MAX.get()) } else { Vec::new() };
             peer.next += entries.len() as u64;
+
             // Each heartbeat carries the durable index of one member, in turn.
             let turn = lead.round % self.had.len().max(1) as u64;
             let had = self.had.iter().zip(0..).find(|(_, place)| is_heartbeat && *place == turn);
             let had = had.map(|((other, had), _)| (*other, *had));
+
             let rpc = Rpc::AppendEntries {
                 previous,
                 is_oldest: previous == self.log.before(),
