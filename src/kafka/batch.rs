@@ -152,12 +152,14 @@ impl Batch {
         }
         let mut body = rest.split_to(length as usize);
         *bytes = rest;
+
         if matches!(body.get(4), Some(0 | 1)) {
             return Err(BatchError::OldFormat);
         }
         if body.len() < HEAD_BYTES - 12 {
             return Err(BatchError::Malformed);
         }
+
         let leader_epoch = body.get_i32();
         let format = body.get_u8();
         let checksum = body.get_u32();
@@ -170,6 +172,7 @@ impl Batch {
         if !is_sound {
             return Err(BatchError::Malformed);
         }
+
         let end = first.checked_add(i64::from(last) + 1).ok_or(BatchError::Malformed)?;
         Ok(Some(Self {
             first,

@@ -78,6 +78,7 @@ impl Brokers {
             .zip(2..)
             .map(|(at, id): (_, i32)| (-id, BrokerChannel::new(at.clone())));
         let password = config.cluster.login.as_ref().and_then(|login| login.password.clone());
+
         let mut brokers = Self {
             channels: BTreeMap::new(),
             topics: BTreeMap::new(),
@@ -103,6 +104,7 @@ impl Brokers {
                 requests: Vec::new(),
             },
         };
+
         brokers.channels.extend(channels);
         config.topics().into_iter().for_each(|topic| brokers.watch(&topic.into()));
         brokers
@@ -523,6 +525,7 @@ impl Brokers {
         self.refresh_at = Some(now + METADATA_AGE_MAX);
         self.failure = None;
         self.replace_brokers(now, brokers);
+
         for (name, mut metadata) in topics {
             let of = TopicPartition { topic: name, partition: -1 };
             let Some(known) = self.topics.get_mut(&of.topic) else { continue };
@@ -532,6 +535,7 @@ impl Brokers {
             let leaderless =
                 metadata.leaders.iter().position(|(id, _)| *id < 0 || !self.channels.contains_key(id));
             *known = metadata;
+
             let text = match (known.error, leaderless) {
                 (0, None) => {
                     self.clear_problem(&of);
@@ -552,6 +556,7 @@ impl Brokers {
             self.report(now, &of, AlarmKind::KafkaWaits, text);
             self.refresh();
         }
+
         if self.topics.values().any(|topic| topic.error == 0 && topic.leaders.is_empty()) {
             self.refresh();
         }

@@ -192,6 +192,7 @@ impl BrokerChannel {
         sockets: &mut Sockets,
     ) -> Result<(), String> {
         let State::Open(connection) = &mut self.state else { unreachable!("only an open channel is asked") };
+
         let api = request.api();
         let known = connection.versions.iter().find(|(key, ..)| *key == api.key);
         let (oldest, newest) = match known {
@@ -203,10 +204,12 @@ impl BrokerChannel {
         };
         let is_controller = known.is_none() && matches!(request, Request::Metadata { .. });
         let version = newest.min(api.newest);
+
         connection.correlation = connection.correlation.wrapping_add(1);
         let bytes = (version >= oldest.max(api.oldest))
             .then(|| request.encode(version, connection.correlation, &sockets.config.cluster.client_id))
             .flatten();
+
         let upload_ms = bytes.as_ref().map_or(0, |bytes| bytes.len() as u64 / UPLOAD_BYTES_PER_MS);
         let patience = if connection.is_ready { ANSWER_TIME_MAX } else { HANDSHAKE_TIME_MAX };
         connection.asked = Some(RequestInFlight {
@@ -215,6 +218,7 @@ impl BrokerChannel {
             silent_since: now,
             deadline: now + patience + Duration::from_millis(upload_ms),
         });
+
         let bytes = bytes.ok_or_else(|| {
             if is_controller {
                 "this is a controller's port; use a broker's port".to_owned()
@@ -238,6 +242,7 @@ impl BrokerChannel {
         asked.silent_since = now;
         asked.deadline = asked.deadline.max(now + HANDSHAKE_TIME_MAX);
         connection.received.extend_from_slice(bytes);
+
         let mut head = &connection.received[..];
         if head.starts_with(TLS_ALERT) && !connection.is_ready {
             return Err("the port needs TLS: set `security.protocol` or `caFile`".to_owned());
@@ -247,6 +252,7 @@ impl BrokerChannel {
         if correlation != connection.correlation {
             return Err(NOT_KAFKA.to_owned());
         }
+
         if length > sockets.answer_bytes_max {
             if !matches!(asked.request, Request::Partitions(Action::Fetch { .. }, _)) {
                 return Err(format!(
@@ -255,14 +261,17 @@ impl BrokerChannel {
             }
             return Ok(self.close(sockets).map(|request| (request, code::MESSAGE_TOO_LARGE, None)));
         }
+
         if connection.received.len() - 4 < length {
             connection.received.reserve(4 + length - connection.received.len());
             return Ok(None);
         }
+
         let frame = std::mem::take(&mut connection.received).freeze().slice(4..);
         let decoded = (frame.len() == length).then(|| asked.request.decode(asked.version, frame));
         let Reply { error, throttle_ms, response } = decoded.flatten().ok_or(NOT_KAFKA)?;
         let asked = connection.asked.take();
+
         if connection.is_ready {
             self.failures = 0;
             if throttle_ms > 0 {
@@ -274,6 +283,7 @@ impl BrokerChannel {
             }
             return Ok(asked.map(|asked| (asked.request, error, Some(response))));
         }
+
         match connection.continue_handshake(now, error, response, sockets)? {
             Some(request) => self.ask(now, request, sockets)?,
             None => {

@@ -111,6 +111,7 @@ impl Consumer {
                 partitions.insert(of, Partition::stored(&position));
             }
         }
+
         let shrinkage = partitions.iter().find(|(_, partition)| partition.has_shrunk).map(|(of, _)| {
             let text = format!(
                 "partition {} of `{}` has lost records that the node had read, or its topic was created again",
@@ -118,12 +119,14 @@ impl Consumer {
             );
             ConnectorProblem { kind: AlarmKind::KafkaShrunk.into(), text, since_ms: now.as_millis() }
         });
+
         let gap = missed(&partitions).map(describe_gap);
         let gap = gap.map(|text| ConnectorProblem {
             kind: AlarmKind::KafkaGap.into(),
             text,
             since_ms: now.as_millis(),
         });
+
         let intake = Intake::Open;
         let random = fastrand::Rng::with_seed(0);
         Self {
@@ -208,11 +211,13 @@ impl Consumer {
                 format!("`storedAs: {id}` has no stored offsets, so reading begins at `startupPosition`");
             worker.event(AlarmKind::KafkaNoOffsets, &text);
         }
+
         for topic in self.forget_replaced_topics() {
             let text =
                 format!("`{topic}` was replaced after its offsets were stored; it is read from the start");
             worker.event(AlarmKind::KafkaNewTopic, &text);
         }
+
         for (topic, metadata) in &self.brokers.topics {
             let of = |partition| TopicPartition { topic: topic.clone(), partition };
             let is_new = self.partitions.get(&of(0)).map(|first| first.is_new);
@@ -220,6 +225,7 @@ impl Consumer {
             if is_missing && is_new.is_none() && !matches!(self.config.start, Start::Time(0..)) {
                 self.partitions.insert(of(0), Partition { is_dirty: true, ..Partition::at(EARLIEST) });
             }
+
             for (index, _) in (0..).zip(&metadata.leaders) {
                 let partition = self.partitions.entry(of(index)).or_insert_with(|| match is_new {
                     Some(is_new) => Partition { is_new, ..Partition::at(EARLIEST) },
@@ -230,6 +236,7 @@ impl Consumer {
                 }
             }
         }
+
         self.store_starts();
     }
 
@@ -275,6 +282,7 @@ impl Consumer {
         let now = self.now;
         let reset = Some(Seek::Time(self.config.reset));
         let Some(partition) = self.partitions.get_mut(&part.of) else { return };
+
         if let Action::OffsetCommit(_) = action {
             // Do not blame the consumer group for a missing or forbidden topic: the metadata or a fetch
             // reports that. The offsets are committed again later.
@@ -287,12 +295,14 @@ impl Consumer {
         {
             return self.on_end(end, &part);
         }
+
         partition.is_busy = false;
         match &mut self.brokers.quota {
             Some(quota) if part.error == code::THROTTLED => quota.on_fetch_refused(now),
             Some(quota) if !part.records.is_empty() => quota.on_records(),
             _ => {}
         }
+
         match (action, part.error, partition.seek) {
             (Action::OffsetFetch(_), error, seek) => {
                 self.brokers.note_group(now, error);
@@ -452,6 +462,7 @@ impl Consumer {
         partition.seek = None;
         partition.identity = Identity::default();
         partition.is_dirty = !is_new;
+
         let has_skipped = self.config.skips_after_gap && from >= 0;
         // I2: a partition that was added to a known topic should be read from offset 0, so count any records
         // before `offset` as missed.
@@ -482,6 +493,7 @@ impl Consumer {
             worker.event(AlarmKind::KafkaGap, &text);
             self.gap = Some(ConnectorProblem { kind: AlarmKind::KafkaGap.into(), text, since_ms });
         }
+
         if is_new {
             self.store_starts();
         }
@@ -493,6 +505,7 @@ impl Consumer {
         let bytes_max = self.brokers.sockets.answer_bytes_max;
         let mut room = (bytes_max / 4).min(SLICE_BYTES_MAX);
         self.pace.update(self.now, worker.functions().messages_waiting());
+
         while self.intake == Intake::Open
             && self.pace.held_until().is_none()
             && room > 0
@@ -525,6 +538,7 @@ impl Consumer {
                     break None;
                 }
             };
+
             if before != partition.next {
                 partition.last_epoch = fetched.leader_epoch;
             }
@@ -534,6 +548,7 @@ impl Consumer {
             }
             partition.is_busy = end.is_none();
             partition.is_dirty |= before != partition.next;
+
             match end {
                 None => self.queue.push_front((of, fetched, index)),
                 Some(Ok(_)) => self.brokers.clear_problem(&of),

@@ -51,6 +51,7 @@ impl Pair {
         let PairConfig { name, cluster, written, read, memory_bytes, seed, earlier } = config;
         let is_offset = |(key, _): &(Vec<u8>, _)| matches!(Key::decode(key), Some(Key::Accepted { incarnation, .. }) if incarnation == topic_number(&read));
         let (offsets, outbox) = stored.into_iter().partition(is_offset);
+
         let brokers = |role, side| {
             let config = Arc::new(KafkaConfig { name: name.clone(), cluster: cluster.clone(), role });
             let bytes_max = (memory_bytes / 8).clamp(BATCH_BYTES_LEAST, BATCH_BYTES_MOST);
@@ -61,6 +62,7 @@ impl Pair {
             brokers.may_create = false;
             brokers
         };
+
         let egress =
             Egress { topic: Some(written.clone()), format: Format::Raw, batch_bytes_max: 512 * 1024 };
         let ingress = Ingress {
@@ -81,6 +83,7 @@ impl Pair {
             is_read_committed: true,
             partition_bytes_max: usize::MAX,
         };
+
         let writing = Role::Egress(egress.clone());
         let reading = Role::Ingress(ingress.clone());
         Self {

@@ -87,10 +87,12 @@ impl Probe {
         if is_retriable(self.brokers.refusal) {
             self.brokers.clear_problem(&TopicPartition::default());
         }
+
         let brokers = self.brokers.channels.range(0..).map(|(_, channel)| channel.failure.as_ref());
         let failure = self.failure().or_else(|| brokers.clone().flatten().next());
         let problems = self.brokers.problems().map(|problem| &problem.text);
         let mut errors: Vec<String> = failure.into_iter().chain(problems).cloned().collect();
+
         let mut warnings = Vec::new();
         match &self.brokers.sockets.config.role {
             Role::Ingress(ingress) => {
@@ -107,6 +109,7 @@ impl Probe {
                 warnings.extend(lacks.map(|text| text + ", so results may arrive twice after a crash"));
             }
         }
+
         if errors.is_empty() {
             Ok(Usable { brokers: brokers.count(), warnings })
         } else {

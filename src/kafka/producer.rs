@@ -110,6 +110,7 @@ impl Producer {
     fn recover(&mut self, stored: StoredEntries) {
         let mut records = BTreeMap::new();
         let mut stranded = 0;
+
         // One pass is enough: the stored records sort before the stored batches that refer to them.
         for (key, value) in stored {
             match Key::decode(&key) {
@@ -138,6 +139,7 @@ impl Producer {
                 _ => {}
             }
         }
+
         for (topic, record) in records.into_values() {
             self.unsorted.entry(topic).or_default().push_back(record);
         }
@@ -218,6 +220,7 @@ impl Producer {
             {
                 continue;
             }
+
             // The topic's id is unchanged and a topic never loses partitions, so the metadata is stale. Wait
             // for newer metadata.
             if topic.id != 0 && topic.id == lane.topic_id {
@@ -225,6 +228,7 @@ impl Producer {
                 self.brokers.report(self.now, of, AlarmKind::KafkaWaits, text);
                 continue;
             }
+
             lane.give_up_reading(self.now);
             if let Some(count) = lane.take_doubt() {
                 let text = format!(
@@ -234,6 +238,7 @@ impl Producer {
                 );
                 worker.event(AlarmKind::KafkaDoubt, &text);
             }
+
             lane.dissolve();
             // Get a new producer id, so that the dissolved batch's sequence numbers are not reused for other
             // records.
@@ -241,6 +246,7 @@ impl Producer {
             self.brokers.clear_problem(of);
             shrunk.insert(of.topic.clone());
         }
+
         for topic in shrunk {
             let records = self.unsorted.entry(topic.clone()).or_default();
             for (_, lane) in self.lanes.iter_mut().filter(|(of, _)| of.topic == topic) {
@@ -278,6 +284,7 @@ impl Producer {
         let of = &part.of;
         let Some(lane) = self.lanes.get_mut(of) else { return };
         lane.is_asked = false;
+
         let mut delivered = Vec::new();
         match (action, part.error) {
             (Action::ListOffsets { .. }, 0) if part.offset >= 0 => lane.set_floor(now, part.offset),
@@ -327,6 +334,7 @@ impl Producer {
             }
             _ => self.brokers.retry(now, &part),
         }
+
         if let Some(count) = self.lanes.get_mut(of).and_then(Lane::take_doubt) {
             let text = format!(
                 "partition {} of `{}` may get a batch of {count} results twice: the node could not rule out \
@@ -335,6 +343,7 @@ impl Producer {
             );
             worker.event(AlarmKind::KafkaDoubt, &text);
         }
+
         delivered.iter().for_each(|record| self.finish(record));
         if self.lanes.get(of).is_some_and(|lane| lane.is_empty() || !delivered.is_empty()) {
             self.brokers.clear_problem(of);
@@ -353,10 +362,12 @@ impl Producer {
                 led.entry(id).or_default().push((wanted, of, lane));
             }
         }
+
         // E6: a time of -1 means "no timestamp". A broker refuses a time that is far ahead.
         let clock_ms = if self.is_time_refused { None } else { self.clock_ms };
         let time_ms = clock_ms.map_or(-1, |clock_ms| clock_ms + now.as_millis().cast_signed());
         let bytes_max = (self.brokers.sockets.answer_bytes_max / 4).min(REQUEST_BYTES_MAX);
+
         for (id, mut lanes) in led {
             let urgent = if self.brokers.quota.is_some() {
                 // While throttled, serve the partition with the oldest record. Otherwise the first partition
@@ -367,6 +378,7 @@ impl Producer {
                 lanes.iter().map(|(wanted, ..)| *wanted).min()
             };
             let Some(urgent) = urgent else { continue };
+
             let mut parts = Vec::new();
             let mut bytes = 0;
             for (_, of, lane) in lanes.into_iter().filter(|(wanted, ..)| *wanted == urgent) {
@@ -385,6 +397,7 @@ impl Producer {
                 }
             }
             parts.sort_by(|one, other| one.of.cmp(&other.of));
+
             let action = match urgent {
                 LaneRequest::Floor => Action::ListOffsets { is_read_committed: false },
                 LaneRequest::Send => Action::Produce,

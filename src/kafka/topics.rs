@@ -50,9 +50,11 @@ impl Preparation {
         if self.is_final || self.expected.is_some() {
             return None;
         }
+
         let (name, metadata) = brokers.topics.iter().next()?;
         let mut channels = brokers.channels.range(0..);
         let (&id, _) = channels.find(|(id, channel)| channel.is_free() && !self.asked.contains(id))?;
+
         let replicas_wanted = brokers.channels.range(0..).count().min(REPLICAS);
         let topic = PreparedTopic { replicas_wanted, ..PreparedTopic::default() };
         let (topic, request) = match metadata.error {
@@ -74,6 +76,7 @@ impl Preparation {
                 return None;
             }
         };
+
         self.expected = Some(topic);
         self.asked.push(id);
         Some((id, request))

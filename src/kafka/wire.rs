@@ -291,6 +291,7 @@ impl Request {
         let bytes = &mut frame;
         let mut throttle_ms = 0;
         kafka::ResponseHeader::decode(bytes, i16::from(version >= self.api().flexible)).ok()?;
+
         let (error, response) = match self {
             Self::ApiVersions => {
                 let answer = kafka::ApiVersionsResponse::decode(bytes, version).ok()?;
@@ -350,6 +351,7 @@ impl Request {
                 (action.decode(version, bytes, &mut parts, &mut throttle_ms)?, Response::Parts(parts))
             }
         };
+
         let must_wait = version >= self.first_version_that_waits();
         let throttle_ms = if must_wait { throttle_ms.try_into().unwrap_or(0) } else { 0 };
         Some(Reply { error, throttle_ms, response })
@@ -361,6 +363,7 @@ impl Action {
         let topics = parts.chunk_by(|one, other| one.of.topic == other.of.topic);
         let topics = topics.map(|parts| (TopicName(text(&parts[0].of.topic)), parts.iter()));
         let size = |bytes: &usize| i32::try_from(*bytes).unwrap_or(i32::MAX);
+
         match self {
             Self::Produce => {
                 let part = |part: &Part| {
@@ -454,6 +457,7 @@ impl Action {
             let of = TopicPartition { topic: topic.as_str().into(), partition };
             Part { of, error, offset, ..Part::default() }
         };
+
         match self {
             Self::Produce => {
                 let answer = kafka::ProduceResponse::decode(bytes, version).ok()?;

@@ -29,9 +29,11 @@ pub(super) fn accept(topic: &Topic, origin: Origin, record: &Record, worker: &mu
     if let Some(time_ms) = record.time_ms {
         headers.push("timestamp", Buffer::new().format(time_ms).as_bytes());
     }
+
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let metadata_bytes = length(&record.key) + record.headers.len();
     let bytes = length(&record.value) + metadata_bytes;
+
     // A value within the highest configurable limit is kept intact in its dead letter, so that it can be
     // retried under a higher limit.
     let refusal = if let Err(size) = SizeLimits::HIGHEST.check_value(length(&record.value)) {
@@ -48,6 +50,7 @@ pub(super) fn accept(topic: &Topic, origin: Origin, record: &Record, worker: &mu
         worker.accept(Err(invalid(DeadLetterKind::TooLarge, &text)), &|| undecoded(&headers, None, None));
         return bytes;
     }
+
     for (name, value) in record.headers() {
         headers.push(&format!("property.{}", String::from_utf8_lossy(&name)), &value[..]);
     }

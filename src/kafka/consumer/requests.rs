@@ -82,6 +82,7 @@ impl Consumer {
                 led.entry(id).or_default().push((of, partition));
             }
         }
+
         let is_read_committed = self.config.is_read_committed;
         // All leaders together are asked for at most a quarter of `answer_bytes_max`. Only a single oversized
         // batch can make a response larger.
@@ -89,6 +90,7 @@ impl Consumer {
             / self.brokers.channels.range(0..).count().max(1);
         let has_room = self.queue.iter().map(|it| it.1.memory_bytes()).sum::<usize>()
             < self.brokers.sockets.answer_bytes_max / 2;
+
         for (id, mut partitions) in led {
             let time_of = |partition: &Partition| match partition.seek {
                 _ if partition.is_busy => None,
@@ -96,6 +98,7 @@ impl Consumer {
                 Some(Seek::Back) => Some(LATEST),
                 Some(Seek::Group) | None => None,
             };
+
             let is_partial = partitions.iter().any(|(_, partition)| partition.is_busy);
             let action = if partitions.iter().any(|(_, partition)| time_of(partition).is_some()) {
                 partitions.retain(|(_, partition)| time_of(partition).is_some());
@@ -105,6 +108,7 @@ impl Consumer {
                 && (!is_partial || self.pace.held_until().is_some() && keep_idle_topics(&mut partitions))
             {
                 partitions.retain(|(_, partition)| partition.is_readable());
+
                 // Fetch a partition alone after an oversized answer, or to compare its last read record, so
                 // that the answer has room for the whole batch.
                 let suspect = partitions
@@ -115,6 +119,7 @@ impl Consumer {
                 let turn = self.random.u32(..) as usize % partitions.len().max(1);
                 partitions.rotate_left(suspect.unwrap_or(turn));
                 partitions.truncate(if suspect.is_some() { 1 } else { usize::MAX });
+
                 // A fetch for only some topics gets one topic's fraction of the size, so that such fetches
                 // together are no larger than a full one.
                 let (wait_ms, bytes_max) = if is_partial {
@@ -128,6 +133,7 @@ impl Consumer {
             } else {
                 continue;
             };
+
             let part = |(of, partition): (&TopicPartition, &mut Partition)| {
                 let part = match (time_of(partition), partition.identity.unchecked_offset()) {
                     (Some(time), _) => Part::at(of, time),

@@ -25,10 +25,12 @@ impl Consumer {
         let TopicPartition { topic, partition: number } = of;
         let text =
             format!("the batch at offset {} in partition {number} of `{topic}` {error}", partition.next);
+
         let topic = self.config.topics.iter().rfind(|it| it.name == *topic);
         let skip = topic.and_then(|topic| topic.skip_to.iter().find(|(named, _)| named == number));
         let named = skip.map(|(_, offset)| *offset).filter(|offset| partition.next < *offset);
         let target = named.map(|offset| batch_end.map_or(offset, |end| end.min(offset)));
+
         let text = match (target, partition.end, batch_end) {
             (Some(_), None, _) => {
                 partition.seek = Some(Seek::Back);
@@ -50,6 +52,7 @@ impl Consumer {
             (None, _, Some(end)) => format!("{text}; `skipTo: {{partition-{number}: {end}}}` skips it"),
             (None, _, None) => text,
         };
+
         partition.stopped_until = Some(self.now + STOPPED_TIME);
         self.brokers.report(self.now, of, AlarmKind::KafkaBatch, text);
     }

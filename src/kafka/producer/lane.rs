@@ -237,6 +237,7 @@ impl Lane {
     /// offset. Returns the batch's records if it was found, and so is delivered.
     pub(super) fn read_back(&mut self, now: Instant, mut fetched: Bytes, end: i64) -> Vec<Record> {
         self.refused_since = None;
+
         if let Some(OffsetGap { mut offsets, stamp, count }) = self.between.take() {
             while let Ok(Some(found)) = batch::Batch::take(&mut fetched)
                 && found.stamp != stamp
@@ -246,6 +247,7 @@ impl Lane {
             self.doubt = (!offsets.is_empty()).then_some(count);
             return Vec::new();
         }
+
         let Some(batch) = &mut self.batch else { return Vec::new() };
         let Step::Unsure { from: before, bytes } = batch.step else { return Vec::new() };
         let mut from = before;
@@ -258,6 +260,7 @@ impl Lane {
             batch.may_be_compacted |= batch.records.len() as i64 <= found.first.saturating_sub(from);
             from = from.max(found.end);
         }
+
         if end <= from && !batch.may_be_compacted {
             batch.step = Step::Ready { until: now + FRESH };
             batch.read_to = Some(from);

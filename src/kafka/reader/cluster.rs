@@ -23,6 +23,7 @@ pub fn read<'n>(
         None => fields.required("address", "kafka:9092"),
     };
     let client_id = properties.take("client.id").and_then(|node| name(node, report));
+
     let protocols = [
         ("PLAINTEXT", (false, false)),
         ("SSL", (true, false)),
@@ -31,6 +32,7 @@ pub fn read<'n>(
     ];
     let protocol_node = properties.take("security.protocol");
     let protocol = protocol_node.and_then(|node| word(node, &protocols, report));
+
     // Without `security.protocol`, FogFun's own keys (`caFile`, `user` and so on) decide on TLS and login.
     // Java's properties for them apply only if it is set, as in Java.
     let has_files =
@@ -44,6 +46,7 @@ pub fn read<'n>(
         let message = "this `security.protocol` would ignore `user` or the TLS files that are set here";
         report.add(node.place, message, "`SASL_SSL` uses both".to_owned());
     }
+
     let user = keys::login(fields, files, report);
     let password_file = files.first().map(|file| (file.path.clone(), file.place));
     if let Some((_, place)) = password_file.as_ref()
@@ -60,6 +63,7 @@ pub fn read<'n>(
             help,
         );
     }
+
     Cluster {
         bootstrap: address.and_then(|node| addresses(node, report)).unwrap_or_default(),
         client_id: client_id.unwrap_or_else(|| "fogfun".to_owned()),
@@ -149,6 +153,7 @@ fn login(
     let jaas_node = properties.take("sasl.jaas.config");
     let jaas = jaas_node.and_then(Yaml::text).unwrap_or_default();
     let module = jaas.split_whitespace().next().unwrap_or_default().rsplit('.').next().unwrap_or_default();
+
     let unsupported = [
         ("GSSAPI", "Krb5LoginModule", "Kerberos"),
         ("OAUTHBEARER", "OAuthBearerLoginModule", "OAuth"),
@@ -162,6 +167,7 @@ fn login(
             LOGINS.to_owned(),
         );
     }
+
     let mechanism = match named {
         Some(node) => word(node, &Mechanism::ALL.map(|mechanism| (mechanism.name(), mechanism)), report)?,
         None if module == "ScramLoginModule" => {
@@ -169,6 +175,7 @@ fn login(
         }
         None => Mechanism::Plain,
     };
+
     let password = jaas_node.and_then(|node| password(node, &jaas_option(jaas, "password")?, report));
     let user = user.or_else(|| jaas_option(jaas, "username"))?;
     (password.is_some() || password_file.is_some()).then_some(Login {

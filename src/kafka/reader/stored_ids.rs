@@ -10,12 +10,14 @@ use crate::config::KafkaConfig;
 pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Report) {
     let all: Vec<_> = module.iter().filter_map(Declared::downcast::<KafkaConfig>).collect();
     let reads = |kafka: &KafkaConfig, topic: &str| kafka.topics_read().iter().any(|it| it.name == topic);
+
     for kafka in &all {
         let id = kafka.home_id();
         let topics = kafka.topics_read();
         let may_share = |other: &KafkaConfig| {
             !other.topics_read().is_empty() && topics.iter().all(|topic| !reads(other, &topic.name))
         };
+
         for other in module.iter().filter(|it| it.home_id() == id && id != kafka.name.as_str()) {
             let name = other.name();
             if *name != kafka.name && !all.iter().any(|it| it.name == *name && may_share(it)) {
@@ -24,6 +26,7 @@ pub(super) fn check(module: &[Declared<dyn ConnectorConfig>], report: &mut Repor
                 report.add(kafka.place(&["storedAs"]), message, help);
             }
         }
+
         for topic in topics {
             for user in
                 all.iter().filter(|it| topic.ignored.contains(it.stored_id()) && reads(it, &topic.name))
