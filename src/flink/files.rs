@@ -112,6 +112,7 @@ fn module(
             json_string(&format!("{namespace}/*"))
         ));
     }
+
     let head = |direction: &str, id: &str, cluster: &Cluster, first: &str| {
         let id = json_string(id);
         let address = json_string(&cluster.place());
@@ -125,6 +126,7 @@ fn module(
         let semantic = "  deliverySemantic: {type: exactly-once, transactionTimeout: 15min}\n";
         head("egress", id, cluster, "acks: all").map(|head| head + semantic)
     };
+
     match &deployment.edge {
         Edge::Node(config) => {
             let topic = config.topic_in();
@@ -157,6 +159,7 @@ fn module(
         }
     }
     documents.push(egress(&format!("fogfun/{}", deployment.own_topic()), own_cluster(deployment))?);
+
     Ok(format!(
         "# Written by `fogfun flink files`, which replaces it at each run.\n{}",
         documents.join("---\n")
@@ -198,11 +201,13 @@ fn reading(ingress: &Ingress, job: &str) -> String {
 fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> io::Result<String> {
     let mut text = String::new();
     let mut set = |name: &str, value: &str| text += &format!("    - {name}: {}\n", json_string(value));
+
     let protocols = [["PLAINTEXT", "SSL"], ["SASL_PLAINTEXT", "SASL_SSL"]];
     set(
         "security.protocol",
         protocols[usize::from(cluster.login.is_some())][usize::from(cluster.tls.is_some())],
     );
+
     if let Some(login) = &cluster.login {
         let in_file = login.password_file.as_deref().map(read).transpose()?;
         let password = in_file.as_deref().map(|text| text.trim_end_matches(['\r', '\n']));
@@ -219,6 +224,7 @@ fn properties(cluster: &Cluster, read: &dyn Fn(&Path) -> io::Result<String>) -> 
             ),
         );
     }
+
     let Some(tls) = &cluster.tls else { return Ok(text) };
     if let Some(authorities) = &tls.ca {
         set("ssl.truststore.type", "PEM");

@@ -237,6 +237,7 @@ impl Connector for Gateway {
 
     fn flush(&mut self, now: Instant, worker: &mut dyn WorkerApi) {
         self.keep_pair(now, worker);
+
         let steps = &mut self.steps;
         if let Some(kafka) = &mut self.kafka {
             let intake = if steps.is_held() { Intake::Closed } else { self.intake };
@@ -247,6 +248,7 @@ impl Connector for Gateway {
             });
         }
         self.skip_held_results(now);
+
         let steps = &mut self.steps;
         steps.partitions = self.kafka.as_ref().map_or(0, Pair::partitions);
         let outbox = self.kafka.as_ref().map(Pair::condition);
@@ -255,6 +257,7 @@ impl Connector for Gateway {
         if !self.is_stopping {
             steps.advance(now, has_room, worker);
         }
+
         if let Some(kafka) = &mut self.kafka {
             for (id, parcel) in steps.parcels.drain(..) {
                 kafka.write(key_of(&id), parcel.encode(), MessageId::NONE);
@@ -263,6 +266,7 @@ impl Connector for Gateway {
                 kafka.flush_writes(now, worker);
             }
         }
+
         if steps.has_left() && !std::mem::replace(&mut self.has_told_shell, true) {
             worker.send_now(io::Parcel::new(FunctionsLeft));
         }
@@ -270,6 +274,7 @@ impl Connector for Gateway {
         if std::mem::replace(&mut self.is_flink_away, is_away) != is_away {
             worker.posts().notify(Notice::Functions { are_away: is_away });
         }
+
         self.keep_pair(now, worker);
     }
 

@@ -159,11 +159,13 @@ impl<'a> Exchange<'a> {
             Ok(address) => address.function_type().clone(),
             Err(error) => return batch.refuse_all(&error.to_string()),
         };
+
         if function_type == door::RECEPTION {
             let lacking = endpoint.deployment.outline.namespaces.iter().find(|it| !batch.answer.knows(it));
             let lacking = lacking.map(|namespace| format!("{namespace}/*: {NAMESPACE_NOT_IN_FLINK}"));
             return door::welcome(batch, endpoint.trouble(now).or(lacking));
         }
+
         let Endpoint { functions, helper, remotes, .. } = endpoint;
         let functions = &**functions;
         if function_type == DOOR {
@@ -173,6 +175,7 @@ impl<'a> Exchange<'a> {
         } else if let Some(remote) = &mut self.remote {
             return remote.advance(now, batch, remotes, functions, outcome);
         }
+
         let state = match self.embedded.take().map_or_else(|| State::open(batch), Ok) {
             Ok(state) => state,
             Err(next) => return next,

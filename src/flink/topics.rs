@@ -40,11 +40,13 @@ pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted
     if *is_new {
         return Ok(vec![format!("created the topic {name} ({shape}, kept for {days} days)")]);
     }
+
     let setting = |key: &str| settings.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str());
     let bound = |key: &str| setting(key).and_then(|value| value.parse::<i64>().ok()).filter(|it| *it >= 0);
     if setting("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
         return Err(Compacted { name: name.to_owned() });
     }
+
     let mut lines = vec![format!("found the topic {name} ({shape})")];
     if *partitions < WANTED.partitions.into() {
         lines.push(format!(
@@ -58,6 +60,7 @@ pub fn judge(name: &str, topic: &PreparedTopic) -> Result<Vec<String>, Compacted
             "  Records may be lost if a broker fails. Give the topic {replicas_wanted} replicas."
         ));
     }
+
     if settings.is_empty() {
         lines.push(format!(
             "  Kafka did not report the topic's settings. Check that it keeps records for {days} days."

@@ -108,6 +108,7 @@ impl Move {
             events: Vec::new(),
             timeout: None,
         };
+
         match steps.progress.step {
             Step::Check if !steps.progress.is_outdated => {
                 let name = steps.name().to_owned();
@@ -381,6 +382,7 @@ impl Move {
             }
         }
         self.end_step(now);
+
         self.hellos.has_traffic |= self.progress.awaited > 0;
         self.hellos.forget_round_trip(now);
         let may_send_hello = self.has_begun() && has_room && !self.is_outdated();
@@ -390,6 +392,7 @@ impl Move {
         if self.marks_due(has_room).is_some_and(|due| due <= now) {
             self.send_marks(now);
         }
+
         if self.progress.guard.take_new_hold(now) {
             self.is_dirty = true;
             worker.event(AlarmKind::FlinkRestarted, self.status().restart_words().0);
@@ -397,6 +400,7 @@ impl Move {
         for (kind, text) in self.events.drain(..) {
             worker.event(kind, &text);
         }
+
         self.step.ask_at.take_if(|at| *at <= now);
         if !self.is_asking
             && self.step.ask_at.is_none()
@@ -407,6 +411,7 @@ impl Move {
             self.step.has_asked = true;
             worker.gateway().ask(query);
         }
+
         let hello_due = may_send_hello.then(|| self.hellos.due());
         let times = [self.step.ask_at, self.step.deadline, hello_due, self.marks_due(has_room)];
         self.timeout = times.into_iter().flatten().min();

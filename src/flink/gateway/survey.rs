@@ -34,6 +34,7 @@ impl Survey {
             if (&*self.address.0, &*self.address.1) != (function_type, id) {
                 self.address = (function_type.to_owned(), id.to_owned(), 0);
             }
+
             let before = self.address.2;
             self.address.2 += entry_bytes(name, subkey, &value);
             if (before..self.address.2).contains(&ADDRESS_BYTES_MAX.get()) {
@@ -49,6 +50,7 @@ impl Survey {
                     value.value.len()
                 ));
             }
+
             let kind = kind_of(function_type, name, subkey, &value);
             // Kinds of state beyond `KINDS_MAX` move without a test. If Flink refuses one of them, the move
             // is aborted then.

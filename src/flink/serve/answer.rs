@@ -76,6 +76,7 @@ impl Answer {
                 self.response.send(&target, &argument);
             }
         }
+
         for effect in effects.delayed.drain(..) {
             match effect {
                 DelayedEffect::Cancel { token } => self.response.cancel(&token),
@@ -89,11 +90,13 @@ impl Answer {
                 }
             }
         }
+
         for effect in effects.operations.drain(..) {
             let mut bytes = Vec::new();
             encode_operation(&effect.operation, &effect.request, &mut bytes);
             self.send_to_node(sender, TypedValue::new(OPERATION, bytes));
         }
+
         for EgressRecord { egress, value } in effects.egress.drain(..) {
             let Ok(target) = Address::new(SESSION_TYPE, egress.as_str()) else { continue };
             let mut record = from_sender(value);
@@ -140,9 +143,11 @@ impl Answer {
             let subject = if function_type == SESSION_TYPE.as_str() { target.id() } else { function_type };
             self.dead_letters.push(EventText::at(subject, target, why));
         }
+
         // Drop an oversized value from the dead letter. Kafka would refuse the record, which would make
         // Flink's job fail.
         letter.value.value.take_if(|value| value.len() > VALUE_BYTES_DEFAULT);
+
         if let Edge::Kafka(_) = self.deployment.edge {
             let json = serde_json::json!({
                 "function_type": target.function_type().as_str(),
@@ -154,6 +159,7 @@ impl Answer {
             });
             return self.write(target.id(), json.to_string().as_bytes());
         }
+
         let dead = DeadLetter {
             letter,
             reason: why.to_owned(),

@@ -82,6 +82,7 @@ fn pass_one_on(
                 answer.response.send(&own_address(DOOR, sender.id()), value);
                 return Ok(());
             }
+
             let delay_ms = due_ms.saturating_sub(*now_ms).min(DELAY_MS_MAX);
             answer.delay_at_door(delay_ms, &target, &message, token.as_deref());
             let receipt = Receipt { number: *number, trial: None, refusal: None, first_mark: None };

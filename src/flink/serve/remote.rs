@@ -201,11 +201,13 @@ impl Remote {
             }
             messages.push(message);
         }
+
         let copy = &self.state.copy;
         let value_of = |name: &str| copy.get(name, &[]).filter(|value| !value.is_expired(copy.now_ms));
         let states = specs.current().map(|spec| (spec.name.as_str(), value_of(&spec.name)));
         let body = encode_request_for(recipient, &self.extension, &batch.address, states, messages.iter());
         self.asked = CallInFlight::Messages(messages.len(), specs.version());
+
         let kind = match messages.len() {
             0 => CallKind::Probe,
             _ if self.is_suspect => CallKind::Suspect,
@@ -254,6 +256,7 @@ impl Remote {
         let function = remotes.find(batch.address.function_type(), self.endpoint);
         let asked = std::mem::replace(&mut self.asked, CallInFlight::Messages(0, 0));
         let may_wait = !batch.is_late && self.restart_until.is_some_and(|until| now < until);
+
         let (count, why) = match (asked, judge(outcome, &self.config.retry)) {
             (CallInFlight::Messages(count, version), Ok(reply)) => {
                 match self.apply(now, batch, function, functions, (&reply.body, count, version)) {
@@ -305,6 +308,7 @@ impl Remote {
                 (count, failure.text)
             }
         };
+
         let last = function.last_failure.replace((batch.address.clone(), now));
         self.others_fail |= last.is_some_and(|(address, at)| address != batch.address && at >= self.began);
         self.probe(batch, remotes, count, why)
@@ -340,6 +344,7 @@ impl Remote {
         let now_ms = self.state.copy.now_ms;
         let mut context =
             Context::new(&batch.address, None, None, now_ms, &mut effects, &mut self.state.copy, functions);
+
         let registered = match apply_reply(body, &function.specs, &mut context) {
             Ok(Reply::Done) => {
                 let sent = u32::try_from(count).unwrap_or(u32::MAX);
@@ -358,6 +363,7 @@ impl Remote {
             Ok(Reply::Missing(specs)) => function.specs.register(specs).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
+
         match registered {
             Ok(0) if version == function.specs.version() => {
                 Err("it asks for states that it was sent".to_owned())
@@ -396,15 +402,19 @@ impl Remote {
             Item::Invalid(..) => return None,
             _ => return Some(Next::Unavailable(why)),
         };
+
+        // Send the messages one at a time, to find the one that fails.
         if count > 1 {
             self.is_split = true;
             return None;
         }
+
         batch.failures += 1;
         let works = fault == Fault::Messages;
         if works && batch.failures < Caller::Serve.attempts_max(self.cause(), &self.config.retry) {
             return Some(batch.pause(&self.config.retry));
         }
+
         let health = &mut function.health;
         let fails_for_all = blame::fails_for_all(health, self.others_fail, self.began);
         if !self.gives_up && (!works || fails_for_all || health.fails_since().is_some()) {
@@ -417,6 +427,7 @@ impl Remote {
                 return Some(Next::Unavailable(why));
             }
         }
+
         batch.dead_letter(letter, &why);
         None
     }
