@@ -82,6 +82,7 @@ impl Egress {
     pub(super) fn new(now: Instant, config: Arc<EgressConfig>, opening: Opening<'_>) -> Self {
         let lanes = Lanes::new(Pace::new(ticks(config.spacing), config.answers), config.places);
         let expiry = Expiry::new(now, config.give_up_after.map(ticks));
+
         let mut tally = Tally::default();
         let mut next = 0;
         let mut times = None;
@@ -105,6 +106,7 @@ impl Egress {
                 _ => {}
             }
         }
+
         let mut egress = Self {
             circumstances: Circumstances { varies_by_record: config.varies_by_record(), recovered: next },
             config,
@@ -126,6 +128,7 @@ impl Egress {
             stop: None,
             stranded: ConnectorProblem::of_other_kind(of_other_kind, now.as_millis()),
         };
+
         for (number, record) in recovered {
             egress.queue(now, number, record);
         }
@@ -152,9 +155,11 @@ impl Egress {
             self.lanes.on_response(self.now, answered.number);
             self.silence = Silence::new(self.now, self.questions.count());
         }
+
         // Ignore the answer if the operator removed the record while its request was in flight.
         let Some(sender) = self.lanes.sender_of(answered.number) else { return };
         self.questions.on_attempt_ended(self.now, self.lanes.records_of(sender)[0].0, &answered);
+
         let Answered { number, outcome, reply, .. } = answered;
         let disposition = match (sender, outcome) {
             (Sender::Points, Outcome::Failed(failure)) if failure.may_be_of_point() => {
@@ -171,10 +176,12 @@ impl Egress {
             }
             (Sender::Caller(_), outcome) => self.lanes.judge(number, outcome, &self.circumstances),
         };
+
         if let Disposition::Wait(failure) | Disposition::Defer(failure) = &disposition {
             worker.event(AlarmKind::HttpRetry, &failure.text);
             self.tally.on_failure(sender);
         }
+
         let finished = self.lanes.end(self.now, number, &disposition);
         match disposition {
             Disposition::Dead(_, failure) => {

@@ -353,6 +353,7 @@ impl Lanes {
             unreachable!("the caller has its sender")
         };
         let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
+
         let count = match disposition {
             Disposition::Wait(failure) => {
                 self.on_failure(now, attempt, failure);
@@ -385,6 +386,7 @@ impl Lanes {
                 *count
             }
         };
+
         let finished: Vec<_> = lane.records.drain(..count).collect();
         self.pace.on_progress(now);
         self.unreachable = None;
@@ -465,6 +467,7 @@ impl Lanes {
             self.unreachable = Some(failure.text.clone());
             return self.requeue(attempt.sender, attempt.is_repeat);
         }
+
         self.unreachable = None;
         let Some(lane) = self.lanes.get_mut(&attempt.sender) else { unreachable!("a request has a lane") };
         if failure.cause.may_be_of_url() {
@@ -473,6 +476,7 @@ impl Lanes {
             let after_change = self.taken + self.in_flight.len() as u64;
             lane.missing_at.get_or_insert(if lane.has_succeeded { after_change } else { attempt.taken });
         }
+
         let streak = lane.streak.get_or_insert_with(|| {
             self.failing += 1;
             Box::new(FailureStreak {
@@ -488,6 +492,7 @@ impl Lanes {
         streak.failures = streak.failures.saturating_add(1);
         streak.conflicts = streak.conflicts.saturating_add(u32::from(failure.cause == Cause::Conflict));
         streak.is_in_doubt |= matches!(failure.cause, Cause::Unanswered | Cause::Failing);
+
         let mut rest = REST.nth(streak.failures);
         if let Some(deadline) = attempt.deadline
             && let wait_max = deadline.wait_max(now, now - attempt.place.began)

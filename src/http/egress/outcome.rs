@@ -97,6 +97,7 @@ impl Outcome {
         if meaning.is_delivery(status, &body) {
             return Self::Taken;
         }
+
         let headers = response.headers();
         let location = if status.is_redirection() { header(headers, &LOCATION) } else { None };
         let text = describe_response(response, &body, mask);
@@ -113,6 +114,7 @@ impl Outcome {
             (401 | 403, _) if meaning.has_own_login => (Cause::Refused, text),
             _ => (Cause::of(status), text),
         };
+
         let is_refusal = is_refusal_status(status.as_u16());
         let is_listed_success = is_listed && status.is_success();
         Self::Failed(Failure {

@@ -147,6 +147,7 @@ impl Questions {
     pub(super) fn finish(&mut self, number: u64, record: &Record, end: End<'_>) {
         let Some(progress) = self.open.remove(&number) else { return };
         let Some((asker, question)) = record.question() else { unreachable!("the record is a question") };
+
         let failed = |reason| {
             let answer = RawAnswer { status: progress.last_status, ..question.answer() };
             let may_have_effect = progress.is_in_doubt || progress.attempt.is_some();
@@ -161,6 +162,7 @@ impl Questions {
         if let Some(reply) = reply {
             answer = reply.add_to(answer, question.answer_format.unwrap_or_default());
         }
+
         let meaning = match end {
             // The service declined this attempt, but an earlier attempt may have taken effect, so the outcome
             // is unknown.
@@ -182,6 +184,7 @@ impl Questions {
             },
             _ => QuestionEnd::Unanswered,
         };
+
         self.answers.push((asker, answer, meaning));
     }
 

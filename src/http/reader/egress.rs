@@ -23,30 +23,36 @@ mod service;
 pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressConfig>> {
     let mut fields = Fields::of(spec, "`spec` of `fogfun.http.v1/egress`", report)?;
     let mut files = Vec::new();
+
     let name = fields.required("id", "example/notify").and_then(|node| fields::type_name(node, report));
     let url_node = fields.required("url", "https://ntfy.example/{caller.id}");
     let url = url_node.and_then(|node| template(node, UrlTemplate::parse, &mut files, report));
     let format = fields.required("format", "json");
     let format = format.and_then(|node| fields::one_of(node, &BodyFormat::ALL, report));
     let method = fields.one_of("method", &METHODS, report).cloned().unwrap_or(Method::POST);
+
     let headers =
         fields.optional("headers").map(|node| headers(node, &mut files, report)).unwrap_or_default();
     let entries = fields.optional("headers").map(Yaml::entries).unwrap_or_default();
     let header_names = entries.iter().map(|entry| entry.key.clone()).collect();
+
     let mut meaning = service::meaning(&mut fields, report);
     meaning.has_own_login = headers.iter().any(|(name, value)| is_own_login(name, value));
     let answers = fields.optional("answers").and_then(|node| fields::boolean(node, report)).unwrap_or(false);
     let give_up_after = fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report);
     let spacing = keys::spacing(&mut fields, "requests", report);
+
     let secret_files: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
     let timeout = fields.duration("timeout", TIMEOUT_MIN, TIMEOUT_MAX, report);
     let requests_max = fields.number("requestsMax", 1, REQUESTS_HIGHEST, report);
     let is_plain = url.as_ref().is_some_and(|url| !url.is_tls());
     let tls = keys::tls_files(&mut fields, is_plain.then_some("http"), &mut files, report);
     fields.finish(report);
+
     let url = url?;
     let private = headers.iter().filter(|(name, _)| ![ACCEPT, CONTENT_TYPE].contains(name));
     let secrets = secrets_in(url.path(), private.map(|(_, value)| value), &report.variables);
+
     let config = EgressConfig {
         name: name?,
         url,
@@ -64,6 +70,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<EgressCo
         secret_files,
         secrets,
     };
+
     let declared = Declared::new(config, spec, files);
     if declared.format == BodyFormat::Influx {
         check_influx(&declared, report);

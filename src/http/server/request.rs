@@ -85,6 +85,7 @@ pub fn read(
     headers: &HeaderMap,
 ) -> Result<RequestHead, Refusal> {
     refuse_pages(&ingress.origins, headers)?;
+
     let url = match ingress.dialect {
         Dialect::Fogfun if !has_body(headers) => Url::of_bare_request(uri, &ingress.path)?,
         Dialect::Fogfun | Dialect::Playground => Url::of(uri),
@@ -94,6 +95,7 @@ pub fn read(
         let text = "compressed bodies are not supported: send a plain body without `content-encoding`";
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
+
     if ingress.dialect == Dialect::Playground {
         if url.query.is_some() {
             let text = "a query string is not allowed here; a `?` in an id is written `%3F`";
@@ -102,6 +104,7 @@ pub fn read(
         let body = playground_type(headers);
         return Ok(RequestHead { target, body, headers: None, idempotency: None, wait: None });
     }
+
     check_method(ingress, method, headers)?;
     let body = body_type(method, url.query, headers)?;
     let properties = match body {
@@ -170,11 +173,13 @@ fn target<'i>(
         };
         Refusal::new(status, text)
     };
+
     let rest = path.strip_prefix(ingress.path.as_str()).and_then(|rest| rest.strip_prefix('/'));
     let mut parts = rest.unwrap_or_default().splitn(3, '/');
     let (Some(namespace), Some(name), Some(id)) = (parts.next(), parts.next(), parts.next()) else {
         return Err(nowhere(format!("nothing is at `{path}`: {}", form())));
     };
+
     let undecodable = || {
         let text = format!("`{path}` is not valid percent-encoded UTF-8");
         Refusal::new(StatusCode::BAD_REQUEST, text)
@@ -188,6 +193,7 @@ fn target<'i>(
         let text = format!("no function `{function_type}` is a target of this ingress; {help}");
         return Err(Refusal::new(StatusCode::NOT_FOUND, text));
     }
+
     let (id, method) = split_method(id, &ingress.methods_of(function_type.as_str()))?;
     let address = Address::new(function_type, &decoded(id)?)
         .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("the id {error}")))?;
@@ -272,6 +278,7 @@ fn declared_type(headers: &HeaderMap, named: Option<TypeName>) -> Result<BodyTyp
     let essence = essence.trim();
     let media = essence.to_ascii_lowercase();
     let is_string = named.as_ref().is_none_or(|name| name.as_str() == STRING);
+
     match media.as_str() {
         "text/plain" if is_string => {
             let parameters = parameters.to_ascii_lowercase().replace(['"', ' '], "");
