@@ -114,6 +114,7 @@ impl Blueprint {
             None if recovered.is_shared => SessionStart::TakeOver,
             None => SessionStart::Resume,
         };
+
         let start = WorkerStart {
             epoch: recovered.epoch,
             identity: recovered.identity,
@@ -122,6 +123,7 @@ impl Blueprint {
             is_log_full: self.is_served && recovered.log == LogFill::Full,
             features: self.features,
         };
+
         let awaits_downtime = self.is_served && recovered.time.proven.is_some();
         let is_shared = recovered.is_shared;
         replay.records.into_iter().enumerate().map(move |(index, records)| {
