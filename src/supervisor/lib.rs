@@ -132,6 +132,7 @@ impl Supervisor {
             (Input::Reload, _) => processes.iter_mut().for_each(|process| process.reload(now, outputs)),
             (Input::Stop, _) => processes.iter_mut().for_each(|process| process.stop(now, outputs)),
         }
+
         self.advance(now);
     }
 
