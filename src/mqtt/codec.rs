@@ -174,6 +174,7 @@ pub fn read(stream: &mut BytesMut, protocol: Protocol, bytes_max: u32) -> Result
     if stream.len() < length {
         return Ok(None);
     }
+
     let frame = stream.split_to(length);
     let body = |frame: BytesMut| {
         let mut bytes = frame.freeze();

@@ -298,6 +298,7 @@ impl Connector for MqttConnector {
         if let Some(report) = self.report.take() {
             self.session.offer_report(now, *report);
         }
+
         while let Some(output) = self.session.poll_output() {
             match output {
                 SessionOutput::Publish(publish) => self.receive(publish, None, worker),
@@ -326,6 +327,7 @@ impl Connector for MqttConnector {
                 SessionOutput::Stopped => self.is_stopped = true,
             }
         }
+
         let is_wanted = self.session.wants_bytes();
         if std::mem::replace(&mut self.is_read, is_wanted) != is_wanted {
             worker.peer().request(SocketRequest::Read { is_wanted });
@@ -335,6 +337,7 @@ impl Connector for MqttConnector {
             self.reached_since = is_reached.then_some(now);
             worker.peer().request(SocketRequest::Reached { is_reached });
         }
+
         if is_reached {
             let page = self.results.announce_again(
                 now,
@@ -344,6 +347,7 @@ impl Connector for MqttConnector {
             );
             page.into_iter().for_each(|record| self.session.send(record));
         }
+
         if let Some(members) = &mut self.members {
             members.tell(now, &self.session, worker);
         }

@@ -36,12 +36,14 @@ pub fn announcement(
     if template.fill(caller).ok()? != topic {
         return None;
     }
+
     let device = match &entity.device {
         Some(device) => device.fill(caller).ok()?,
         None => config.name.namespace().into(),
     };
     let id = entity_id(entity, topic);
     let name = entity.suffix.as_deref().unwrap_or(config.name.name()).replace(['-', '_'], " ");
+
     let mut discovery = Map::new();
     let mut set = |key: &str, value: Value| discovery.insert(key.to_owned(), value);
     set("name", name.into());
@@ -50,6 +52,7 @@ pub fn announcement(
     set("qos", (*qos as u8).into());
     let identifiers = [format!("fogfun/{device}")];
     set("device", json!({ "identifiers": identifiers, "name": device.as_str(), "manufacturer": "FogFun" }));
+
     if announces_bools(entity) {
         // The egress formats publish a bool as `true` or `false`.
         set("payload_on", "true".into());
@@ -69,6 +72,7 @@ pub fn announcement(
     {
         set("availability_topic", topic.as_str().into());
     }
+
     merge(&mut discovery, &entity.discovery, caller);
     let topic = discovery_topic(entity, topic);
     Some(retained(topic.into(), Value::Object(discovery).to_string().into_bytes().into(), config))

@@ -117,6 +117,7 @@ impl Inbound {
         let mut by_packet = BTreeMap::new();
         let newest = recovered.accepted.iter().rev().find(|((of, _), _)| *of == incarnation);
         let mut finished = FinishedRecords::new(newest.map_or(0, |(_, value)| value.packet_id));
+
         for ((of, number), value) in std::mem::take(&mut recovered.accepted) {
             if of != incarnation || forget {
                 forgotten.push((of, number));
@@ -139,6 +140,7 @@ impl Inbound {
         if recovered.session.reuses_ids {
             finished.give_up();
         }
+
         let mut window = Window::recover(Direction::In, progress, stored);
         window.recorder.deletable = deletable;
         window.delete(forgotten);
@@ -187,6 +189,7 @@ impl Inbound {
         if publish.qos != Qos::ExactlyOnce {
             return self.judge_once(publish, content, wire);
         }
+
         match self.known(publish, content, wire.connection) {
             PacketIdMatch::Nothing => return DuplicateCheck::New,
             PacketIdMatch::Other(number) => {

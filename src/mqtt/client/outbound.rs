@@ -114,6 +114,7 @@ impl Outbound {
         let mut again = Vec::new();
         let mut stored = BTreeMap::new();
         let mut bytes = 0;
+
         for ((of, number), record) in std::mem::take(&mut recovered.outbox) {
             if of != incarnation {
                 let old = recovered.progress.get(&(of, Direction::Out));
@@ -128,6 +129,7 @@ impl Outbound {
                 stored.insert(number, SentRecord { record: Some(record), was_sent: true, qos: None });
             }
         }
+
         let mut window = Window::recover(Direction::Out, progress, stored);
         window.recorder.deletable = deletable;
         window.delete(forgotten);
@@ -145,6 +147,7 @@ impl Outbound {
             bytes,
             published: 0,
         };
+
         for record in again {
             outbound.push(record);
         }
@@ -248,6 +251,7 @@ impl Outbound {
             self.window.committed().min(self.window.recorder.progress.first().saturating_add(peer.window));
         self.suspects.waits_for_quiet = false;
         self.pace.begin_round();
+
         while let Some(number) = self.pace.pop_postponed(now) {
             self.continue_entry(now, number, peer, wire);
         }
@@ -264,6 +268,7 @@ impl Outbound {
             self.cursor += 1;
             self.continue_entry(now, number, peer, wire);
         }
+
         if self.suspects.is_isolating() {
             return;
         }
@@ -293,6 +298,7 @@ impl Outbound {
         let Some(entry) = self.window.entry_mut(number) else {
             return;
         };
+
         match entry.state {
             State::Done | State::Refused => {}
             State::Released { record } => {
@@ -310,6 +316,7 @@ impl Outbound {
                     self.refuse(number, reason, RefusalScope::Record, wire);
                     return;
                 }
+
                 if qos < record.qos {
                     wire.error(AlarmKind::QosLowered, lowered(qos));
                 }

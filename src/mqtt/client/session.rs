@@ -164,6 +164,7 @@ impl Session {
             Inbound::new(&mut recovered, incarnation, identity.is_outdated(), config.receive_maximum);
         let outbound = Outbound::new(&mut recovered, incarnation, ticks(config.spacing()));
         let shares_qos_2 = config.shared.as_ref().is_some_and(|shared| shared.has_qos_2);
+
         let mut wire = Wire::new(config.broker.protocol);
         if unreadable > 0 {
             let text = format!(
@@ -172,6 +173,7 @@ impl Session {
             );
             wire.error(AlarmKind::SessionValueUnreadable, text);
         }
+
         Self {
             subscriptions: Subscriptions::new(&config, recovered.session.held),
             state: ConnectionState::Idle,
@@ -284,6 +286,7 @@ impl Session {
                 self.outbound.window.recorder.make_due(now);
             }
         }
+
         self.settle(now);
     }
 
@@ -350,6 +353,7 @@ impl Session {
                 | ConnectionState::Stopped => {}
             }
         }
+
         match self.liveness.handle_timeout(now, self.socket()) {
             Some(MissingAnswer::PingResponse) => {
                 self.wire.error(AlarmKind::PingLost, "the broker stopped answering keep-alive pings");
@@ -365,6 +369,7 @@ impl Session {
             }
             None => {}
         }
+
         if self.overflow.poll_timeout().is_some_and(|at| at <= now) {
             self.overflow = Overflow::Reading;
             self.liveness.restart_wait(now);
@@ -373,6 +378,7 @@ impl Session {
         if self.releases_held() {
             self.release_held(now);
         }
+
         self.settle(now);
     }
 
@@ -554,6 +560,7 @@ impl Session {
             }
             _ => {}
         }
+
         if let ConnectionState::Connecting { connection, .. } = self.state {
             match packet {
                 Packet::ConnAck(ack) => self.on_connack(now, connection, &ack),
@@ -573,6 +580,7 @@ impl Session {
             self.on_packet_while_freeing(now, connection, &packet);
             return;
         }
+
         match packet {
             Packet::Publish(publish) => self.on_publish(now, IncomingPublish { publish, oversize: None }),
             Packet::PubAck { id, reason } => self.outbound.on_puback(now, id, reason, &mut self.wire),
@@ -637,6 +645,7 @@ impl Session {
         if matches!(self.state, ConnectionState::Stopped) {
             return;
         }
+
         if let ConnectionState::Ready { since, .. } = self.state {
             if self.stopping.is_none() {
                 self.subscriptions.pump(now, &mut self.wire);
@@ -646,6 +655,7 @@ impl Session {
             }
             self.outbound.pump(now, now >= since + QUIET_AFTER, &self.peer, &mut self.wire);
         }
+
         let id = self.config.name.as_str();
         self.inbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
         self.outbound.window.emit(now, id, self.identity.incarnation(), &mut self.wire);
@@ -653,8 +663,10 @@ impl Session {
         if self.identity.is_due(now, reuses_ids) {
             self.identity.emit(now, id, &self.subscriptions.held, reuses_ids, &mut self.wire);
         }
+
         let is_blocked = self.intake == Intake::Closed && !self.held.has_room();
         self.overflow.observe(now, is_blocked && self.stored_entries() > 0);
+
         let unanswered = self.outbound.unanswered(&self.wire);
         self.liveness.watch(now, unanswered, self.socket());
         if self.ping_at().is_some_and(|at| at <= now) {
@@ -663,6 +675,7 @@ impl Session {
             self.inbound.on_ping_sent();
             self.subscriptions.on_ping_sent(now);
         }
+
         self.catch_up.note_in_flight(self.inbound.in_flight());
         if self.probe_at().is_some_and(|at| at <= now) {
             self.wire.send(&Packet::PingReq);
@@ -673,6 +686,7 @@ impl Session {
             self.wire.send(&Packet::PingReq);
         }
         self.liveness.count_silence(now, unanswered);
+
         self.flush(now);
         self.stop_if_done(now);
     }

@@ -287,6 +287,7 @@ impl Subscriptions {
             self.wanted.iter_mut().for_each(|wanted| wanted.is_confirmed = false);
             return false;
         }
+
         let Some(SubscriptionRequest::Subscribe(filters)) =
             self.take_request(|of| matches!(of, SubscriptionRequest::Subscribe(_)))
         else {
@@ -294,6 +295,7 @@ impl Subscriptions {
             wire.event(AlarmKind::UnknownSuback, text);
             return false;
         };
+
         let before = self.held.clone();
         let qos_max = self.requested_qos_max();
         let filters_retained = self.filters_retained();
@@ -310,6 +312,7 @@ impl Subscriptions {
                 self.on_refused(now, filter.filter, reason, wire);
                 continue;
             }
+
             wanted.is_confirmed = filter.qos >= wanted.filter.qos.min(qos_max);
             let asked = wanted.filter.qos as u8;
             if reason < asked && wanted.is_confirmed && !self.are_optional {
@@ -320,6 +323,7 @@ impl Subscriptions {
                 );
                 wire.error(AlarmKind::QosGrantedLower, text);
             }
+
             let is_unanswered = filters_retained && wanted.is_plain() && !wanted.is_repeated;
             let is_followed = filters_retained && wanted.is_followed;
             let new = ConfirmedSubscription {
@@ -334,6 +338,7 @@ impl Subscriptions {
                 None => self.held.push(new),
             }
         }
+
         before != self.held
     }
 

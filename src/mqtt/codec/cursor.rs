@@ -156,6 +156,7 @@ impl<'a> Cursor<'a> {
     /// Reads one of the properties that a client may send.
     pub(crate) fn property(&mut self) -> Result<Property<'a>, Refusal> {
         use property::*;
+
         let before = self.0;
         let mut one = Property { id: self.byte()?, ..Property::default() };
         match one.id {
@@ -176,6 +177,7 @@ impl<'a> Cursor<'a> {
             _ => return refuse(code::MALFORMED, "an unknown property"),
         }
         one.encoded = &before[..before.len() - self.0.len()];
+
         match (one.id, one.number) {
             (PAYLOAD_FORMAT | WANTS_PROBLEMS | WANTS_RESPONSE, 2..)
             | (RECEIVE_MAXIMUM | PACKET_MAXIMUM | SUBSCRIPTION_ID, 0) => {

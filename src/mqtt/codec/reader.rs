@@ -109,10 +109,12 @@ impl<'a> ConnectFields<'a> {
         if has_unused || has_will && will_qos == 3 || has_password && !has_user && !is_v5 {
             return refuse(code::MALFORMED, "a CONNECT with forbidden flags");
         }
+
         let mut properties = ConnectProperties::read(&mut body, version)?;
         if !is_v5 && !is_clean_start {
             properties.expiry_s = u32::MAX;
         }
+
         let client_id = body.text()?;
         let will = if has_will { Some(WillFields::read(&mut body, version, flags)?) } else { None };
         // MQTT 3.1 allows the packet to end before the user name or password, even if their flags are set.
@@ -120,6 +122,7 @@ impl<'a> ConnectFields<'a> {
         let user = if has_user && !is_omitted(&body) { body.text()? } else { "" };
         let password = if has_password && !is_omitted(&body) { body.binary()? } else { &[] };
         body.end()?;
+
         if properties.has_method {
             return refuse(code::BAD_METHOD, "a request for enhanced authentication");
         } else if properties.has_method_data {

@@ -213,11 +213,13 @@ impl Announcer {
                 None => records.extend(self.announcement_of(topic, &stored).map(|(_, record)| record)),
             }
         }
+
         for (topic, stored) in self.review.poll_page(now, outbox_bytes, worker) {
             let Some((hash, texts)) = stored.split_first_chunk::<8>() else { continue };
             if *hash == WITHDRAWN || *hash == REPLACED {
                 continue;
             }
+
             let (new_hash, record) = match (self.withdrawal_of(&stored), self.announcement_of(topic, &stored))
             {
                 (Some(withdrawal), _) => (WITHDRAWN, withdrawal),

@@ -72,6 +72,7 @@ impl CurrentSessions {
         if self.configs::<ListenerConfig>().any(|listener| listener.is_at(&location.host, location.port)) {
             return None;
         }
+
         let has_own = |session: &&SessionConfig| !session.broker.is_listener() && session.owner().is_none();
         let sessions: Vec<_> = self.configs().filter(has_own).collect();
         let same =
@@ -79,6 +80,7 @@ impl CurrentSessions {
         if same.clone().any(|session| location.is_at(&session.broker)) {
             return None;
         }
+
         let is_shared = same.count() > 0;
         let beside = sessions.iter().find(|session| location.is_at(&session.broker));
         let protocol = if location.is_3_1_1 { Protocol::V311 } else { Protocol::V5 };
@@ -91,6 +93,7 @@ impl CurrentSessions {
             Some((session.user.clone()?, password))
         });
         let web_socket_path = location.web_socket_path.clone();
+
         Some(Former {
             name: name.to_owned(),
             broker: Broker {

@@ -40,18 +40,21 @@ pub(super) fn open(config: Arc<SessionConfig>, opening: Opening<'_>) -> Box<dyn 
     let Opening { stored, first_waiting, identity, module, .. } = opening;
     let index_of = |name| ConnectorIndex(module.iter().take_while(|other| other.name() != name).count());
     let listener = module.iter().find_map(|other| (&**other as &dyn Any).downcast_ref::<ListenerConfig>());
+
     let had_session = stored.iter().any(|(key, _)| matches!(Key::decode(key), Some(Key::Session { .. })));
     let recovered = RecoveredSession::of(stored);
     let retire = || CurrentSessions::of(module, identity).retire(config.name.as_str(), &recovered);
     let retired = had_session.then(retire).unwrap_or_default();
     let of_other_kind = recovered.of_other_kind;
     let (outbox, stale) = recovered.into_outbox();
+
     let mut first_held = None;
     let mut awaits_listener = false;
     if !config.is_shared_outbox() {
         first_held = outbox.first().cloned().or_else(|| waiting_for_broker(&config, &first_waiting?));
         awaits_listener = retired.marked.is_some() || retired.farewell.is_some() || first_held.is_some();
     }
+
     Box::new(ConnectorAtListener {
         own: index_of(&config.name),
         listener: index_of(&NAME),
@@ -149,6 +152,7 @@ impl Connector for ConnectorAtListener {
         if self.awaits_listener {
             return;
         }
+
         if let Some(first) = &self.first_held
             && self.held_until.is_none()
         {
@@ -159,11 +163,13 @@ impl Connector for ConnectorAtListener {
         if self.held_until.is_some_and(|until| now < until) {
             return;
         }
+
         if self.held_until.take().is_some() || !self.held().is_empty() {
             self.moved_until = now + HELD_MAX;
             self.held_bytes = 0;
             self.first_held = None;
         }
+
         if let Some(start) = self.start.take() {
             self.leave_broker(now, start.0, worker);
             start.1.iter().for_each(|record| self.post(record, now, worker));
@@ -173,10 +179,12 @@ impl Connector for ConnectorAtListener {
         {
             worker.peer().append(2, now, self.session_key(), ended);
         }
+
         if self.is_closed != self.is_told_closed {
             self.is_told_closed = self.is_closed;
             worker.posts().notify(Notice::Intake { of: self.own, is_closed: self.is_closed });
         }
+
         if let Some(announcer) = &mut self.announcer {
             let outbox_bytes = if worker.posts().has_room() { 0 } else { usize::MAX };
             announcer

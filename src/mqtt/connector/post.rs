@@ -91,6 +91,7 @@ impl Post {
                 RECEIVED
             }
         };
+
         TypedValue::new(typename, bytes)
     }
 

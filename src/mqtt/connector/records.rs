@@ -71,6 +71,7 @@ pub(super) fn accept_posted(
     let mut publish = record.received(&parts, purpose);
     let qos_max = routes::matching(config.subscriptions(), parts.topic).map(|topic| topic.qos).max();
     publish.qos = qos_max.map_or(publish.qos, |qos| qos.min(publish.qos));
+
     let mut may_keep = |worker: &mut dyn WorkerApi| {
         let is_allowed = parts.origin.is_none_or(&mut *may_dead_letter);
         if !is_allowed {
@@ -82,6 +83,7 @@ pub(super) fn accept_posted(
         }
         is_allowed
     };
+
     if parts.packet_bytes() <= (config.packet_bytes_max as usize) {
         decode_each(config, &publish, &mut |mut decoded, route| {
             if let (Some(true), Ok(Decoded { headers: Some(headers), .. })) = (parts.is_of_site, &mut decoded)

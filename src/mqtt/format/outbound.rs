@@ -67,12 +67,14 @@ pub fn outbox_of(
         }
         _ => outbox(config, templated(config, caller)?, config.format.encode(value)?),
     };
+
     if record.text_bytes_max() > TOPIC_BYTES_MAX {
         return Err(EncodeError::PropertyTooLong { bytes: record.text_bytes_max() });
     }
     if record.payload.len() > MQTT_PAYLOAD_BYTES_MAX {
         return Err(EncodeError::TooLong { bytes: record.payload.len() });
     }
+
     record.message_id = message_id;
     Ok(record)
 }

@@ -50,6 +50,7 @@ pub(super) fn described<'a>(
             serde_json::Value::from(payload.get::<f64>().unwrap_or_default()).to_string().into_bytes(),
         ),
     };
+
     // `collect` would allocate a vector for each record, to sort it.
     let mut by_name = BTreeMap::new();
     by_name.extend(captures);
@@ -65,6 +66,7 @@ pub(super) fn described<'a>(
         format,
     };
     let Ok(mut json) = serde_json::to_vec(&described) else { unreachable!("names and texts always encode") };
+
     // Append the payload verbatim, to avoid parsing it.
     json.pop();
     json.extend_from_slice(b",\"payload\":");

@@ -337,6 +337,7 @@ impl Phase {
             *self = Self::Serving;
             return context.state.wire.push(Output::Ready);
         }
+
         if let Self::Unread { is_outdated, older_boards, users } = self {
             if context.state.config.sites.is_some() && users.is_none() {
                 return;
@@ -348,6 +349,7 @@ impl Phase {
                 may_store = true;
                 ControlFlow::Break(())
             });
+
             if may_store && server.recover(*is_outdated, context).is_some() {
                 if let Some(users) = users {
                     hub::users::follow(users, server, context);
@@ -355,6 +357,7 @@ impl Phase {
                 *self = Self::Retained;
             }
         }
+
         if matches!(self, Self::Retained) && server.dispatcher.connectors.read_retained(context) {
             *self = Self::Serving;
             context.state.wire.push(Output::Ready);

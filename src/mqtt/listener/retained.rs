@@ -54,11 +54,13 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
     let before = value_before(&key, record, context);
     let is_same = before.is_some_and(|before| before.is_same);
     let waits = !is_same && (context.state.is_damaged || parts.is_relayed() && !context.worker.has_room());
+
     let bytes = (key.len() + record.bytes().len()) as u64;
     let bytes_before = before.map_or(0, |before| before.bytes);
     let is_kept = !parts.payload.is_empty()
         && (bytes <= bytes_before || fits_base(bytes - bytes_before, parts, context))
         && (!waits || fits_memory(record, parts, context));
+
     if bytes_before > 0 {
         uncount(bytes_before, context);
     }
@@ -66,6 +68,7 @@ pub(super) fn retain(record: &Record, parts: &Parts<'_>, context: &mut ListenerC
         context.state.status.retained += 1;
         context.state.status.retained_bytes += bytes;
     }
+
     let is_changed = if before.is_some() { !is_same } else { is_kept };
     let value = is_kept.then_some(record);
     if !is_changed {
@@ -126,6 +129,7 @@ pub(super) fn measure(context: &mut ListenerContext<'_>) -> Option<()> {
 pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContext<'_>) -> Option<Page> {
     let fixed = filter.find(['+', '#']).map(|at| filter[..at].strip_suffix('/').unwrap_or(""));
     let prefix = fixed.map_or_else(|| retained_key(filter), retained_prefix);
+
     let pool = context.state.pool.clone();
     let now = context.now;
     let mut page = Page { records: Vec::new(), after: None, cost: 1 };
@@ -148,11 +152,13 @@ pub(super) fn read_page(filter: &str, after: &[u8], context: &mut ListenerContex
             }
             _ => {}
         }
+
         page.cost += 1;
         let is_full = bytes >= PAGE_BYTES || page.cost >= COST_MAX;
         page.after = (fixed.is_some() && is_full).then(|| key.to_vec());
         if fixed.is_none() || is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
+
     for (key, bytes) in expired {
         uncount(bytes, context);
         context.write_lazily(key, None, LAZILY);

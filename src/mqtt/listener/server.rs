@@ -194,6 +194,7 @@ impl Server {
         if let Some(due) = self.sweep_at.take_if(|due| *due <= context.now) {
             self.sweep(due, context);
         }
+
         while let Some(session_number) = self.sessions.pop_touched() {
             context.state.status.turns += 1;
             let memory_bytes = self.sessions.memory_bytes(context.state.pool.bytes());
@@ -201,6 +202,7 @@ impl Server {
             if let Err(refusal) = self.serve_session(session_number, context) {
                 self.expel(session_number, refusal, context);
             }
+
             if let Some(session) = self.sessions.get_mut(session_number) {
                 session.reserve_numbers(context);
             }
@@ -213,6 +215,7 @@ impl Server {
             }
             self.sessions.shed_from_memory(context);
         }
+
         if context.state.held.take_freed()
             || self.dispatcher.is_congested() && context.worker.uncommitted().is_none()
         {
@@ -260,6 +263,7 @@ impl Server {
         if connection.has_waiting() {
             self.relay_freed(session_number, context);
         }
+
         loop {
             let allowance = self.allowance(context);
             let Some(session) = self.sessions.get_mut(session_number) else { return Ok(()) };
@@ -413,6 +417,7 @@ impl Server {
         while let Some(arrival) = self.handshakes.handle_timeout(context) {
             self.admit_unless_outdated(arrival, context);
         }
+
         for session in self.sessions.iter() {
             match session.poll_timeout() {
                 Some(at) if at <= now || was_suspended => due_now.push(session.session_number),
@@ -422,6 +427,7 @@ impl Server {
         }
         self.sweep_at =
             next.into_iter().chain(self.handshakes.poll_timeout()).min().map(|at| at.max(now + SWEEP_PAUSE));
+
         for session_number in due_now {
             let Some(session) = self.sessions.touch(session_number) else { continue };
             if was_suspended && let Some(connection) = &mut session.connection {

@@ -30,6 +30,7 @@ pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
         clean_with_qos_2: listed().find(|it| is_clean_with_qos_2(it)).map(|it| it.id.to_string()),
         ..counted.clone()
     };
+
     if counted.unrouted > 0 {
         status.nearest_topic =
             server.dispatcher.connectors.nearest(&counted.unrouted_topic).map(str::to_owned);
@@ -38,6 +39,7 @@ pub(super) fn of(server: &Server, state: &ListenerState) -> ListenerStatus {
     if counted.unheard > 0 {
         status.unheard_topic = quoted_excerpt(&counted.unheard_topic);
     }
+
     let rank = |it: &Session| {
         [it.dropped > 0, is_clean_with_qos_2(it), !it.queue.is_empty(), true].iter().position(|it| *it)
     };

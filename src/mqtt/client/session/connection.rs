@@ -58,6 +58,7 @@ impl Session {
             self.close(now);
             return;
         }
+
         self.catch_up.on_connack(now, ack);
         if self.listens_first {
             if !ack.session_present {
@@ -68,6 +69,7 @@ impl Session {
             self.state = ConnectionState::Listening { connection, since: now };
             return;
         }
+
         if !ack.session_present || ack.is_declared || ack.qos_max < Qos::ExactlyOnce {
             self.stale_ids = None;
         }
@@ -76,6 +78,7 @@ impl Session {
             self.state = ConnectionState::Freeing { connection, since: now };
             return;
         }
+
         if self.clean_start {
             self.clean_start = false;
             if self.config.broker.protocol == Protocol::V311 {
@@ -86,6 +89,7 @@ impl Session {
                 return;
             }
         }
+
         self.doubts_until = self.doubts_until.min(now + CONNECT_LATE_MAX);
         self.peer = peer_of(&self.config, Some(ack));
         let granted = ack.keep_alive_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
@@ -96,6 +100,7 @@ impl Session {
                         loses records; raise the broker's limit";
             self.wire.error(AlarmKind::SessionExpiryLowered, text);
         }
+
         self.wire.connection = Some(connection);
         self.subscriptions.connected(now, ack, &mut self.wire);
         self.reports.connected(ack.wants_reports);
@@ -104,10 +109,12 @@ impl Session {
         if let Some(cause) = self.identity.on_connack(now, ack.session_present, self.config.is_egress()) {
             self.begin_incarnation(now, ack.session_present, cause);
         }
+
         if self.takeovers.has_given_way {
             self.state = ConnectionState::Listening { connection, since: now };
             return;
         }
+
         // Wait until the log entry that records the new broker session is durable. An earlier connection may
         // have emitted that entry, and closed before it was synced.
         let record = self.identity.entry();
@@ -205,6 +212,7 @@ impl Session {
             _ => false,
         };
         self.lose_connection(now);
+
         if gives_way {
             let pause = self.takeovers.pause();
             let id = &self.config.client_id;

@@ -17,12 +17,14 @@ impl Session {
         if incoming.publish.alias.is_some() && *incoming.publish.topic != *topic.as_bytes() {
             incoming.publish.topic = Bytes::copy_from_slice(topic.as_bytes());
         }
+
         if self.stopping.is_some() {
             return;
         }
         if incoming.publish.qos != Qos::AtMostOnce {
             self.catch_up.on_publish(self.inbound.in_flight() + self.held.count());
         }
+
         // An egress never buffers a PUBLISH, since it passes none to a function. A full buffer would stop it
         // from reading the broker's acknowledgements, which the overloaded worker may be waiting for.
         let waits = !self.config.is_egress() && (self.intake != Intake::Open || !self.held.is_empty());

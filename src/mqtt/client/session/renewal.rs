@@ -54,6 +54,7 @@ impl Session {
         if matches!(cause, Cause::Forgotten) && self.config.subscriptions().iter().any(relies_on_queue) {
             self.losses.on_lost(now);
         }
+
         let is_ingress = !self.config.subscriptions().is_empty();
         let what = match cause {
             Cause::Forgotten => "the broker no longer has the session",
@@ -63,6 +64,7 @@ impl Session {
             }
             Cause::Outdated => "started a new session because the node continues from an older state",
         };
+
         let resent = format!("unconfirmed records ({unfinished}) are resent and may arrive twice");
         let effect = match (cause, is_ingress, unfinished) {
             (Cause::Outdated, true, _) => "queued records are kept, but some may count twice",
@@ -75,6 +77,7 @@ impl Session {
             (_, false, _) => &resent,
         };
         let effect = if is_ingress && unfinished > 0 { &format!("{effect}; {resent}") } else { effect };
+
         if matches!(cause, Cause::Forgotten) && (is_ingress || unfinished > 0) {
             let advice = "Check `sessionExpiry` and the broker's persistence";
             self.wire.error(AlarmKind::SessionLost, format!("{what}; {effect}. {advice}"));

@@ -438,6 +438,7 @@ impl Connector for Member {
             });
             return Some(status);
         }
+
         // A shared outbox has no `rate`, so it publishes its results as fast as the broker takes them.
         let outbox_in_flight = if self.config.has_one_session() { 0 } else { self.view.unsent.records };
         Some(ConnectorStatus {

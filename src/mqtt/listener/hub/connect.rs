@@ -76,6 +76,7 @@ impl Hub {
                 arrival.peer.ip()
             )
         };
+
         if user != declared.user.as_deref() {
             let name = |user: Option<&str>| user.map_or_else(|| "none".to_owned(), quoted_excerpt);
             let text = refused(&format!(
@@ -86,11 +87,13 @@ impl Hub {
             context.note_refused_login(client_id, text);
             return Some(code::NOT_AUTHORIZED);
         }
+
         if context.state.is_damaged {
             let text = refused("the storage that holds its declared session is damaged");
             context.event(AlarmKind::ListenerUnread, &text);
             return Some(code::UNAVAILABLE);
         }
+
         if existing.is_none() {
             let why = self.left_out.get(user?).map_or("its site has no session", String::as_str);
             context.worker.event(AlarmKind::SiteLeftOut, &refused(why));

@@ -73,6 +73,7 @@ impl Hub {
         let is_unrouted = |topic: &&String| !dispatcher.has_receiver(topic, sessions, state);
         let is_away = session.connection.is_none();
         let queued_bytes = session.queue.stored_bytes();
+
         let site = self.sites.get(&session.id);
         let last_report = site.map_or(&LastReport::None, Site::report);
         let (report, reported_ms) = match last_report {
@@ -81,6 +82,7 @@ impl Hub {
             }
             LastReport::None | LastReport::Invalid => (None, None),
         };
+
         Some(DeclaredStatus {
             id: declared.client_id.clone(),
             user: declared.user.clone(),

@@ -71,6 +71,7 @@ impl SubscribedConnectors {
         })?;
         let roster = roster_prefix();
         stored.retain(|(key, _)| !key.starts_with(&roster));
+
         self.readings.clear();
         for (ingress, config) in &self.ingresses {
             let filters = routes::filters(config.subscriptions());
@@ -85,6 +86,7 @@ impl SubscribedConnectors {
                 }
             }
         }
+
         if !stored.iter().any(|(key, _)| *key == mark_key()) {
             context.worker.keys().write(mark_key(), Some(to_cbor(&StoredFilter::default())));
         }

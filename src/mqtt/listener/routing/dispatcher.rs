@@ -338,6 +338,7 @@ impl Dispatcher {
         if !context.is_committed(awaited) {
             self.fresh_bytes += record.bytes().len() + found.len() * COPY_BYTES;
         }
+
         for filters in found.chunk_by(|one, other| one.0 == other.0) {
             let session_number = filters[0].0;
             let Some(slot) = sessions.touch_slot(session_number) else { continue };
@@ -345,6 +346,7 @@ impl Dispatcher {
             if !context.state.allows(session.identity(), Action::Read, parts.topic) {
                 continue;
             }
+
             let mut qos = None;
             let mut retain = false;
             let mut identifiers = Vec::new();
@@ -355,6 +357,7 @@ impl Dispatcher {
                 add_identifier(options, &mut identifiers);
             }
             let Some(qos) = qos else { continue };
+
             let is_expected = || self.missed.takes(parts) && self.roster.is_owed(session);
             if session.queue.stores(qos) {
                 // Stop when storage has no room, but always store the first copy: it takes no more room than
@@ -367,12 +370,14 @@ impl Dispatcher {
             } else if served.is_some() || session.connection.is_none() && !is_expected() {
                 continue;
             }
+
             let delivery = Delivery { record: Rc::clone(&record), qos, retain, identifiers };
             session.deliver(delivery, parts, awaited, context);
             if slot.has_queue_grown() {
                 sessions.recount(session_number);
             }
         }
+
         drop(record);
         sessions.shed(context);
         match last {

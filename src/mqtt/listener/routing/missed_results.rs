@@ -158,6 +158,7 @@ impl MissedResults {
             if matches!(lack, Lack::Filters(added) if !kept.matches_any(added)) {
                 continue;
             }
+
             let parts = kept.record.parts();
             let mut granted = None;
             let mut identifiers = Vec::new();
@@ -168,6 +169,7 @@ impl MissedResults {
                 add_identifier(*options, &mut identifiers);
             }
             let Some(granted) = granted else { continue };
+
             let mut qos = parts.qos().min(granted);
             let is_lacking = match lack {
                 Lack::Filters(_) => is_new,
@@ -180,6 +182,7 @@ impl MissedResults {
             if !is_lacking || !is_allowed {
                 continue;
             }
+
             // If storage has no room, send the result with QoS 0. Waiting for room would let later records
             // overtake it.
             if session.queue.stores(qos) && !context.worker.has_room() {

@@ -107,6 +107,7 @@ impl Server {
         {
             advance(&mut self.sweep_at, closes_at);
         }
+
         let connect = &arrival.connect;
         let connection = arrival.connection;
         let user = connect.login.as_ref().map(|login| login.user.as_str());
@@ -119,11 +120,13 @@ impl Server {
             let session_number = old.session_number;
             let is_same_user = old.user.as_deref() == user;
             let is_wanted = !connect.is_clean_start || old.declared.is_some();
+
             self.wills.remove(session_number);
             if let Some(old) = self.sessions.get_mut(session_number) {
                 old.discard_held_will(context);
             }
             self.disconnect(session_number, Some(code::TAKEN_OVER), context);
+
             let is_left = self.sessions.get(session_number).is_some_and(|old| !old.is_expired(context.now));
             resumed = (is_left && is_same_user && is_wanted).then_some(session_number);
             if resumed.is_none() {
@@ -132,6 +135,7 @@ impl Server {
                 self.end(session_number, context);
             }
         }
+
         let Some(session_number) = resumed.or_else(|| self.begin_session(connect, context)) else {
             return turn_away(connection, connect.version, code::QUOTA_EXCEEDED, &mut context.state.wire);
         };
@@ -149,6 +153,7 @@ impl Server {
             session.takeovers = takeovers;
             session.attach(arrival, awaited, context);
         }
+
         // A resumed session already has filters and may send no SUBSCRIBE, so register it as a subscriber
         // now.
         self.on_subscribed(session_number, &[], context);
@@ -173,6 +178,7 @@ impl Server {
             );
             return None;
         }
+
         let is_small = !is_persistent && will_bytes <= SMALL_SESSION_BYTES;
         if !is_small && !self.make_room(SESSION_BYTES + will_bytes, context) {
             let text =
@@ -180,6 +186,7 @@ impl Server {
             context.event(AlarmKind::ListenerMemory, &text);
             return None;
         }
+
         self.session_number += 1;
         let id = if connect.client_id.is_empty() { self.assigned_id() } else { connect.client_id.clone() };
         let user = connect.login.as_ref().map(|login| login.user.as_str());

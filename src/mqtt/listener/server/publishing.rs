@@ -30,10 +30,12 @@ impl Server {
             self.dispatcher.connectors.pass(record, &record.parts(), context);
             return;
         }
+
         let is_report = self.hub.take_report(session_number, record, &self.sessions, context);
         if !is_report {
             context.count_received();
         }
+
         let is_allowed =
             self.sessions.get(session_number).is_some_and(|session| session.may_publish(record, context));
         let reason = if is_report {
@@ -47,6 +49,7 @@ impl Server {
             self.note_publisher(session_number, record, context);
             self.publish(record.clone(), context)
         };
+
         if let Some(session) = self.sessions.get_mut(session_number) {
             if reason < code::FAILURE {
                 session.unreleased.on_accepted(publish.id);

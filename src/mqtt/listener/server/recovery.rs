@@ -23,6 +23,7 @@ impl Server {
     ) -> Option<()> {
         let catch_up = std::mem::take(&mut self.catch_up);
         *self = Self { catch_up, ..Self::new(std::mem::take(&mut self.dispatcher.connectors), self.seed) };
+
         let now = context.now;
         let mut ended = Vec::new();
         let mut sessions = 0;
@@ -35,6 +36,7 @@ impl Server {
             if let (None, Ok(StoredLoss { records })) = (&stored, minicbor::decode(value)) {
                 self.hub.recover_loss(String::from_utf8_lossy(&key[PREFIX_BYTES..]).into_owned(), records);
             }
+
             let is_persistent = stored.as_ref().is_none_or(|stored| stored.is_clean.is_none());
             let stored = if is_outdated { None } else { stored };
             if let (Ok(id), Some(mut stored)) = (str::from_utf8(&key[PREFIX_BYTES..]), stored) {
@@ -55,6 +57,7 @@ impl Server {
             }
             ControlFlow::Continue(())
         })?;
+
         let mut lost = 0;
         for kind in SESSION_KINDS {
             context.scan(&listener_key(kind, &[]), &[], &mut |key, value| {
@@ -63,14 +66,17 @@ impl Server {
                 ControlFlow::Continue(())
             })?;
         }
+
         retained::measure(context)?;
         self.recover_roster(context)?;
         self.dispatcher.connectors.recover(context)?;
+
         for session_number in restarted {
             if let Some(session) = self.sessions.get_mut(session_number) {
                 session.store(context);
             }
         }
+
         if sessions > 0 {
             let why = "storage was restored or has lost data";
             let text = format!("deleted {sessions} persistent sessions with {lost} queued records: {why}");
@@ -81,6 +87,7 @@ impl Server {
             context.write(key, None);
             self.ended_at_start = context.awaited();
         }
+
         declarations.declare_all(self, context);
         for session_number in self.sessions.iter().map(|session| session.session_number).collect::<Vec<_>>() {
             self.sessions.touch(session_number);

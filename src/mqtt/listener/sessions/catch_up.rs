@@ -115,14 +115,17 @@ impl CatchUp {
                 .entry(session.session_number)
                 .or_insert(WatchedClient { queued_until, ..WatchedClient::default() });
         }
+
         // Schedule a check: a new connection may have replaced a session that the timers wait for, and only
         // the periodic check notices that.
         if session.connection.is_some() && do_timers_wait && !self.watched.is_empty() {
             self.next_beat.get_or_insert(now + BEAT);
         }
+
         let Some(watched) = self.watched.get_mut(&session.session_number) else { return };
         let may_have_records = session.is_expected || session.connection.is_some();
         watched.is_awaited |= do_timers_wait && session.may_feed_ingress && may_have_records;
+
         let activity = match session.connection.as_deref() {
             Some(connection) if connection.has_waiting() || connection.large_bytes() > 0 => Activity::Blocked,
             Some(connection) if connection.awaits_commit() => Activity::Unanswered { beats: 0 },

@@ -177,15 +177,18 @@ impl Filters {
             } else if self.is_persistent && !context.has_room() || !context.may_read_page() {
                 return Pause::Retry;
             }
+
             let Some(page) = retained::read_page(&reading.filter, &reading.after, context) else {
                 return Pause::Retry;
             };
             cost += page.cost;
+
             let is_unsent = |record: &Rc<SharedRecord>| !reading.sent_ahead.contains(&record.topic_hash.0);
             let mut records: Vec<_> = page.records.into_iter().filter(is_unsent).collect();
             // Queue the committed values first, because one that waits for its commit would hold up those
             // behind it.
             records.sort_by_key(|record| context.state.retained.awaited(record));
+
             let filter = reading.filter.clone();
             match page.after {
                 Some(after) => {
@@ -198,6 +201,7 @@ impl Filters {
                 self.queue_value(&filter, record, subscriber, context);
             }
         }
+
         if self.readings.is_empty() {
             self.readings.shrink_to_fit();
         }

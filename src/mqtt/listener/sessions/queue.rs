@@ -154,6 +154,7 @@ impl Queue {
             let is_ready = self.is_ready(writer, context);
             let precedes = self.unnumbered.first_precedes(context.state.committed);
             let is_unnumbered_first = precedes.is_some_and(|number| number <= self.first_unsent());
+
             let is_sent = if !is_unnumbered_first
                 && is_ready
                 && let Some(entry) = self.entries.pop_front()
@@ -168,6 +169,7 @@ impl Queue {
             };
             discarded += u64::from(!is_sent);
         }
+
         self.unnumbered.shrink();
         if self.entries.is_empty() {
             self.entries.shrink_to(4);
@@ -438,12 +440,14 @@ impl Queue {
             self.pass(number, Some(Flight { number, expects: kind::PUBCOMP, stored_bytes }));
             return true;
         };
+
         let id = (delivery.qos != Qos::AtMostOnce).then(|| id_of(number));
         let is_dup = id.is_some() && number < self.dup_below;
         let was_in_flight = id.is_some() && number < self.droppable;
         let repeat = if is_dup { Repeat::Again } else { Repeat::First };
         let is_sent = (was_in_flight || !delivery.record.is_expired(context.now))
             && delivery.send(id, repeat, writer, context);
+
         let expects = if delivery.qos == Qos::ExactlyOnce { kind::PUBREC } else { kind::PUBACK };
         let flight = Flight { number, expects, stored_bytes };
         let flight = match id {
@@ -524,6 +528,7 @@ impl Queue {
                 return ControlFlow::Break(());
             }
             bytes += value.len() + size_of::<Entry>();
+
             // A stored record that cannot be decoded is treated as a pending PUBREL, which ends its
             // handshake.
             let stored: StoredDelivery<'_> = minicbor::decode(value).unwrap_or_default();
@@ -541,11 +546,13 @@ impl Queue {
             page.push(Entry { number, awaited, delivery, stored_bytes: stored_bytes_of(value) });
             ControlFlow::Continue(())
         })?;
+
         self.unsent = page.first().map_or(end, |entry| entry.number);
         // If this batch holds the whole queue, rebuild the set of waiting topics from it.
         if end == self.next && bytes < PAGE_BYTES {
             self.topics.clear();
         }
+
         for entry in page.into_iter().rev() {
             if let Some(delivery) = &entry.delivery {
                 self.topics.insert(delivery.record.topic_hash, entry.number, self.unsent);

@@ -164,6 +164,7 @@ impl Session {
         if let Some(faults) = context.state.client_faults.get_mut(&self.id) {
             *faults = ClientFaults::default();
         }
+
         let config = &context.state.config;
         let is_site = self.is_site();
         let is_declared = self.declared.is_some();
@@ -176,6 +177,7 @@ impl Session {
             config,
         };
         let connack = (awaited.unwrap_or_default(), welcome.connack(&arrival.connect));
+
         self.is_expected = false;
         self.has_connected = true;
         self.will = arrival.connect.will.take().map(Box::new);
@@ -190,6 +192,7 @@ impl Session {
             connection.reader.is_of_site = is_site;
         }
         self.forget_at = (self.unreleased.count() > 0).then(|| context.now + UNMENTIONED_MAX);
+
         let is_changed = std::mem::replace(&mut self.expiry_s, expiry_s) != expiry_s;
         self.store(context);
         if self.is_persistent && (is_changed || !is_present) {
@@ -392,6 +395,7 @@ impl Session {
         if !self.is_persistent && !stores_will {
             return self.delete_stored_will(context);
         }
+
         // Store a session with a will as if its client were connected. An older version then rewrites the
         // session at its start and drops the will, which would otherwise survive that version's run and be
         // stale.
@@ -417,6 +421,7 @@ impl Session {
             has_fed_no_ingress: (self.is_persistent && !self.may_feed_ingress).then_some(true),
             declaration,
         };
+
         context.write_lazily(client_key(&self.id), Some(to_cbor(&stored)), LAZILY);
         self.is_stored = true;
     }

@@ -71,6 +71,7 @@ impl Connect {
         let expiry_s = properties.expiry_s;
         let packet_bytes_max = properties.packet_bytes_max.unwrap_or(u32::MAX);
         let default_maximum = if is_v5 || is_clean_start { u16::MAX } else { RECEIVE_MAXIMUM_V311 };
+
         if client_id.len() > CLIENT_ID_BYTES_MAX {
             return refuse(code::CLIENT_ID_INVALID, "a client id of more than 255 bytes");
         } else if client_id.is_empty() && !is_v5 && !is_clean_start {
@@ -78,6 +79,7 @@ impl Connect {
         } else if connack_bytes_max(client_id, expiry_s) > (packet_bytes_max as usize) {
             return refuse(code::TOO_LARGE, "a Maximum Packet Size that is too small for CONNACK");
         }
+
         Ok(Self {
             version,
             is_bridge,

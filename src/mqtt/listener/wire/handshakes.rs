@@ -126,6 +126,7 @@ impl Handshakes {
                 return;
             }
         };
+
         bytes.extend_from_slice(received);
         let mut version = Version::V311;
         let (mut connect, length) = match Connect::read(bytes, &mut version) {
@@ -137,6 +138,7 @@ impl Handshakes {
                 return turn_away(connection, version, code, &mut context.state.wire);
             }
         };
+
         let config = &context.state.config;
         // Without `usersFile`, ignore any login: some devices always send a default one, and must not be
         // refused.
@@ -151,6 +153,7 @@ impl Handshakes {
             context.note_refused_login(&connect.client_id, text);
             return turn_away(connection, version, code::NOT_AUTHORIZED, &mut context.state.wire);
         }
+
         context.state.wire.push(Output::Admit { connection, login: connect.login.clone() });
         let bytes = bytes[length..].to_vec();
         let arrival = Arrival {

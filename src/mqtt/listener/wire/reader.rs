@@ -180,6 +180,7 @@ impl Reader {
         }
         let PublishStart { is_dup, qos, retain, topic, id } =
             PublishStart::read(first, &mut body, Cursor::text)?;
+
         let mut alias = None;
         let mut expires_at_ms = None;
         let mut has_identifier = false;
@@ -199,6 +200,7 @@ impl Reader {
             SUBSCRIPTION_ID => has_identifier = true,
             _ => properties.extend_from_slice(one.encoded),
         })?;
+
         let origin = Some(self.origin);
         let is_of_site = self.is_of_site.then_some(true);
         let topic = alias.map_or(Ok(topic), |alias| self.resolve(alias, topic))?;
@@ -207,6 +209,7 @@ impl Reader {
         } else if !is_name(topic) {
             return refuse(code::PROTOCOL_ERROR, "a PUBLISH whose topic is empty or has a wildcard");
         }
+
         let payload = if skipped_bytes.is_some() { &[] } else { body.0 };
         let properties = &properties[..];
         let parts = Parts {
@@ -222,6 +225,7 @@ impl Reader {
             subscription_id: None,
             is_of_site,
         };
+
         let topic = TopicHash::of(topic);
         let hash = if qos == Qos::AtMostOnce { 0 } else { xxh3_64_with_seed(payload, topic.0) };
         let record = Record::new(&parts);
@@ -260,6 +264,7 @@ impl Reader {
         if version == Version::V31 {
             first &= !8;
         }
+
         let mut expiry_s = None;
         let mut tail = |body: &mut Cursor<'_>, allowed: &[u8]| {
             let reason =
@@ -273,6 +278,7 @@ impl Reader {
             }
             Ok(reason)
         };
+
         let packet = match first {
             kind::PUBACK | kind::PUBREC | kind::PUBREL | kind::PUBCOMP => {
                 Packet::Ack { kind: first, id: body.packet_id()?, reason: tail(&mut body, &[REASON_STRING])? }

@@ -210,10 +210,12 @@ impl Writer {
                 .then(|| properties.len() + sending.identifiers.len() + expiry_s.map_or(0, |_| 5)),
             payload_bytes: payload.len(),
         };
+
         let bytes = layout.packet_bytes();
         if bytes > self.packet_bytes_max {
             return false;
         }
+
         self.unwritten += bytes;
         let wire = &mut context.state.wire;
         let mut shared_bytes = 0;
@@ -226,6 +228,7 @@ impl Writer {
             wire.to(self.connection).extend_from_slice(sending.identifiers);
         }
         shared_bytes += self.put_part(record, payload, wire);
+
         if bytes >= UNWRITTEN_BYTES_MAX {
             self.in_socket = Some((Rc::clone(record), shared_bytes));
         }
@@ -311,6 +314,7 @@ impl Welcome<'_> {
                 property::PACKET_MAXIMUM,
                 u32::try_from(self.config.packet_bytes_max).unwrap_or(u32::MAX),
             );
+
             if self.expiry_s != connect.expiry_s {
                 put_number(&mut properties, property::SESSION_EXPIRY, self.expiry_s);
             }
@@ -318,6 +322,7 @@ impl Welcome<'_> {
                 properties.push(property::ASSIGNED_ID);
                 put_binary(&mut properties, self.client_id.as_bytes());
             }
+
             let declared = self.is_declared.then_some(DECLARED_PROPERTY);
             let report = self.wants_reports.then_some([REPORT_PROPERTY, REPORT_TOPIC]);
             for [name, value] in declared.into_iter().chain(report) {
@@ -325,9 +330,11 @@ impl Welcome<'_> {
                 put_binary(&mut properties, name.as_bytes());
                 put_binary(&mut properties, value.as_bytes());
             }
+
             put_variable(&mut body, properties.len());
             body.extend_from_slice(&properties);
         }
+
         let mut packet = vec![kind::CONNACK];
         put_variable(&mut packet, body.len());
         [packet, body].concat()

@@ -43,6 +43,7 @@ impl Session {
         {
             return self.on_publish(publish, context);
         }
+
         let dropped = connection.unblock(allowance.waiting, context);
         if dropped > 0 {
             self.note_unpassed(dropped, "the node is not accepting records", context);
@@ -54,6 +55,7 @@ impl Session {
                 None => connection.is_throttled = false,
             }
         }
+
         match connection.next(context.now, allowance.waiting)? {
             None if connection.is_over(context.now, allowance.waiting) => return Ok(Step::Left),
             None => return Ok(Step::Done),
@@ -230,6 +232,7 @@ impl Session {
         // Always allow a session a few filters, which is all that a device needs, even if others have filled
         // the memory.
         room = room.max(SMALL_SESSION_BYTES.saturating_sub(self.filters.memory_bytes()));
+
         let mut reasons = Vec::with_capacity(filters.len());
         let mut added = Vec::new();
         for (filter, options) in filters {
@@ -237,6 +240,7 @@ impl Session {
             let options = Options { bits: options.bits | of_bridge, ..options };
             let options = if self.declares(&filter) { options.queueing() } else { options };
             let options = self.declared.as_ref().map_or(options, |it| options.at_most(it.qos_max));
+
             let reason = self.filters.subscribe((filter.clone(), options), &mut room, tree, context);
             if reason >= code::FAILURE && reasons.last() != Some(&reason) {
                 let text = format!("{} cannot subscribe to {}", self.name(), quoted_excerpt(&filter));
@@ -253,6 +257,7 @@ impl Session {
                 added.push(filter);
             }
         }
+
         self.answer_filters(Answer { reasons: reasons.into(), ..Answer::new(kind::SUBACK, id, 0) }, context);
         // Queue the retained values now, so that they precede any record that the client's next packets
         // cause.

@@ -28,6 +28,7 @@ impl Session {
         if let Some(declared) = &self.declared {
             delivery.qos = delivery.qos.min(declared.qos_max);
         }
+
         // If retained values are still being delivered, send this topic's value before the newer record. That
         // is unnecessary if the record is retained itself, because it has replaced that value.
         if self.filters.is_reading() && !parts.retain {
@@ -37,6 +38,7 @@ impl Session {
                 context.event(AlarmKind::ClientQueueFull, &text);
             }
         }
+
         // A record normally waits for its filter's SUBACK. A QoS 0 record does not while the node is
         // overloaded, because the SUBACK may then take long. MQTT allows this order.
         let is_urgent = parts.is_relayed() && !context.worker.is_intake_open();
@@ -46,6 +48,7 @@ impl Session {
         // client is expected to reconnect after an outage.
         let is_in_memory = self.connection.is_some() || delivery.qos == Qos::AtMostOnce;
         self.queue.push(delivery, is_in_memory.then_some(awaited), context);
+
         // A full queue drops an extra sixteenth, so that drops and their log lines are rare.
         let bytes_max = self.stored_bytes_max(&context.state.config);
         if self.queue.stored_bytes() > bytes_max {
