@@ -309,6 +309,7 @@ impl Application {
                 .to_owned();
             report.add(Span::NOWHERE, "the module has no ingress, so it cannot receive records", help);
         }
+
         for session in self.mqtt() {
             let Role::Ingress { subscriptions } = &session.role else { continue };
             let is_routed = self.routers.contains_key(&session.name);
@@ -322,6 +323,7 @@ impl Application {
                 }
             }
         }
+
         let with_topics = self.others.iter().filter(|other| !other.sources().is_empty());
         for ingress in with_topics.filter(|ingress| !self.routers.contains_key(ingress.name())) {
             for topic in ingress.spec.items_of("topics").iter().filter(|it| it.items_of("targets").is_empty())
@@ -333,6 +335,7 @@ impl Application {
                 report.add(topic.begin(), message, "list `targets` in the topic's entry".to_owned());
             }
         }
+
         let binds_nothing = self.functions.is_empty() && self.namespaces.is_empty();
         if binds_nothing {
             for http in self.others.iter().filter_map(|other| other.downcast::<HttpConfig>()) {

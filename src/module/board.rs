@@ -149,11 +149,13 @@ impl BoardProfile {
             report.add(Span::NOWHERE, message, None);
             return report.finish(Self::default());
         }
+
         let (table, errors) = DeTable::parse_recoverable(text);
         for error in &errors {
             let place = error.span().map_or(Span::NOWHERE, |span| source.place(span));
             report.add(place, format!("this is not TOML: {}", error.message()), None);
         }
+
         let mut board = Self::default();
         let mut places = Vec::new();
         if errors.is_empty() {
@@ -168,6 +170,7 @@ impl BoardProfile {
                     report.add(key_place, format!("unknown key `{name}` in a board file"), help);
                     continue;
                 };
+
                 places.push((field.name, key_place));
                 match whole_number(value.get_ref())
                     .filter(|number| (field.least..=field.most).contains(number))
@@ -181,6 +184,7 @@ impl BoardProfile {
                 }
             }
         }
+
         board.check(&places, &mut report);
         report.finish(board)
     }
@@ -314,6 +318,7 @@ impl BoardProfile {
                 "`retry_first_ms` ≤ `retry_max_ms`",
             ),
         ];
+
         for (holds, names, message, help) in relations {
             if !holds {
                 let named = places.iter().filter(|(name, _)| names.contains(name));

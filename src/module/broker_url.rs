@@ -20,6 +20,7 @@ impl BrokerUrl {
                 &format!("for example `mqtt://{example}`"),
             );
         };
+
         let unknown = |help: &str| wrong(&format!("unknown scheme `{scheme}://`"), help);
         let (tls, default_port) = match scheme {
             "mqtt" => (false, 1883),
@@ -35,6 +36,7 @@ impl BrokerUrl {
         {
             return two_schemes(scheme, second);
         }
+
         let (rest, web_socket_path) = if scheme.starts_with("ws") { split_path(rest)? } else { (rest, None) };
         if rest.contains('@') {
             return wrong(
@@ -46,6 +48,7 @@ impl BrokerUrl {
         if authority.contains(['/', '?', '#']) {
             return wrong("a broker URL must end after the host and port", "remove the rest");
         }
+
         let (host, port) = split_port(authority)?;
         let port = match port {
             None => default_port,

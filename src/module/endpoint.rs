@@ -37,6 +37,7 @@ pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile,
     let has_attempts = is_set("retry/attempts");
     let has_first = is_set("retry/backoff");
     let has_last = is_set("retry/backoffMax");
+
     let config = Arc::make_mut(&mut endpoint.config);
     let calls_bytes = board.calls_bytes();
     let (payload, pool) = affordable(asked_payload, asked_pool, calls_bytes);
@@ -47,12 +48,14 @@ pub(super) fn fit(endpoint: &mut Declared<EndpointConfig>, board: &BoardProfile,
         format!("all calls to endpoints share {calls_bytes} bytes, a quarter of the board's `memory_bytes`");
     warn_if_less("payload_max_bytes", asked_payload, payload, &help, report);
     warn_if_less("pool_size", asked_pool, pool, &help, report);
+
     // A batch of messages may use half of a request's body. The other half is for the function's states.
     let body = config.body_bytes_max(&board.sizes()) as u64;
     let batch = asked_batch.map_or(body / 2, |asked| asked.number.min(body / 2));
     config.batch.bytes_max = usize::try_from(batch).unwrap_or(usize::MAX);
     let help = format!("a batch may use half of `payload_max_bytes`, which is {body} on this board");
     warn_if_less("bytes", asked_batch, batch, &help, report);
+
     let retry = &mut config.retry;
     if !has_attempts {
         retry.attempts_max = board.attempts_max;

@@ -25,6 +25,7 @@ pub fn renew(
     let ahead = u64::from(random % RESTORES + 1) << 32;
     let mut records = Vec::new();
     let mut value = Vec::new();
+
     for group in groups {
         let key = Key::Counter { group }.to_vec();
         reader.get(&key, &mut value)?;
@@ -32,6 +33,7 @@ pub fn renew(
         value.clear();
         encode_counter(next, &mut value);
         encode_record(&mut records, &key, Some(&value));
+
         let key = PHASE_KEY.to_vec();
         if group == PHASE_KEY.group()
             && reader.get(&key, &mut value)?
@@ -40,6 +42,7 @@ pub fn renew(
         {
             encode_record(&mut records, &key, Some(&value));
         }
+
         for kind in [Kind::Session, Kind::Client] {
             reader.visit_prefix(&kind_prefix(group, kind), &mut |key, value| {
                 if kind == Kind::Client {
@@ -51,6 +54,7 @@ pub fn renew(
             })?;
         }
     }
+
     Part { records, next_key: Vec::new() }.put(base, None)
 }
 

@@ -132,10 +132,12 @@ impl Specification {
             if session.explicit("packetBytesMax").is_none() {
                 Arc::make_mut(&mut session.config).packet_bytes_max = board.packet_bytes_max;
             }
+
             // A shared outbox has the keep-alive of its egresses, which report it.
             if !session.is_shared_outbox() {
                 check_keep_alive(session.keep_alive, session.place(&["keepAlive", "id"]), board, &mut report);
             }
+
             if matches!(session.role, Role::Egress(_)) {
                 continue;
             }
@@ -151,6 +153,7 @@ impl Specification {
                 report.add(session.place(&["id"]), message, None);
             }
         }
+
         if let Some(metrics) = &self.metrics {
             check_keep_alive(metrics.keep_alive, metrics.place(&["keepAlive"]), board, &mut report);
         }
@@ -204,6 +207,7 @@ impl Specification {
             report.add(place, "a legacy module must be the only document in its file", help);
             return;
         }
+
         let kind = fields.required("kind", "fogfun.mqtt.v1/ingress");
         let spec = fields.required("spec", "{…}");
         if kind.and_then(Yaml::text).is_some_and(plug_in::is_fogfuns) {
@@ -211,6 +215,7 @@ impl Specification {
         } else {
             fields.finish_leniently(document_hint, report);
         }
+
         let Some(kind_node) = kind else { return };
         let Some(kind) = fields::type_name(kind_node, report) else {
             return;
@@ -229,6 +234,7 @@ impl Specification {
             report.add(kind_node.place, format!("unknown kind `{kind}`"), suggest::help(kind, names));
             return;
         }
+
         let Some(spec) = spec.filter(|spec| spec.value != Value::Broken) else { return };
         if let Some(known) = KINDS.iter().find(|known| known.name == kind) {
             (known.read)(spec, self, report);

@@ -34,10 +34,12 @@ pub fn translate(file_name: &str, text: &str) -> Result<String, LoadErrors> {
         }
         return report.finish(omitted.text + &documents(&modern.unwrap_or_default(), false));
     }
+
     if read.is_empty() {
         let help = "there is nothing to translate".to_owned();
         report.add_unless_any(Span::NOWHERE, "the file is empty", help);
     }
+
     let mut written = Vec::new();
     let mut comments = String::new();
     let mut nodes = read.iter().peekable();
@@ -218,6 +220,7 @@ fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
     yaml.line(0, "spec:");
     yaml.field(2, "id", spec.find("id").and_then(Yaml::text).unwrap_or("example/out"));
     session(spec, &["id", "deliverySemantic"], yaml);
+
     if system.name == "Kafka" {
         yaml.comment(2, "A Kafka record is published to its own topic; its key is not used.");
         if !own_topics.is_empty() {
@@ -234,6 +237,7 @@ fn egress(system: &System, spec: &Yaml, own_topics: &[&str], yaml: &mut Lines) {
                     records are refused.";
         yaml.comment(2, text);
     }
+
     let semantic = spec.find("deliverySemantic").and_then(|node| node.find("type")).and_then(Yaml::text);
     match semantic {
         Some("at-least-once") => {

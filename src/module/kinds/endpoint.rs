@@ -38,6 +38,7 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     };
     let mut fields = Fields::of(spec, what, report)?;
     let mut files = Vec::new();
+
     let functions = fields.required("functions", "example/*").and_then(|node| keys::served(node, report));
     let url = match fields.optional("program") {
         Some(node) => {
@@ -58,6 +59,7 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
             url_node.and_then(|node| url(node, functions.as_ref(), report))
         }
     };
+
     let threshold = fields.optional("maxNumBatchRequests");
     let threshold = threshold.and_then(|node| threshold_of_batch(node, report)).unwrap_or(BATCH_INVOCATIONS);
     let batch = batch(fields.optional("batch"), threshold, report);
@@ -69,17 +71,20 @@ pub(super) fn read(spec: &Yaml, version: Version, report: &mut Report) -> Option
     let words = [("dead-letter", OnFailure::DeadLetter), ("block", OnFailure::Block)];
     let on_failure = fields.one_of("onFailure", &words, report);
     transport.headers = headers(fields.optional("headers"), &mut files, report);
+
     let hint = match version {
         Version::V1 => v1_hint,
         Version::V2 => v2_hint,
     };
     fields.finish_leniently(hint, report);
+
     let (functions, url) = functions.zip(url)?;
     let is_tls = url.url(&TypeName::from_static("example/name")).is_some_and(|url| url.tls);
     if let (false, Some(file)) = (is_tls, files.iter().find(|file| is_of_tls(file.used_as))) {
         let message = "this file is ignored because the endpoint's URL does not use TLS";
         report.warn(file.place, message, "did you mean `https://`?".to_owned());
     }
+
     let on_failure = on_failure.unwrap_or_default();
     let config = EndpointConfig { functions, url, batch, transport, sets_payload: false, retry, on_failure };
     Some(Declared::new(config, &without_ignored(spec, version), files))
@@ -173,6 +178,7 @@ fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
         return policy;
     };
     policy.attempts_max = fields.number("attempts", 1, ATTEMPTS_MAX, report).unwrap_or(policy.attempts_max);
+
     let mut backoff = |key| {
         let node = fields.optional(key)?;
         Some((fields::duration(node, BACKOFF_MIN, BACKOFF_MAX, report)?, node.place))
@@ -186,12 +192,14 @@ fn retry(node: Option<&Yaml>, report: &mut Report) -> RetryPolicy {
     }
     policy.backoff_first = first.map_or(BACKOFF_MIN, |(first, _)| first);
     policy.backoff_max = most.map_or(BACKOFF_MIN, |(most, _)| most);
+
     if let Some(nodes) = fields.optional("downStatuses").and_then(|node| fields::items(node, report)) {
         let statuses = nodes.iter().filter_map(|node| fields::number(node, 400, 599, report));
         policy.down_statuses = statuses.collect();
         policy.down_statuses.sort();
         policy.down_statuses.dedup();
     }
+
     fields.finish(report);
     policy
 }
@@ -205,6 +213,7 @@ fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report)
         report.add(node.place, message, None);
         return Vec::new();
     }
+
     let mut headers: Vec<(String, Secret)> = Vec::new();
     for node in nodes {
         let Some(mut fields) = Fields::of(node, "a header field", report) else {
@@ -212,6 +221,7 @@ fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report)
         };
         let name =
             fields.required("name", "authorization").and_then(|node| header_name(node, &headers, report));
+
         let value_node = fields.optional("value");
         let file_node = fields.optional("valueFile");
         let value = value_node.and_then(|node| {
@@ -228,6 +238,7 @@ fn headers(node: Option<&Yaml>, files: &mut Vec<NamedFile>, report: &mut Report)
         {
             files.push(NamedFile { used_as: FileUse::Header(headers.len()), path, place: file.place });
         }
+
         fields.finish(report);
         headers.push((name.unwrap_or_default(), Secret(value.unwrap_or_default())));
     }

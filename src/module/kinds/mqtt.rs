@@ -113,14 +113,17 @@ pub(super) fn broker(fields: &mut Fields<'_>, files: &mut Vec<NamedFile>, report
             }
         }
     });
+
     let protocols = [("5", Protocol::V5), ("3.1.1", Protocol::V311)];
     let protocol = fields.one_of("protocol", &protocols, report).unwrap_or(Protocol::V5);
+
     let tls = url.as_ref().is_some_and(|url| url.tls);
     let web_socket_path = url.as_ref().and_then(|url| url.web_socket_path.clone());
     let scheme = if web_socket_path.is_some() { "ws" } else { "mqtt" };
     let plain_scheme = (url.is_some() && !tls).then_some(scheme);
     let tls_files = keys::tls_files(fields, plain_scheme, files, report);
     let alpn = fields.optional("alpn").and_then(|node| alpn(node, plain_scheme, report));
+
     let without_url = if is_listener { LISTENER } else { "" };
     let (host, port) = url.map_or_else(|| (without_url.to_owned(), 0), |url| (url.host, url.port));
     Broker { host, port, protocol, tls: tls.then_some(tls_files), web_socket_path, alpn }

@@ -18,6 +18,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
     let topic = topic_node.and_then(|node| mqtt::template(node, report));
     let qos = mqtt::qos(&mut fields, report);
     let retain = fields.optional("retain").and_then(|node| fields::boolean(node, report));
+
     // `format` is required only with `topic`. Without one, each record brings its own topic and encoded
     // payload.
     let format_node = match topic_node {
@@ -29,6 +30,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         let message = "`format` requires the egress to have a `topic`";
         report.add(node.place, message, "add `topic: …`, or leave `format` out".to_owned());
     }
+
     let entity_node = fields.optional("homeAssistant");
     let home_assistant = match (entity_node, &topic) {
         (Some(node), Some(topic)) => home_assistant::read(node, topic, report),
@@ -39,6 +41,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         }
         _ => Vec::new(),
     };
+
     let keyed =
         fields.optional("keyedTopics").and_then(|node| fields::items(node, report)).unwrap_or_default();
     let keyed_topics =
@@ -54,6 +57,7 @@ pub(super) fn read(spec: &Yaml, report: &mut Report) -> Option<Declared<SessionC
         give_up_after: fields.duration("giveUpAfter", AGE_MIN, AGE_MAX, report),
         spacing: keys::spacing(&mut fields, "records", report),
     });
+
     let session = mqtt::session(&mut fields, role, report);
     result_sources::check(&mut fields, report);
     reject_url_arguments(&mut fields, report);

@@ -147,6 +147,7 @@ fn id(fields: &mut Fields<'_>, context: &Context<'_>, needed: bool, report: &mut
         fields.finish(report);
         return source;
     }
+
     let Some(pattern) = context.pattern else {
         return IdSource::None;
     };

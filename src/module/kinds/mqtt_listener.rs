@@ -29,6 +29,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     let web_socket_node = fields.optional("webSocket");
     let sessions_node = fields.optional("sessions");
     let sites_node = fields.optional("sites");
+
     let mut config = ListenerConfig {
         address: address_node.and_then(|node| keys::ip_address(node, report)),
         users_file: keys::file(fields.optional("usersFile"), FileUse::Users, &mut files, report),
@@ -49,6 +50,7 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
         ..default
     };
     fields.finish(report);
+
     let is_open = config.users_file.is_none() && !config.is_login_optional;
     if let Some(node) = address_node
         && is_open
@@ -68,11 +70,13 @@ pub(super) fn read(spec: &Yaml, module: &mut Specification, report: &mut Report)
     {
         report.add(node.place, "a login requires `usersFile`", "add `usersFile: users`".to_owned());
     }
+
     read_port(port_node, tls_node, &mut config, report);
     config.web_socket = web_socket_node.and_then(|node| mqtt_web_socket::read(node, &config, report));
     config.sites = sites_node.and_then(|node| mqtt_sites::read(node, &config, report));
     config.sessions =
         sessions_node.map(|node| mqtt_sessions::read(node, &config, report)).unwrap_or_default();
+
     if let Some(first) = &module.listener {
         let help = format!("the first is in line {}", first.place(&[]).line);
         report.add(spec.begin(), "a module may have only one listener", help);
@@ -142,6 +146,7 @@ fn check_users(file: &NamedFile, bytes: &[u8], config: &ListenerConfig, report: 
                     }
                 }
             }
+
             let declared = config.sessions.iter().filter_map(|session| session.user.as_deref());
             for user in declared.filter(|user| !users.contains(user)).collect::<BTreeSet<_>>() {
                 let message = format!("`{path}` does not contain the user `{user}` of a declared session");

@@ -23,6 +23,7 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
     let away_max = fields.duration("awayMax", Duration::from_secs(1), mqtt::SESSION_EXPIRY_MAX, report);
     let list = fields.required("sessions", "[{clientId: \"%u-shop-hub\", topics: [\"to/%u/#\"]}]");
     fields.finish(report);
+
     if listener.users_file.is_none() {
         let help = "add `usersFile: users`".to_owned();
         report.add(
@@ -44,6 +45,7 @@ pub(super) fn read(node: &Yaml, listener: &ListenerConfig, report: &mut Report) 
         );
         report.add(node.begin(), message, "raise `packetBytesMax`".to_owned());
     }
+
     let list = list?;
     if matches!(&list.value, Value::Sequence(items) if items.is_empty()) {
         let help = "add one, such as `{clientId: \"%u-shop-hub\"}`".to_owned();

@@ -45,11 +45,13 @@ pub(super) fn read(
     let location = degrees[0].zip(degrees[1]).map(|(latitude, longitude)| Location { latitude, longitude });
     let list = fields.required("schedules", "[{cron: '0 0 * * *', targets: [home/plug], ids: all}]");
     fields.finish(report);
+
     let nodes = fields::items(list?, report)?;
     if !(1..=SCHEDULES_MAX).contains(&nodes.len()) {
         let message = format!("expected 1 to {SCHEDULES_MAX} schedules, found {}", nodes.len());
         return report.reject(list?.place, message, None);
     }
+
     let mut schedules = Vec::<Schedule>::new();
     for node in nodes {
         let Some(schedule) = read_schedule(node, location, report) else { continue };
@@ -69,6 +71,7 @@ pub(super) fn read(
         }
         schedules.push(schedule);
     }
+
     Some(Declared::new(SchedulesConfig { name: name?, zone: zone?, trust, schedules }, spec, Vec::new()))
 }
 
@@ -108,6 +111,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     let missed = fields.one_of("missed", &policies, report).unwrap_or(Missed::One);
     let is_misspelt = fields.has_others();
     fields.finish(report);
+
     let (expression, rule) = match (cron, every, at) {
         (Some(cron), None, None) => (cron, read_cron(cron, report)),
         (None, Some(every), None) => (every, read_every(every, report)),
@@ -132,6 +136,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     {
         report.add(offset.place, "only a sun event, such as `at: sunset`, can have an `offset`", None);
     }
+
     let list = targets?;
     let mut targets = Vec::new();
     for target in fields::items(list, report)? {
@@ -144,6 +149,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
     let Some(first) = targets.first() else {
         return report.reject(list.place, "`targets` must not be empty", None);
     };
+
     let id = match (id, ids) {
         (Some(id), None) => {
             let address = Address::new(first.clone(), fields::text(id, report)?);
@@ -160,6 +166,7 @@ fn read_schedule(node: &Yaml, location: Option<Location>, report: &mut Report) -
             return report.reject(node.begin(), "a schedule needs either `id` or `ids: all`", help);
         }
     };
+
     let rule = rule?;
     let expression = expression.text()?;
     let name = name.unwrap_or(expression).to_owned();

@@ -117,6 +117,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
     let call = time(call_node).unwrap_or(ASYNC_CALL);
     let connect = time(connect_node).unwrap_or(ASYNC_CONNECT);
     let mut times = transport(call, connect);
+
     if let Some(mut timeouts) =
         fields.optional("timeouts").and_then(|node| Fields::of(node, "`timeouts`", report))
     {
@@ -138,6 +139,7 @@ fn read_async(mut fields: Fields<'_>, files: &mut Vec<NamedFile>, report: &mut R
         timeouts.finish_leniently(hint, report);
     }
     times.connect = times.connect.min(times.call);
+
     let pool_ttl = fields.duration("pool_ttl", Duration::ZERO, TIME_MAX, report);
     // These two are only validated here, and fitted to the board when all endpoints are known.
     for (key, least) in [("pool_size", 1), ("payload_max_bytes", PAYLOAD_BYTES_MIN)] {

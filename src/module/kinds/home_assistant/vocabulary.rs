@@ -18,6 +18,7 @@ pub(super) fn check(entity: &Entity, warn: &mut Warn<'_>) {
     if !has(COMPONENTS, component) {
         return check_word("component", component, &words(COMPONENTS), warn);
     }
+
     let text = |key: &str| entity.discovery.get(key).and_then(|value| value.as_str());
     if let (Some(class), Some(classes)) = (text("device_class"), device_classes(component)) {
         check_word("device_class", class, &classes, warn);
@@ -36,6 +37,7 @@ pub(super) fn check(entity: &Entity, warn: &mut Warn<'_>) {
             check_unit(class, unit, warn);
         }
     }
+
     check_combinations(entity, warn);
     for (components, key, abbreviation, example) in [
         (COMMANDED, "command_topic", "cmd_t", "home/heating/set"),
