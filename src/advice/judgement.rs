@@ -215,6 +215,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
         }
         None => ("The node is starting or stopping".to_owned(), "and"),
     };
+
     // A node is waiting for its first message if it has committed nothing and its listener has received
     // nothing. Both are checked, because records between the listener's clients cause no commit.
     let is_new = node.control.as_ref().is_some_and(|control| control.epoch_committed == 0)
@@ -237,6 +238,7 @@ fn headline(status: &Status, cluster: &ClusterStatus, problems: &[Problem], cloc
         count => format!("{count} problems need attention"),
     };
     let summary = if holds_timers { format!("{summary}, and timers are held") } else { summary };
+
     match problems.first() {
         Some(first) if first.halts => format!("Stalled: {summary}"),
         _ if !node.serving => format!("{idle}, {but} {summary}"),
@@ -261,6 +263,7 @@ fn awaited(status: &Status, clock: &Clock) -> Option<String> {
     let unreceived = || status.listener()?.sites.as_ref()?.awaited_topic.as_deref().map(in_backticks);
     let moving = status.flink().filter(|flink| !flink.is_here() && !flink.has_moved());
     let unheard = || status.flink().filter(|flink| flink.has_moved() && flink.round_trip_ms.is_none());
+
     moving
         .map(|_| "the move to Flink".to_owned())
         .or_else(|| status.migration().map(|migration| format!("`{}`", migration.command)))
@@ -295,6 +298,7 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
             ..Problem::new(AlarmKind::Latched, text, advice).halting()
         });
     }
+
     let is_full = control.is_some_and(|control| control.log_full);
     if let Some(why) = control.and_then(|control| control.not_folded.as_ref()) {
         let text = format!("The write-ahead log keeps growing, because it cannot be compacted: {why}");
@@ -308,6 +312,7 @@ fn of_storage(node: &HostStatus) -> Vec<Problem> {
         let advice = "The node resumes by itself. If this happens often, use a faster SD card or an SSD.";
         problems.push(Problem::new(AlarmKind::LogFull, text, advice).halting().with_command("fogfun doctor"));
     }
+
     if let Some(problem) = faults::of_own_damage(node) {
         problems.push(problem);
     } else if let Some(lost) = &node.degraded {
@@ -380,6 +385,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
     if group.letters > 1 && newest.is_some() {
         summary.push_str("; the last one");
     }
+
     let reason = newest.map_or(kind, |newest| &newest.reason);
     let reason = match newest.and_then(|newest| newest.topic.as_ref()) {
         Some(topic) if !is_function => short_with_remedy(&format!("{topic}: {reason}")),
@@ -390,6 +396,7 @@ fn of_group(of: &str, kind: &str, group: &DeadLetterSummary, clock: &Clock) -> P
             FailedCall { cause: short_with_remedy(&failed.cause), ..failed }.cause_first()
         }
     };
+
     let halts = group.full == Some(FullGroup::Waits);
     let (which, link) = if is_function {
         let id = percent_encoded(newest.map_or("", |newest| &newest.id));

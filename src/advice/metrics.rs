@@ -326,6 +326,7 @@ impl Exporter<'_> {
         let mut functions = Vec::new();
         let mut latencies = Vec::new();
         let mut counters = Vec::new();
+
         for worker in all {
             let own = || (WORKER_LABEL, worker.worker.to_string());
             let with = |label, value: &str| vec![own(), (label, value.to_owned())];
@@ -343,6 +344,7 @@ impl Exporter<'_> {
                 functions.push((labels, function));
             }
         }
+
         self.rows(WORKER, &workers);
         let help = "A worker's counters by name: see docs/reference/alarms.md.";
         self.family("fogfun_counted_total", help, &mut counters.into_iter());

@@ -85,6 +85,7 @@ fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, NotReady
     if own.keeps_no_copy || status.node.write_blocked().is_some() {
         return Err(NotReady::WriteBlocked);
     }
+
     // A board whose program has never served is not ready, which stops a rollout that breaks the program, for
     // example by another image. The exception is a program that fails on the active board too: otherwise no
     // board would be ready, and no client could connect.
@@ -95,6 +96,7 @@ fn of_board(status: &Status, cluster: &ClusterStatus) -> Result<String, NotReady
     {
         return Err(NotReady::ProgramNeverServed(program.program.clone()));
     }
+
     if own.serves {
         return Ok("this board is active".to_owned());
     }

@@ -34,6 +34,7 @@ impl SessionProblem {
     pub(crate) fn of_session(session: &DeclaredStatus, now_ms: u64) -> Vec<Self> {
         let mut problems = Vec::new();
         let mut add = |cause, text| problems.push(Self { cause, text });
+
         if session.lost_in_restore > 0 {
             let records = count(session.lost_in_restore, "queued record");
             add(Cause::Restored, format!("lost {records} in a restore"));
@@ -44,6 +45,7 @@ impl SessionProblem {
         if let Some(topic) = session.unreadable.first() {
             add(Cause::Unreadable, format!("may not read its declared topic {}", in_backticks(topic)));
         }
+
         if let Some(rival) = &session.rival {
             let text = || format!("two boards, at {} and {}", rival.holder_address, rival.address);
             if rival.has_taken(now_ms) {
@@ -52,6 +54,7 @@ impl SessionProblem {
                 add(Cause::RunsTwice, format!("runs on {}", text()));
             }
         }
+
         if let Some(topic) = &session.unrouted {
             add(
                 Cause::Unrouted,

@@ -49,6 +49,7 @@ pub enum Health {
 pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
     let listener = status.listener()?;
     let hub = listener.sites.as_ref()?;
+
     let mut sessions = BTreeMap::<&str, Vec<&DeclaredStatus>>::new();
     for session in listener.declared.iter().filter(|session| session.is_site) {
         sessions.entry(session.user.as_deref().unwrap_or_default()).or_default().push(session);
@@ -56,12 +57,14 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
     for site in &hub.left_out {
         sessions.entry(&site.user).or_default();
     }
+
     let methods = methods::of(status);
     let mut sites = Vec::new();
     for (name, sessions) in sessions {
         let undeclared: Vec<_> =
             listener.undeclared.iter().filter(|it| it.user.as_deref() == Some(name)).collect();
         let mut site = Site::of(name, &sessions, &undeclared, status.node.runtime_ms, hub.away_max_ms);
+
         let of_site = |method| Some((method, MethodStatus::skipped_id(method, name)?));
         if let Some((method, skipped)) = methods.iter().filter_map(of_site).max_by_key(|(_, it)| it.is_kept)
             && (skipped.is_kept || site.skipping.is_none())
@@ -74,12 +77,14 @@ pub fn of(status: &Status) -> Option<Vec<Site<'_>>> {
             ));
             site.is_filtered = !skipped.is_kept;
         }
+
         // The listener sorts `left_out`, the users whose sessions it could not create, by name.
         if let Ok(at) = hub.left_out.binary_search_by(|it| it.user.as_str().cmp(name)) {
             site.add(SessionProblem::of_left_out(&hub.left_out[at].why));
         }
         sites.push(site);
     }
+
     sites.sort_unstable_by_key(|site| (site.health(), site.problems.first().map(|it| it.cause), site.name));
     Some(sites)
 }
@@ -164,6 +169,7 @@ impl<'s> Site<'s> {
             || undeclared.iter().any(|client| client.address.is_some());
         let used = sessions.iter().filter(|session| session.has_connected == has_connected);
         let left_ms = used.filter_map(|session| session.away_since_ms).max();
+
         let newest = sessions.iter().max_by_key(|session| session.reported_ms);
         let report = newest.and_then(|session| session.report.as_ref().zip(session.reported_ms));
         let skipping = report.and_then(|(report, _)| report.skipping.as_ref());
@@ -181,6 +187,7 @@ impl<'s> Site<'s> {
             is_filtered: false,
             expires_in_ms: expires_ms.map(|ms| ms.saturating_sub(now_ms)),
         };
+
         for problem in sessions.iter().flat_map(|session| SessionProblem::of_session(session, now_ms)) {
             // A site's sessions share one login, so its refusal matters only if none of them is connected.
             if problem.cause != Cause::LoginRefused || !is_connected {
@@ -190,6 +197,7 @@ impl<'s> Site<'s> {
         if let Some((client, session)) = undeclared.first().zip(sessions.first()) {
             site.add(SessionProblem::of_other_id(client, &session.id));
         }
+
         if site.expires_in_ms.is_none() {
             if let Some(away_ms) = site.away_ms.filter(|away_ms| *away_ms > away_max_ms) {
                 site.add(SessionProblem::of_absence(away_ms, has_connected));

@@ -22,6 +22,7 @@ pub fn shown(value: &AdminValue) -> Value {
         }
         None => shown["bytes"] = value.bytes.as_str().into(),
     }
+
     if value.typename == CALL_TYPENAME {
         shown["call"] = call_text(&bytes).into();
     }
@@ -37,6 +38,7 @@ pub fn shown(value: &AdminValue) -> Value {
     if let Some(name) = name_of_unit(value) {
         shown["call"] = name.into();
     }
+
     if value.is_cut {
         shown["is_cut"] = true.into();
     }

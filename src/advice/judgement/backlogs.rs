@@ -16,6 +16,7 @@ pub(super) fn of_backlogs(worker: &WorkerStatus) -> Option<Problem> {
     if percent < PERCENT_MIN && !is_soon {
         return None;
     }
+
     let outlook = match egress.backlog_full_in_ms {
         _ if percent == 100 => String::new(),
         Some(ms) => format!(". It will be full in about {}, and then all functions stop", duration(ms)),
@@ -29,6 +30,7 @@ pub(super) fn of_backlogs(worker: &WorkerStatus) -> Option<Problem> {
              most{outlook}"
         ),
     };
+
     let advice = if egress.is_on_demand {
         "Bring the server back, drop the results, set the egress's `giveUpAfter` (`give_up_after` in Python \
          and Rust), or raise `base_bytes` in the board file."

@@ -45,6 +45,7 @@ fn of_exclusion(cluster: &ClusterStatus, platform: &Platform) -> Option<Problem>
             ),
         });
     }
+
     if let Some(why) = &cluster.outside {
         let text = format!("This board cannot use its state: {why}");
         let advice = "Only one board can continue with this state. To choose this board, restart the others \
@@ -96,6 +97,7 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
     if cluster.starting {
         return None;
     }
+
     let missing = if names.is_empty() { "" } else { ". Missing: " };
     let problem = |advice| {
         Problem::new(AlarmKind::NoMajority, format!("No board is active: {why}{missing}{names}"), advice)
@@ -104,6 +106,7 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
     if cluster.boards.is_empty() {
         return Some(problem("Start the missing boards, or repair the network between them."));
     }
+
     if !cluster.damaged_logs.is_empty() {
         let damaged = match &cluster.damaged_logs[..] {
             [only] => format!("the log of {only} is"),
@@ -119,6 +122,7 @@ fn of_missing_majority(cluster: &ClusterStatus) -> Option<Problem> {
             Problem::new(AlarmKind::NoMajority, text, advice).halting().with_command("fogfun cluster status"),
         );
     }
+
     let advice = "Start the missing boards, or repair the network between them. Nothing acknowledged is lost; brokers or devices must keep newer messages. Recover from this board only if the others are lost for good.";
     Some(problem(advice).with_command("fogfun cluster recover"))
 }
@@ -139,11 +143,13 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Proble
         };
         return Some(Problem::new(AlarmKind::CopiesDiffer, text, advice));
     }
+
     if let Some(other @ [_, ..]) = cluster.compared.as_ref().map(|compared| &compared.other[..]) {
         let text = format!("The state on {} differed from that of the other boards", other.join(", "));
         let advice = "That board fetches a new copy automatically. If this happens again, replace its disk.";
         return Some(Problem::new(AlarmKind::CopiesDiffer, text, advice));
     }
+
     if !cluster.other_module.is_empty() {
         let text = format!("Boards with a different module: {}", cluster.other_module.join(", "));
         let advice = match platform {
@@ -154,6 +160,7 @@ fn of_differences(cluster: &ClusterStatus, platform: &Platform) -> Option<Proble
         };
         return Some(Problem::new(AlarmKind::TwoModules, text, advice));
     }
+
     if !cluster.set_aside.is_empty() {
         let text = format!(
             "This board ran alone while the cluster was still active. Its changes were set aside in {}",
@@ -186,6 +193,7 @@ fn of_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
     let is_heard = |board: &BoardStatus| board.heard_by.as_ref().is_some_and(|others| !others.is_empty());
     let (heard, lost): (Vec<_>, Vec<_>) =
         cluster.boards.iter().filter(is_away).partition(|board| is_heard(board));
+
     if lost.is_empty()
         && let Some(board) = heard.first()
     {
@@ -193,11 +201,13 @@ fn of_unreachable(cluster: &ClusterStatus) -> Option<Problem> {
         let advice = "Repair the network between the two. Until then, a third board relays their status.";
         return Some(Problem::new(AlarmKind::LinkCut, text, advice));
     }
+
     if lost.is_empty() && !cluster.links.not_found.is_empty() {
         let text = format!("Cannot resolve a name in --peers: {}", cluster.links.not_found.join(", "));
         let advice = "Check the spelling, and restart this board. Until then it relies on the others to connect to it.";
         return Some(Problem::new(AlarmKind::UnknownName, text, advice));
     }
+
     let away = lost.len();
     let spare = cluster.boards.len().saturating_sub(away + cluster.majority);
     let text = match spare {

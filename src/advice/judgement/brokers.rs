@@ -19,6 +19,7 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
         if since.is_some_and(|since| clock.age_ms(since) < GRACE_MS) {
             continue;
         }
+
         let name = &connector.name;
         let place = place_of(connector);
         let since_ms = since.and_then(|since| clock.wall(since));
@@ -66,9 +67,11 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
             };
             Problem::new(AlarmKind::Disconnected, text, advice).with_command("fogfun doctor")
         };
+
         let merged = problems.entry(format!("{} {place}", problem.kind)).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, since_ms);
     }
+
     for connector in status.connectors() {
         let Some(since) = connector.silent_since_ms.filter(|since| clock.age_ms(*since) >= HANGS_AFTER_MS)
         else {
@@ -82,6 +85,7 @@ pub(super) fn of_brokers(status: &Status, clock: &Clock) -> Vec<Problem> {
         let merged = problems.entry(format!("disconnected {place}")).or_insert(problem);
         merged.since_ms = earlier(merged.since_ms, clock.wall(since));
     }
+
     problems.into_values().collect()
 }
 
@@ -200,6 +204,7 @@ pub(super) fn of_problems(status: &Status, clock: &Clock) -> Vec<Problem> {
                      nothing is lost."
                 }
             };
+
             let problem = Problem::new(kind, format!("{}: {}", connector.name, reported.text), advice);
             let problem =
                 if matches!(problem.kind, AlarmKind::KafkaGap | AlarmKind::KafkaShrunk | AlarmKind::Restored)

@@ -12,6 +12,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     let messages: u64 = stopped().map(|stopped| stopped.messages).sum();
     let connectors = || stopped().flat_map(|stopped| &stopped.connectors);
     let stops_listener = stopped().any(Stopped::includes_listener);
+
     let what = if stops_listener {
         "The listener passes only QoS 0 between its clients, because damaged data blocks its storage and"
     } else {
@@ -30,6 +31,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     if results > 0 {
         text += &format!("; results stored for the blocked egresses: at least {results}");
     }
+
     let stops_all = groups.len() == usize::from(KEY_GROUPS);
     let halts = stops_all || stops_listener;
     let advice = if stops_all {
@@ -40,6 +42,7 @@ pub(super) fn of_stopped_groups(status: &Status) -> Option<Problem> {
     } else {
         "All other ids keep running. The messages are delivered after the repair."
     };
+
     let problem = (!groups.is_empty())
         .then(|| Problem { halts, ..Problem::new(AlarmKind::KeyGroupsStopped, text, advice) })?;
     // A cluster member repairs itself by copying another board's state, so it needs no command.

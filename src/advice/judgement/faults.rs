@@ -139,6 +139,7 @@ fn of_fault(name: &str, fault: &FaultStatus, spare: Option<usize>, platform: &Pl
             kernel_log(platform),
         ),
     };
+
     let follows = match spare {
         None => "so the cluster has stopped",
         Some(0) => "so it keeps no copy: if one more board fails, the cluster stops",

@@ -7,6 +7,7 @@ use super::{AlarmKind, Clock, Problem, Status};
 pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
     let Some(flink) = status.flink() else { return Vec::new() };
     let mut problems = Vec::new();
+
     // Flink's silence is reported only while Kafka is reachable, because a Kafka outage has a separate alarm.
     let has_kafka =
         status.connectors().any(|connector| connector.flink.is_some() && connector.is_connected());
@@ -35,6 +36,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
                  wait in Kafka. After an outage of `serve`, Flink may take minutes to retry."
             }
         };
+
         // Flink also answers the node's test record late while it works through a backlog. So if anything has
         // arrived from Flink recently, report it as behind, not as silent.
         let is_working = flink.heard_ms.is_some_and(|heard| clock.age_ms(heard) < FlinkStatus::SILENT_MS);
@@ -46,11 +48,13 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
             (!is_working || flink.has_moved()).then(|| Problem { since_ms: clock.wall(since), ..problem }),
         );
     }
+
     problems.extend(flink.trouble.iter().map(|trouble| {
         let what = if flink.has_left() { "The application on Flink" } else { "The move to Flink" };
         let text = format!("{what} has a problem: {}", trouble.trim_end_matches('.'));
         Problem::new(AlarmKind::FlinkTrouble, text, "See the log of `serve`, and docs/reference/flink.md.")
     }));
+
     if flink.has_restarted {
         let (text, advice) = flink.restart_words();
         let since_ms = flink.held_since_ms.and_then(|since| clock.wall(since));
@@ -59,6 +63,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
             ..Problem::new(AlarmKind::FlinkRestarted, text.to_owned(), advice).halting()
         });
     }
+
     if flink.is_renamed {
         let text = format!("The Flink `name` in module.yaml changed, but the node keeps `{}`", flink.name);
         problems.push(Problem::new(
@@ -67,6 +72,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
             "Put the old name back, and restart the node.",
         ));
     }
+
     if flink.is_outdated {
         let text = "This node's data was rolled back and Flink's was not, so the node forwards no messages"
             .to_owned();
@@ -76,6 +82,7 @@ pub(super) fn of_flink(status: &Status, clock: &Clock) -> Vec<Problem> {
             Problem::new(AlarmKind::FlinkOutdated, text, advice).with_command("fogfun flink move --yes");
         problems.push(Problem { halts: true, ..problem });
     }
+
     if flink.has_missed_move {
         let text = "The application has moved to Flink, but this node runs it on data from before the move"
             .to_owned();

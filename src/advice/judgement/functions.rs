@@ -21,10 +21,12 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         if down.is_some() && explains_outage(&status.node, endpoint) {
             continue;
         }
+
         // Older FogFun versions do not list the failing functions, so fall back to the time since which the
         // endpoint fails.
         let failing =
             if endpoint.failing.is_empty() { lasting(endpoint.failing_since_ms, GRACE_MS) } else { None };
+
         // Do not report an unanswered call twice: other rules cover a function that hangs for every id, and a
         // stalled program.
         let address = endpoint.unanswered.as_deref();
@@ -41,6 +43,7 @@ pub(super) fn of_endpoints(status: &Status, clock: &Clock, stalls: &[Stall<'_>])
         let Some(since) = down.or(failing).or(slow) else {
             continue;
         };
+
         let url = &endpoint.url;
         let error = endpoint.last_error.as_ref().map_or("", |failed| failed.cause.as_str());
         let text = |what: &str| format!("{} (at {url})", because(what.to_owned(), error));
@@ -88,6 +91,7 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
     // Skip only endpoints that have been down for a while: a function that crashes its server causes brief
     // outages, and must still be reported.
     let is_down = |since| clock.age_ms(since) >= GRACE_MS;
+
     for endpoint in endpoints.filter(|endpoint| !endpoint.down_since_ms.is_some_and(is_down)) {
         for function in endpoint.failing.iter().filter(|function| clock.age_ms(function.since_ms) >= GRACE_MS)
         {
@@ -105,6 +109,7 @@ pub(super) fn of_failing(status: &Status, clock: &Clock) -> Vec<Problem> {
                     (false, true) => "Fix the class: its messages wait. If you have renamed it, keep its stored name with `name=\"OLD_NAME\"`. If you have removed it, drop the messages.",
                     (false, false) => "Fix the function: its messages wait. If it was renamed or removed, drop them.",
                 };
+
                 let command = if function.has_bad_messages {
                     format!("fogfun dlq add {}", shell_quoted(name))
                 } else {

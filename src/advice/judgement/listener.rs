@@ -8,6 +8,7 @@ use super::{AlarmKind, Problem, Status, THIS_BOARD, because, declared_sessions};
 pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
     let Some(listener) = status.listener() else { return Vec::new() };
     let mut problems = Vec::new();
+
     if !listener.older_boards.is_empty() {
         let boards = listener.older_boards.join(", ");
         let text = format!(
@@ -17,6 +18,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
         let advice = "Upgrade or start these boards. The listener then starts automatically.";
         problems.push(Problem::new(AlarmKind::ListenerWaits, text, advice).halting());
     }
+
     for trouble in listener.recent(status.node.runtime_ms) {
         if let Some(kind) = trouble.kind.known()
             && let Some(advice) = advice_for(kind)
@@ -27,6 +29,7 @@ pub(super) fn of_listener(status: &Status) -> Vec<Problem> {
     problems.extend(declared_sessions::of_lost_results(listener, status.node.runtime_ms));
     problems.extend(declared_sessions::of_listed(listener, status.node.runtime_ms));
     problems.extend(declared_sessions::of_undeclared(listener));
+
     let above =
         |micros| status.node.control.as_ref().map_or(0, |control| control.commit_latency.count_from(micros));
     if above(1_000_001) >= SLOW_COMMITS_MIN && above(0) < 100 * above(1_000_001) {

@@ -107,12 +107,14 @@ fn of_late(queue: &QueueStatus) -> Problem {
              fewer topics. A full queue loses its oldest messages.",
         ),
     };
+
     let age = duration(queue.age_ms);
     let mut text = format!("{} are {age} late, and not catching up", queue.items());
     text[..1].make_ascii_uppercase();
     if queue.kind != QueueKind::Timers {
         text += &format!(" ({} waiting)", grouped(queue.length));
     }
+
     let command = (queue.kind == QueueKind::Mailboxes).then(|| "fogfun top".to_owned());
     Problem { command, ..Problem::new(kind, text, advice) }
 }
